@@ -4,12 +4,12 @@
 cmake_path(GET CMAKE_CURRENT_LIST_DIR PARENT_PATH holdfast_root)
 
 # Real-time tests share the cores by weight, which is the percentage of one core that a test uses.
-# Even a test that mostly waits has bursts, such as the start of a cluster, so a tenth of each core
+# Even a test that mostly waits has bursts, such as the start of a cluster, so a fifth of each core
 # is left free.
 set(holdfast_weight_min 12)
-set(holdfast_weight_max 90)
+set(holdfast_weight_max 80)
 math(EXPR holdfast_weight_total "${holdfast_cores} * ${holdfast_weight_max}")
-# Deterministic tests run at the lowest priority, one for each core, in the time that is left over.
+# Deterministic tests run at a low priority, one for each core, in the time that is left over.
 set(holdfast_test_resources ${CMAKE_BINARY_DIR}/test_resources.json)
 file(CONFIGURE OUTPUT ${holdfast_test_resources} CONTENT [[
 {"version": {"major": 1, "minor": 0},
@@ -39,7 +39,7 @@ function(holdfast_schedule_test name timing modules)
   set(resources weight:${weight})
   if(timing STREQUAL DETERMINISTIC)
     set(timeout 1800)
-    list(PREPEND command nice -n 19)
+    list(PREPEND command nice -n 10)
     set(resources background:1)
   endif()
   if(HOLDFAST_SANITIZE)

@@ -25,7 +25,7 @@ PACKAGES=(
   curl openssl          # third-party TLS clients, and the manual's certificates
   strace                # shows that no write is acknowledged before it is on the disk
   iproute2              # the networks of the machines on which the manual's examples run
-  procps                # pkill, in the manual's examples
+  procps                # pkill, for interrupted tests and the manual's examples
   python3               # the Python example and its test, and ./dev mutants
   python3-pip python3-setuptools python3-wheel   # the test of `pip install`
   patchelf              # lets the wheel's library find the libraries beside it

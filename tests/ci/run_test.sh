@@ -29,7 +29,7 @@ rm -rf "$keep"
 # The session gets the niceness of this script, but no Ctrl-C from the terminal.
 setsid env --default-signal=INT,QUIT \
   bash -c 'nice 2>/dev/null >/proc/$$/autogroup; exec "$@"' run_test "$@" &
-trap 'kill -KILL -- -$!; wait; exit 130' HUP INT TERM
+trap 'pkill -KILL --session $! || kill -KILL -- -$!; wait; exit 130' HUP INT TERM
 TIMEFORMAT=$'\nCPU seconds: %U + %S'
 time wait $!
 code=$?

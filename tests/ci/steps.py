@@ -51,7 +51,7 @@ def all_steps(release: bool) -> list[Step]:
         Step("instructions", "./dev instructions"),
         Step("bench-tests", "./dev test -L '^long-bench$'", "bench tests/bench :!bench/micro"),
         Step("microbenchmarks", "./dev build micro_benchmarks", "bench/micro"),
-        Step("last-release", "./dev last-release", "tests/last_release", "cmd_last_release"),
+        Step("last-release", "./dev last-release", release_only=True),
         Step("packages", "./dev package --try",
              "deploy/debian deploy/systemd deploy/Containerfile setup.py pyproject.toml "
              "tests/deploy/packages_test.py", "cmd_package"),

@@ -1,5 +1,6 @@
 """Reads differences.toml, and applies its entries to the release's tests and pages."""
 
+import re
 import tomllib
 from collections.abc import Callable
 from pathlib import Path
@@ -17,6 +18,8 @@ def parse(text: str) -> tuple[str, list[Difference]]:
     release, entries = content.pop("release", None), content.pop("difference", [])
     if content or not isinstance(release, str) or not isinstance(entries, list):
         raise ValueError("it must have a `release`, and otherwise only [[difference]] entries")
+    if not re.fullmatch("[0-9a-f]{7,}", release):
+        raise ValueError("`release` must be the hash of a commit")
     for number, entry in enumerate(entries, 1):
         texts = {name for name, value in entry.items() if isinstance(value, str) and value.strip()}
         if not set(entry) == texts == set(FIELDS):
@@ -33,7 +36,7 @@ def edited_files(entries: list[Difference], read: Callable[[str], str]) -> dict[
     for entry in entries:
         file, case = entry["file"], entry["case"]
         text = texts.get(file) or read(file)
-        if case not in text:
+        if not re.search(rf"(def |class |# ){re.escape(case)}[(:\n]", text):
             raise ValueError(f"{file} has no case or heading '{case}'")
         if (count := text.count(entry["old"])) != 1:
             raise ValueError(f"the old text of '{case}' occurs {count} times in {file}, not once")

@@ -12,26 +12,29 @@ ENTRY = {"file": "tests/a.py", "case": "test_put", "reason": "text for people",
 
 def edited(**changes):
     fields = "".join(f'{name} = "{text}"\n' for name, text in {**ENTRY, **changes}.items())
-    _, entries = differences.parse(f'release = "abc"\n[[difference]]\n{fields}')
-    return differences.edited_files(entries, {"tests/a.py": "test_put: too big"}.get)
+    _, entries = differences.parse(f'release = "abcdef0"\n[[difference]]\n{fields}')
+    return differences.edited_files(entries, {"tests/a.py": "def test_put(): too big"}.get)
 
 
 class Differences(unittest.TestCase):
     def test_an_entry_changes_only_its_own_text(self):
-        self.assertEqual(edited(), {"tests/a.py": "test_put: k is too large"})
+        self.assertEqual(edited(), {"tests/a.py": "def test_put(): k is too large"})
 
     def test_a_wrong_entry_is_refused(self):
         for changes, words in (({"reason": "new default"}, "breaks users' programs"),
                                ({"why": " "}, "exactly these texts"),
                                ({"skip": "yes"}, "exactly these texts"),
-                               ({"case": "test_get"}, "has no case"),
+                               ({"case": "test"}, "has no case"),
                                ({"old": "too small"}, "occurs 0 times"),
                                ({"old": "o"}, "occurs 2 times")):
             with self.subTest(changes), self.assertRaisesRegex(ValueError, words):
                 edited(**changes)
 
     def test_a_misspelled_table_is_refused(self):
-        self.assertRaises(ValueError, differences.parse, 'release = "abc"\n[[differences]]\n')
+        self.assertRaises(ValueError, differences.parse, 'release = "abcdef0"\n[[differences]]\n')
+
+    def test_the_release_must_not_move(self):
+        self.assertRaisesRegex(ValueError, "hash", differences.parse, 'release = "HEAD"')
 
     def test_the_list_applies_to_the_release(self):
         commit, entries = differences.parse(differences.FILE.read_text("utf-8"))

@@ -55,7 +55,7 @@ def name(path: Path) -> str:
 
 class ManualTest(unittest.TestCase):
     def assert_none(self, problems: list[str]) -> None:
-        self.assertFalse(bool(problems), "\n" + "\n".join(problems))
+        self.assertFalse(bool(problems), "\n".join(problems))
 
     def test_links_lead_to_a_file_and_a_heading(self):
         self.assert_none([f"{name(page)}: {name(path)}#{anchor}" for page in PAGES
