@@ -12,8 +12,9 @@ add_executable(holdfast-compat main.cc)
 holdfast_as_test(holdfast-compat holdfast_compat holdfast_source_path CLI11::CLI11)
 holdfast_link_first(holdfast-compat holdfast_optimized_templates)
 add_dependencies(holdfast-compat holdfastd)
-holdfast_add_test(holdfast_compat compat REAL_TIME holdfast-compat)
-holdfast_add_test(holdfast_compat_tls compat REAL_TIME holdfast-compat --tls)
+# One group at a time, because several would need more than the one core that a test gets.
+holdfast_add_test(holdfast_compat compat REAL_TIME holdfast-compat --parallel 1)
+holdfast_add_test(holdfast_compat_tls compat REAL_TIME holdfast-compat --parallel 1 --tls)
 # The cases expect the answers of etcd 3.4.23, and some earlier ones differ.
 execute_process(COMMAND ${HOLDFAST_TEST_ETCD} --version OUTPUT_VARIABLE etcd_says ERROR_QUIET)
 if(etcd_says MATCHES "etcd Version: ([0-9.]+)" AND CMAKE_MATCH_1 VERSION_LESS 3.4.23)
