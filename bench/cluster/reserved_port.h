@@ -1,7 +1,7 @@
 // Reserves a loopback port, so that no other test or benchmark on this machine takes it, even while
 // nothing listens on it. The port is below the kernel's ephemeral range for outgoing connections.
 // The lock is a socket in the abstract Unix namespace that is named after the port.
-// tests/peers/ports.py follows the same rules.
+// tests/harness/ports.py follows the same rules.
 #pragma once
 
 #include <utility>
