@@ -36,12 +36,7 @@ add_compile_options(-fno-plt -fno-semantic-interposition)
 # No program names a folder of the machine that built it.
 add_compile_options(-ffile-prefix-map=${PROJECT_SOURCE_DIR}=.)
 include(cmake/compile_jobs.cmake)
-# A second clone finds in the cache what the first has compiled.
-find_program(CCACHE ccache)
-if(CCACHE)
-  set(CMAKE_CXX_COMPILER_LAUNCHER env CCACHE_BASEDIR=${PROJECT_SOURCE_DIR} CCACHE_NOHASHDIR=1
-    CCACHE_DEPEND=1 CCACHE_PCH_EXTSUM=1 CCACHE_SLOPPINESS=pch_defines,time_macros ${CCACHE})
-endif()
+include(cmake/compiler_cache.cmake)
 
 # Another compiler finds other things to warn about, which must not stop a user's build.
 option(HOLDFAST_WERROR "Treat warnings as errors, as CI does" OFF)

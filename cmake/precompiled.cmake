@@ -28,6 +28,9 @@ function(holdfast_precompile name)
   file(CONFIGURE OUTPUT ${PROJECT_BINARY_DIR}/CMakeFiles/${name}.dir/cmake_pch.hxx.gch.sum
     CONTENT "${common_headers};${ARGN}")
   target_compile_options(${name} PRIVATE -fpch-deps)
+  # The output itself is not cached, because it holds absolute paths that -fpch-deps passes on. Once
+  # the clone that they name is removed, every build would compile every unit again.
+  set_property(TARGET ${name} PROPERTY CXX_COMPILER_LAUNCHER "")
 endfunction()
 
 holdfast_precompile(holdfast_precompiled)
