@@ -16,6 +16,3 @@ seeded_recovery_test(recovery_seeded_disks_test 1 lose_disk put_one_back replace
   restore_for_a_test restore_elsewhere)
 seeded_recovery_test(recovery_seeded_forces_test 2 force_standby force_laggard force_then_restore
   put_back_before_force old_members_reach_clients)
-
-# On a busy machine, a new member does not always defragment after its replay, as `Joiner` expects.
-set_tests_properties(recovery_second_store_test PROPERTIES RUN_SERIAL ON)

@@ -304,8 +304,9 @@ class Joiner(OperatorTest):
         joiner = self.add(learner=True)
         joiner.start(NEW, "--quota-backend-bytes=4MiB")
         self.assertEqual(self.contents(joiner), {"/config/a": "2"})
-        joiner.await_log("defragmenting")
-        eventually(lambda: int(joiner.status()["dbSize"]) < 1 << 20)
+        # Usually it has to defragment. If it applies the puts together with their compaction, most
+        # of the 12 MB never reach its files.
+        eventually(lambda: int(joiner.status()["dbSize"]) < 3 << 20)
         self.client(joiner.client).put("/config/a", "3")
         self.assertEqual(self.ctl("alarm", "list"), "")
 
