@@ -7,6 +7,7 @@ files_test.py BUILD_DIR [TEST...]     (built: holdfastd, holdfastctl)
 import base64
 import json
 import random
+import re
 
 from ctl.changes_base import Changes
 from ctl.shell import ANN, REFUSED, ROOT, UNAVAILABLE, USAGE, main
@@ -62,6 +63,26 @@ class Files(Changes):
                 self.assertNotIn(b"c2VjcmV0", value)
                 self.assertTrue(result["masked"])
         self.assertIn("c2VjcmV0", self.ctl("get /c/key"))
+
+    def test_each_form_of_a_private_key_is_hidden_and_nothing_else(self):
+        self.serve()
+
+        def block(label):
+            return b"-----BEGIN %s-----\n%s\n-----END %s-----\n" % (label, b"c2Vj" * 40, label)
+
+        key, public = block(b"ENCRYPTED PRIVATE KEY"), block(b"CERTIFICATE")
+        pgp = block(b"PGP PRIVATE KEY BLOCK")
+        cases = [(pgp + public, pgp.replace(b"c2Vj" * 40, b"*") + public),
+                 (key[:100], key[:38] + b"*"),
+                 (b'["%s", 1]' % key[:100], b'["%s*", 1]' % key[:38]),
+                 (b"key: %s\nport: 1" % base64.b64encode(key), b"key: *\nport: 1"),
+                 (base64.encodebytes(key) + b"port: 1", b"*\nport: 1")]
+        cases += [(text, text) for text in (base64.b64encode(public), b'"%s", 1' % key[:37],
+                                            b"-----BEGIN PRIVATE KEY", b"LS0tLS1CRUdJTi")]
+        self.tree("conf", {str(number): text for number, (text, _) in enumerate(cases)})
+        shown = [re.sub(rb"\(hidden \w+\)", b"*", base64.b64decode(one["after"]["value"]))
+                 for one in self.json("apply /c/ conf --dry-run")["differences"]]
+        self.assertEqual(shown, [expected for _, expected in cases])
 
     def test_what_was_confirmed_is_not_applied_over_a_newer_write(self):
         self.serve()

@@ -10,7 +10,7 @@
 
 namespace holdfast::ctl {
 
-// Returns `value` with its secrets replaced: bcrypt hashes, private keys in PEM, the JSON field
+// Returns `value` with its secrets replaced: bcrypt hashes, private key files, the JSON field
 // "private_key", and the digest in the record of an API key. Each placeholder includes a short
 // fingerprint, so that a change is still visible. `key` is the key that holds `value`, and serves
 // only to recognize the record of an API key.
