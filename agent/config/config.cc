@@ -189,23 +189,6 @@ absl::Status ParseListeners(const json* list, std::vector<ListenerConfig>* liste
   return absl::OkStatus();
 }
 
-// Returns true if the prefix is under /kv/ and can contain keys that Workers KV writes. Other
-// programs may use the rest of /kv/.
-bool IsWorkersKvPrefix(std::string_view prefix) {
-  if (prefix.starts_with(workers_kv::kDataPrefix)) {
-    // The prefix may end inside the id of a namespace.
-    std::string id(prefix.substr(workers_kv::kDataPrefix.size()));
-    id.resize(protocol::kIdDigits, '0');
-    return workers_kv::IsId(id);
-  }
-  const auto overlaps = [prefix](std::string_view own) {
-    return prefix.starts_with(own) || own.starts_with(prefix);
-  };
-  return prefix.starts_with(workers_kv::kRootPrefix) &&
-         (overlaps(workers_kv::kDataPrefix) || overlaps(workers_kv::kNamespacesPrefix) ||
-          overlaps(workers_kv::kTitlesPrefix));
-}
-
 PrefixConfig ParsePrefixConfig(ConfigFields& fields, const PrefixOptions& prefix,
                                const std::vector<PrefixConfig>& before) {
   PrefixConfig settings;
@@ -302,6 +285,20 @@ std::string DescribePrefix(const PrefixOptions& one, const PrefixConfig& setting
 }
 
 }  // namespace
+
+bool IsWorkersKvPrefix(std::string_view prefix) {
+  if (!prefix.starts_with(workers_kv::kRootPrefix)) return false;
+  for (const std::string_view own : {workers_kv::kDataPrefix, workers_kv::kNamespacesPrefix}) {
+    if (own.starts_with(prefix)) return true;
+    if (!prefix.starts_with(own)) continue;
+    // The prefix may end inside the id of a namespace.
+    std::string id(prefix.substr(own.size()));
+    id.resize(protocol::kIdDigits, '0');
+    return workers_kv::IsId(id);
+  }
+  return prefix.starts_with(workers_kv::kTitlesPrefix) ||
+         workers_kv::kTitlesPrefix.starts_with(prefix);
+}
 
 absl::StatusOr<Config> ParseConfig(std::string_view bytes, const std::string& name,
                                    std::optional<size_t> memory) {

@@ -73,6 +73,10 @@ struct PrefixConfig {
   bool validates() const { return !check.empty() || files.has_value(); }
 };
 
+// Returns true if the prefix is under /kv/ and can contain keys that Workers KV writes. Other
+// programs may use the rest of /kv/.
+bool IsWorkersKvPrefix(std::string_view prefix);
+
 struct Config {
   // The options of the agent's own client of the cluster. They have a disk_dir (the directory of
   // the disk cache) if one can be found, and exclude the check programs.

@@ -10,6 +10,7 @@
 #include <google/protobuf/descriptor.h>
 
 #include "absl/strings/ascii.h"
+#include "agent/config/config.h"
 #include "agent/serve/forward.h"
 #include "agent/serve/load.h"
 #include "agent/serve/mark_bad.h"
@@ -101,7 +102,8 @@ std::string Warnings(const AgentContext& agent) {
     text += fmt::format("warning: the mirror of {} is not served: {}\n", prefix, why);
   }
   const auto is_of_workers_kv = [](const auto& mirror) {
-    return mirror->prefix().starts_with(workers_kv::kDataPrefix);
+    return mirror->prefix().starts_with(workers_kv::kDataPrefix) &&
+           IsWorkersKvPrefix(mirror->prefix());
   };
   for (const std::string_view names : {workers_kv::kNamespacesPrefix, workers_kv::kTitlesPrefix}) {
     const auto has_names = [&](const auto& mirror) { return names.starts_with(mirror->prefix()); };

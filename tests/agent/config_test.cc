@@ -45,7 +45,8 @@ TEST(AgentFile, OnlyThePrefixesOfWorkersKvHaveNoGuardsByDefault) {
                              "/kv/data/0a", "/kv/data/0123456789abcdef0123456789abcdef/user:"}) {
     EXPECT_EQ(guards_of(prefix), none) << prefix;
   }
-  for (const char* prefix : {"/", "/kv", "/kv/config/", "/kv/database/", "/kv/data/db/"})
+  for (const char* prefix :
+       {"/", "/kv", "/kv/config/", "/kv/database/", "/kv/data/db/", "/kv/ns/team/"})
     EXPECT_EQ(guards_of(prefix), std::pair(0.3, 2.0)) << prefix;
 }
 

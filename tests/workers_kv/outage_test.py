@@ -147,6 +147,13 @@ class Outages(KvTest):
         eventually(lambda: kv.get("goes").status == 404)
         self.assertEqual(kv.get("stays").status, 200)
 
+    def test_ordinary_keys_under_the_data_prefix_cause_no_warning(self):
+        self.start_store()
+        agent = self.agent(prefix("/kv/data/app/"))
+        readiness = fetch(agent.address, "/readyz")
+        self.assertEqual(readiness.status, 200)
+        self.assertNotIn("Workers KV", readiness.text)
+
     def test_a_policy_limits_the_age(self):
         self.start_store()
         kv = self.namespace()
