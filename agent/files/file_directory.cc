@@ -16,6 +16,7 @@
 #include <fmt/format.h>
 
 #include "base/file.h"
+#include "base/log.h"
 #include "base/user_text.h"
 
 namespace holdfast::agent {
@@ -257,7 +258,14 @@ void FileDirectory::RemoveOldVersions() const {
 
 void FileDirectory::RetireOldVersions() const {
   for (const std::string& name : UnusedNames()) {
-    if (!name.starts_with(kVersionStem) || !Retire(name)) Remove(PathOf(name));
+    if (name.starts_with(kVersionStem)) {
+      if (Retire(name)) continue;
+      LOG_INFO(
+          "removing the previous version {} early, because its mode or owner is outdated or its "
+          "files cannot be copied",
+          base::EscapeForMessage(PathOf(name)));
+    }
+    Remove(PathOf(name));
   }
 }
 
