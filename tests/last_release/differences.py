@@ -1,5 +1,6 @@
 """Reads differences.toml, and applies its entries to the release's tests and pages."""
 
+import ast
 import re
 import tomllib
 from collections.abc import Callable
@@ -30,15 +31,26 @@ def parse(text: str) -> tuple[str, list[Difference]]:
     return release, entries
 
 
+def text_of_case(file: str, text: str, case: str) -> str:
+    """Returns the functions, classes or sections that have this name."""
+    if file.endswith(".py"):
+        return "\n".join(ast.get_source_segment(text, node) or ""
+                         for node in ast.walk(ast.parse(text))
+                         if isinstance(node, (ast.FunctionDef, ast.ClassDef)) and node.name == case)
+    return "".join(re.findall(rf"(?ms)^#+ {re.escape(case)}\n.*?(?=^##+ |\Z)", text))
+
+
 def edited_files(entries: list[Difference], read: Callable[[str], str]) -> dict[str, str]:
     """Returns the new text of each file. `read` returns a file's text in the release."""
     texts: dict[str, str] = {}
     for entry in entries:
         file, case = entry["file"], entry["case"]
         text = texts.get(file) or read(file)
-        if not re.search(rf"(def |class |# ){re.escape(case)}[(:\n]", text):
+        if not (scope := text_of_case(file, text, case)):
             raise ValueError(f"{file} has no case or heading '{case}'")
         if (count := text.count(entry["old"])) != 1:
             raise ValueError(f"the old text of '{case}' occurs {count} times in {file}, not once")
+        if entry["old"] not in scope:
+            raise ValueError(f"the old text is in {file}, but outside '{case}'")
         texts[file] = text.replace(entry["old"], entry["new"])
     return texts

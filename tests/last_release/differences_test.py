@@ -8,23 +8,29 @@ from last_release import differences, prepare
 
 ENTRY = {"file": "tests/a.py", "case": "test_put", "reason": "text for people",
          "why": "The message names the key.", "old": "too big", "new": "k is too large"}
+FILES = {"tests/a.py": "def test_put(): 'too big'\ndef test_get(): pass",
+         "docs/a.md": "# Keys\n## Put\n# A comment\ntoo big\n## Get\n"}
 
 
 def edited(**changes):
     fields = "".join(f'{name} = "{text}"\n' for name, text in {**ENTRY, **changes}.items())
     _, entries = differences.parse(f'release = "abcdef0"\n[[difference]]\n{fields}')
-    return differences.edited_files(entries, {"tests/a.py": "def test_put(): too big"}.get)
+    return differences.edited_files(entries, FILES.get)
 
 
 class Differences(unittest.TestCase):
     def test_an_entry_changes_only_its_own_text(self):
-        self.assertEqual(edited(), {"tests/a.py": "def test_put(): k is too large"})
+        for file, case in (("tests/a.py", "test_put"), ("docs/a.md", "Put")):
+            self.assertEqual(edited(file=file, case=case),
+                             {file: FILES[file].replace("too big", "k is too large")})
 
     def test_a_wrong_entry_is_refused(self):
         for changes, words in (({"reason": "new default"}, "breaks users' programs"),
                                ({"why": " "}, "exactly these texts"),
                                ({"skip": "yes"}, "exactly these texts"),
                                ({"case": "test"}, "has no case"),
+                               ({"case": "test_get"}, "outside 'test_get'"),
+                               ({"file": "docs/a.md", "case": "Keys"}, "outside 'Keys'"),
                                ({"old": "too small"}, "occurs 0 times"),
                                ({"old": "o"}, "occurs 2 times")):
             with self.subTest(changes), self.assertRaisesRegex(ValueError, words):
