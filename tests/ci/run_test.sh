@@ -27,9 +27,9 @@ rm -rf "$keep"
 # With its autogroup feature, Linux divides the CPU between sessions before it divides it between
 # threads. In a session of its own, a test is then not starved by another that has many threads.
 # The session gets the niceness of this script, but no Ctrl-C from the terminal.
+trap 'pkill -KILL --session $! || kill -KILL -- -$!; wait; exit 130' HUP INT TERM
 setsid env --default-signal=INT,QUIT \
   bash -c 'nice 2>/dev/null >/proc/$$/autogroup; exec "$@"' run_test "$@" &
-trap 'pkill -KILL --session $! || kill -KILL -- -$!; wait; exit 130' HUP INT TERM
 TIMEFORMAT=$'\nCPU seconds: %U + %S'
 time wait $!
 code=$?

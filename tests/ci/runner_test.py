@@ -1,6 +1,8 @@
 #!/usr/bin/env python3
 """Runs a few scripts through ctest as the real tests are run, and checks the report."""
 
+import os
+import signal
 import subprocess
 import tempfile
 import unittest
@@ -49,6 +51,38 @@ class Runner(unittest.TestCase):
         results.record_weights([waits, self.results["fails"]], file)
         self.assertEqual([line.split() for line in file.read_text().splitlines()[1:]],
                          [["fails", "5", "50"], ["waits", "20", "10"]])
+
+
+class OneTest(unittest.TestCase):
+    def start(self, script, **variables):
+        self.folder = Path(self.enterContext(tempfile.TemporaryDirectory()))
+        return self.enterContext(subprocess.Popen(
+            ["nice", "-n", "1", Checkout().root / "tests/ci/run_test.sh", self.folder / "kept",
+             "bash", "-c", script], stdout=subprocess.PIPE, stderr=subprocess.DEVNULL, text=True,
+            env={"PATH": os.environ["PATH"], "TMPDIR": str(self.folder), **variables}))
+
+    def test_a_signal_ends_all_its_processes_and_removes_its_files(self):
+        test = self.start("set -m; sleep 600 & echo $TMPDIR; wait")
+        scratch = Path(test.stdout.readline().strip())
+        self.assertTrue(scratch.is_dir())
+        test.send_signal(signal.SIGTERM)
+        test.communicate(timeout=300)  # The pipe stays open while any of the processes lives.
+        self.assertEqual((test.returncode, scratch.exists()), (130, False))
+
+    def test_its_data_is_in_memory_unless_it_asks_for_the_disk(self):
+        on_disk = self.start("dirname $TMPDIR", TEST_ON_DISK="1").stdout.read()
+        self.assertEqual(on_disk, f"{self.folder}\n")
+        memory = os.statvfs("/dev/shm")
+        if memory.f_flag & os.ST_NOEXEC or memory.f_bavail * memory.f_frsize < 5 << 30:
+            self.skipTest("/dev/shm is small or cannot hold programs")
+        self.assertEqual(self.start("dirname $TMPDIR").stdout.read(), "/dev/shm\n")
+
+    @unittest.skipUnless(os.path.exists("/proc/self/autogroup") and os.geteuid() == 0,
+                         "it needs autogroup, and root to change that at any time")
+    def test_it_has_its_own_share_of_the_cpu(self):
+        group, _, niceness = self.start("cat /proc/self/autogroup").stdout.read().split()
+        self.assertNotEqual(group, Path("/proc/self/autogroup").read_text().partition(" ")[0])
+        self.assertEqual(int(niceness), min(19, os.nice(0) + 1))
 
 
 if __name__ == "__main__":
