@@ -9,7 +9,7 @@ from last_release import differences, prepare
 ENTRY = {"file": "tests/a.py", "case": "test_put", "reason": "text for people",
          "why": "The message names the key.", "old": "too big", "new": "k is too large"}
 FILES = {"tests/a.py": "def test_put(): 'too big'\ndef test_get(): pass",
-         "docs/a.md": "# Keys\n## Put\n# A comment\ntoo big\n## Get\n"}
+         "README.md": "# Keys\n## Put\n# A comment\ntoo big\n## Get\n"}
 
 
 def edited(**changes):
@@ -20,7 +20,7 @@ def edited(**changes):
 
 class Differences(unittest.TestCase):
     def test_an_entry_changes_only_its_own_text(self):
-        for file, case in (("tests/a.py", "test_put"), ("docs/a.md", "Put")):
+        for file, case in (("tests/a.py", "test_put"), ("README.md", "Put")):
             self.assertEqual(edited(file=file, case=case),
                              {file: FILES[file].replace("too big", "k is too large")})
 
@@ -30,7 +30,7 @@ class Differences(unittest.TestCase):
                                ({"skip": "yes"}, "exactly these texts"),
                                ({"case": "test"}, "has no case"),
                                ({"case": "test_get"}, "outside 'test_get'"),
-                               ({"file": "docs/a.md", "case": "Keys"}, "outside 'Keys'"),
+                               ({"file": "README.md", "case": "Keys"}, "outside 'Keys'"),
                                ({"old": "too small"}, "occurs 0 times"),
                                ({"old": "o"}, "occurs 2 times")):
             with self.subTest(changes), self.assertRaisesRegex(ValueError, words):
