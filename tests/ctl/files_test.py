@@ -72,17 +72,26 @@ class Files(Changes):
 
         key, public = block(b"ENCRYPTED PRIVATE KEY"), block(b"CERTIFICATE")
         pgp = block(b"PGP PRIVATE KEY BLOCK")
+        begin, end = key.splitlines()[::2]
+        line = b"c2Vj" * 16
         cases = [(pgp + public, pgp.replace(b"c2Vj" * 40, b"*") + public),
-                 (key[:100], key[:38] + b"*"),
-                 (b'["%s", 1]' % key[:100], b'["%s*", 1]' % key[:38]),
-                 (b"key: %s\nport: 1" % base64.b64encode(key), b"key: *\nport: 1"),
-                 (base64.encodebytes(key) + b"port: 1", b"*\nport: 1")]
-        cases += [(text, text) for text in (base64.b64encode(public), b'"%s", 1' % key[:37],
-                                            b"-----BEGIN PRIVATE KEY", b"LS0tLS1CRUdJTi")]
-        self.tree("conf", {str(number): text for number, (text, _) in enumerate(cases)})
+                 (b"%s\r\n  %s\r\n  c2\r\nport: 1" % (begin, line), begin + b"\r\n  *\r\nport: 1"),
+                 (b'["%s", "%s", "c2"]' % (begin, line), b'["%s", "*"]' % begin),
+                 (b"%s\nc2==\n%s" % (line, end), b"*\n" + end)]
+        # The blank lines move the key through every position in a line of base64.
+        files = [b"\n" * count + key for count in range(57)]
+        for file in (*files, public + key, b'{"type": "account", "private_key": "abc"}'):
+            wrapped = base64.encodebytes(file).strip()
+            cases += [(b"KEY=%s\nPORT=1" % base64.b64encode(file), b"KEY=*\nPORT=1"),
+                      (wrapped + b"\nport: 1", b"*\nport: 1"),
+                      (b'"\\n%s"' % wrapped.replace(b"\n", b"\\n"), b'"\\n*"')]
+        cases += [(text, text) for text in (base64.encodebytes(public), begin[:-5],
+                                            b"# It starts with %s\nadmin: true" % begin)]
+        texts = {f"{number:03}": text for number, (text, _) in enumerate(cases)}
+        self.tree("conf", {**texts, "private_key": b"abc"})
         shown = [re.sub(rb"\(hidden \w+\)", b"*", base64.b64decode(one["after"]["value"]))
                  for one in self.json("apply /c/ conf --dry-run")["differences"]]
-        self.assertEqual(shown, [expected for _, expected in cases])
+        self.assertEqual(shown, [expected for _, expected in cases] + [b"*"])
 
     def test_what_was_confirmed_is_not_applied_over_a_newer_write(self):
         self.serve()

@@ -13,6 +13,8 @@ namespace {
 constexpr size_t kFingerprintBytes = 4;
 constexpr size_t kNoSecret = std::string_view::npos;
 constexpr std::string_view kDashes = "-----";
+constexpr std::string_view kBegin = "-----BEGIN";
+constexpr std::string_view kEnd = "-----END";
 
 // The offsets of a secret from the start of the text. `begin` is kNoSecret if there is none.
 struct SecretSpan {
@@ -34,44 +36,21 @@ SecretSpan BcryptHashAt(std::string_view text) {
   return end >= kHeadLetters + kSaltAndHashLetters ? SecretSpan{0, end} : SecretSpan();
 }
 
-// Returns the end of the BEGIN line of a private key in PEM or PGP format, or kNoSecret.
-size_t KeyHeaderEnd(std::string_view text) {
-  constexpr std::string_view kBegin = "-----BEGIN ";
-  if (!text.starts_with(kBegin)) return kNoSecret;
-  const size_t end = text.find(kDashes, kBegin.size());
+// `marker` is kBegin or kEnd. If the text starts with that line of a private key in PEM or PGP
+// format, this returns the line's length, and otherwise kNoSecret.
+size_t KeyMarkerAt(std::string_view text, std::string_view marker) {
+  if (!text.starts_with(marker)) return kNoSecret;
+  const size_t end = text.find(kDashes, marker.size());
   const std::string_view label = text.substr(0, end);
   const bool is_key = label.ends_with("PRIVATE KEY") || label.ends_with("PRIVATE KEY BLOCK");
   return is_key && end != text.npos ? end + kDashes.size() : kNoSecret;
 }
 
 SecretSpan PemKeyAt(std::string_view text) {
-  const size_t body = text.find_first_not_of("\r\n ", KeyHeaderEnd(text));
-  if (body == text.npos) return {};
-  size_t end = std::min(text.find(kDashes, body), text.size());
-  // A key without its END line ends with the string that it is in.
-  if (!text.substr(end).starts_with("-----END")) {
-    end = std::min(end, text.substr(0, end).find_first_of("\"'", body));
-  }
-  return body < end ? SecretSpan{body, text.find_last_not_of("\r\n ", end - 1) + 1} : SecretSpan();
-}
-
-// Finds a key file in base64, as in a kubeconfig or a Kubernetes secret.
-SecretSpan EncodedKeyAt(std::string_view text) {
-  constexpr size_t kLineLettersMin = 60;  // Encoders wrap lines at 60, 64 or 76 letters.
-  constexpr std::string_view kLetters =
-      "ABCDEFGHIJKLMNOPQRSTUVWXYZabcdefghijklmnopqrstuvwxyz0123456789+/=\\";
-  std::string header;
-  if (!text.starts_with("LS0tLS1CRUdJTi") ||  // "-----BEGIN"
-      !absl::Base64Unescape({text.data(), std::min(text.size(), kLineLettersMin)}, &header) ||
-      KeyHeaderEnd(header) == kNoSecret) {
-    return {};
-  }
-  constexpr size_t kLineLettersMax = 76;
-  for (size_t line = 0;;) {
-    const size_t end = std::min(text.find_first_not_of(kLetters, line), text.size());
-    if (end - line < kLineLettersMin || end - line > kLineLettersMax) return {0, end};
-    line = std::min(text.find_first_not_of("\r\n ", end), text.size());
-  }
+  const size_t body = text.find_first_not_of("\r\n ", KeyMarkerAt(text, kBegin));
+  const size_t end = std::min(text.find(kDashes, body), text.size());
+  if (body >= end || !text.substr(end).starts_with(kEnd)) return {};
+  return {body, text.find_last_not_of("\r\n ", end - 1) + 1};
 }
 
 SecretSpan FieldAt(std::string_view text, std::string_view quoted_name) {
@@ -88,17 +67,14 @@ std::string Hidden(std::string_view secret) {
   return "(hidden " + absl::BytesToHexString(hash.Finish().substr(0, kFingerprintBytes)) + ")";
 }
 
-}  // namespace
-
-std::string MaskSecrets(std::string_view key, std::string_view value) {
+std::string MaskPlainSecrets(std::string_view key, std::string_view value) {
   const bool api_key = key.find("/keys/") != key.npos && value.find("\"user\"") != value.npos;
   std::string masked;
-  for (size_t at = 0; (at = value.find_first_of("$-L\"")) != value.npos;) {
+  for (size_t at = 0; (at = value.find_first_of("$-\"")) != value.npos;) {
     masked += value.substr(0, at);
     value.remove_prefix(at);
     SecretSpan secret = BcryptHashAt(value);
     if (secret.begin == kNoSecret) secret = PemKeyAt(value);
-    if (secret.begin == kNoSecret) secret = EncodedKeyAt(value);
     if (secret.begin == kNoSecret) secret = FieldAt(value, "\"private_key\"");
     if (secret.begin == kNoSecret && api_key) secret = FieldAt(value, "\"sha256\"");
     if (secret.begin == kNoSecret) {
@@ -111,6 +87,92 @@ std::string MaskSecrets(std::string_view key, std::string_view value) {
     value.remove_prefix(secret.end);
   }
   return masked.append(value);
+}
+
+// Skips what separates the lines of a key: in a file, in a JSON string or in a list of strings.
+std::string_view AfterLineBreak(std::string_view text) {
+  for (;; text.remove_prefix(2)) {
+    text.remove_prefix(std::min(text.find_first_not_of(" \t\r\n\"',"), text.size()));
+    if (!text.starts_with("\\n") && !text.starts_with("\\r")) return text;
+  }
+}
+
+struct Base64 {
+  std::string letters;  // Without line breaks, escapes and padding.
+  size_t length = 0;    // In the text.
+};
+
+Base64 Base64LineAt(std::string_view text) {
+  Base64 line;
+  for (; line.length < text.size(); ++line.length) {
+    if (text.substr(line.length).starts_with("\\/")) continue;
+    const char c = text[line.length];
+    if (!absl::ascii_isalnum(static_cast<unsigned char>(c)) && c != '+' && c != '/') break;
+    line.letters += c;
+  }
+  line.length = std::min(text.find_first_not_of('=', line.length), text.size());
+  return line;
+}
+
+// Reads base64 that may be wrapped, which encoders do after 60 to 76 letters.
+Base64 Base64At(std::string_view text) {
+  constexpr size_t kWidthMin = 60;
+  constexpr size_t kWidthMax = 76;
+  Base64 whole = Base64LineAt(text);
+  const size_t width = whole.letters.size();
+  for (bool full = width >= kWidthMin && width <= kWidthMax; full;) {
+    const std::string_view rest = AfterLineBreak(text.substr(whole.length));
+    const Base64 line = Base64LineAt(rest);
+    // A short word with more text after it is the name of the next setting.
+    const size_t next = rest.find_first_not_of(' ', line.length);
+    const bool is_alone =
+        next == rest.npos || std::string_view("\r\n\"'\\-").find(rest[next]) != rest.npos;
+    full = line.letters.size() == width;
+    if (line.length == 0 || line.letters.size() > width || (!full && !is_alone)) break;
+    whole.letters += line.letters;
+    whole.length = text.size() - rest.size() + line.length;
+  }
+  return whole;
+}
+
+bool EncodesSecret(std::string letters) {
+  if (letters.size() % 4 == 1) letters.pop_back();  // It was truncated.
+  std::string decoded;
+  return absl::Base64Unescape(letters, &decoded) &&
+         (decoded.find("PRIVATE KEY") != decoded.npos || MaskPlainSecrets("", decoded) != decoded);
+}
+
+// Hides base64 that encodes a secret, as in a kubeconfig, and the body of a private key that has
+// lost its first or last line.
+std::string MaskBase64(std::string_view value) {
+  constexpr size_t kSecretLettersMin = 40;
+  std::string masked;
+  for (bool after_begin = false; !value.empty();) {
+    if (value.starts_with(kBegin) || value.starts_with(kEnd)) {
+      after_begin = KeyMarkerAt(value, kBegin) != kNoSecret;
+    }
+    const Base64 found = Base64At(value);
+    const std::string_view part =
+        value.substr(0, std::max<size_t>(found.length, value.starts_with("\\n") ? 2 : 1));
+    value.remove_prefix(part.size());
+    if (found.letters.size() >= kSecretLettersMin &&
+        (std::exchange(after_begin, false) || EncodesSecret(found.letters) ||
+         KeyMarkerAt(AfterLineBreak(value), kEnd) != kNoSecret)) {
+      masked += Hidden(part);
+    } else {
+      masked += part;
+    }
+  }
+  return masked;
+}
+
+}  // namespace
+
+std::string MaskSecrets(std::string_view key, std::string_view value) {
+  // `apply` makes a key of each field of its source.
+  if (key.substr(key.find_last_of("/.") + 1) == "private_key" && !value.empty())
+    return Hidden(value);
+  return MaskBase64(MaskPlainSecrets(key, value));
 }
 
 bool MaskSecrets(google::protobuf::RepeatedPtrField<v1::Difference>* differences) {

@@ -10,10 +10,10 @@
 
 namespace holdfast::ctl {
 
-// Returns `value` with its secrets replaced: bcrypt hashes, private key files, the JSON field
-// "private_key", and the digest in the record of an API key. Each placeholder includes a short
-// fingerprint, so that a change is still visible. `key` is the key that holds `value`, and serves
-// only to recognize the record of an API key.
+// Returns `value` with its secrets replaced: bcrypt hashes, private keys in PEM or PGP format, the
+// field "private_key", base64 of any of these, and the digest in the record of an API key. Each
+// placeholder includes a short fingerprint, so that a change is still visible. `key` is the key
+// that holds `value`.
 std::string MaskSecrets(std::string_view key, std::string_view value);
 
 // Masks the values of each difference. Returns whether there was anything to mask.
