@@ -22,6 +22,7 @@ namespace {
 constexpr absl::Duration kRoundPause = absl::Milliseconds(2);
 constexpr int kReconnectMs = 20;  // soon, so that the client's backoff does not count as an outage
 constexpr int kReconnectMaxMs = 100;
+constexpr int kConnectTimeoutMs = 2000;  // gRPC calls this the minimum backoff.
 
 std::shared_ptr<grpc::Channel> OpenChannel(const std::string& endpoint) {
   grpc::ChannelArguments args;
@@ -29,7 +30,7 @@ std::shared_ptr<grpc::Channel> OpenChannel(const std::string& endpoint) {
   args.SetInt(GRPC_ARG_ENABLE_HTTP_PROXY, 0);
   args.SetInt(GRPC_ARG_INITIAL_RECONNECT_BACKOFF_MS, kReconnectMs);
   args.SetInt(GRPC_ARG_MAX_RECONNECT_BACKOFF_MS, kReconnectMaxMs);
-  args.SetInt(GRPC_ARG_MIN_RECONNECT_BACKOFF_MS, kReconnectMs);
+  args.SetInt(GRPC_ARG_MIN_RECONNECT_BACKOFF_MS, kConnectTimeoutMs);
   return ConnectChannel(endpoint, args);
 }
 

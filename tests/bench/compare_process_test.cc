@@ -12,6 +12,7 @@
 #include <string>
 
 #include "absl/strings/str_split.h"
+#include "bench/harness/drill_load.h"
 #include "bench/harness/options.h"
 #include "bench/harness/session.h"
 #include "bench/suites/compare.h"
@@ -78,6 +79,15 @@ TEST_F(CompareProcessTest, KillsTheLeaderOfThreeMembers) {
   const nlohmann::json row = nlohmann::json::parse(report->text)["goals"].back();
   EXPECT_EQ(row["name"], "failover");
   EXPECT_GT(row["etcd"]["median"], 100) << row.dump(2);  // etcd waits for its election timeout
+}
+
+TEST_F(CompareProcessTest, ASlowHandshakeDoesNotEndACallBeforeItsDeadline) {
+  auto cluster = StartLocal(Parsed("run --local-etcd 1 --workload put"), /*etcd=*/true, kGoOn);
+  ASSERT_TRUE(cluster.ok()) << cluster.status();
+  ASSERT_TRUE((*cluster)->Pause(0).ok());
+  EXPECT_THAT(AskStatus((*cluster)->endpoint(0), absl::Milliseconds(300)).status().ToString(),
+              HasSubstr("Deadline Exceeded"));
+  ASSERT_TRUE((*cluster)->Resume(0).ok());
 }
 
 TEST_F(CompareProcessTest, EveryWorkloadRunsByEitherApi) {
