@@ -14,6 +14,18 @@ from harness.waiting import PATIENCE, WaitTimeout, eventually
 
 PROGRAM = shutil.which("chromium")
 KEY_CODES = {"Tab": 9, "Enter": 13, "Escape": 27}
+# Responses and timers wait while `clicking` is pending. Otherwise a refresh could move an element
+# after its position was read, and the click would miss it.
+HOLD_DURING_CLICKS = """
+for (const [owner, name] of [[window, 'fetch'], [Response.prototype, 'text']]) {
+    const original = owner[name];
+    owner[name] = function(...args) { return original.apply(this, args).finally(() => window.clicking); };
+}
+for (const name of ['setTimeout', 'setInterval']) {
+    const original = window[name];
+    window[name] = (run, ms) => original(() => Promise.resolve(window.clicking).then(run), ms);
+}
+"""
 
 
 class Chromium:
@@ -70,6 +82,7 @@ class Tab:
         for domain in ("Page", "Runtime", "Log", "Network"):
             self.send(f"{domain}.enable")
         self.send("Emulation.setFocusEmulationEnabled", enabled=True)
+        self.send("Page.addScriptToEvaluateOnNewDocument", source=HOLD_DURING_CLICKS)
         self.resize(1200, 800)
 
     def close(self) -> None:
@@ -128,10 +141,12 @@ class Tab:
                 .find(node => node.textContent.trim() === {json.dumps(label)} && node.checkVisibility());
             node?.scrollIntoView({{block: 'center'}});
             const box = node?.getClientRects()[0];
+            if (box) window.clicking = new Promise(resolve => window.endClick = resolve);
             return box && {{x: box.x + box.width / 2, y: box.y + box.height / 2}};
         }})()"""), f"{label!r} in {within}")
         for kind in ("mousePressed", "mouseReleased"):
             self.send("Input.dispatchMouseEvent", type=kind, button="left", clickCount=count, **point)
+        self.js("window.endClick?.()")
 
     def press(self, key: str, **more) -> None:
         text = {"Enter": "\r", "Tab": "", "Escape": ""}.get(key, key)
