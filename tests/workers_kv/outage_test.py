@@ -41,6 +41,8 @@ class Outages(KvTest):
         check_reads(["k", "large", "session"])
         self.kill_store()
         agent.kill()
+        for saved in list(self.folder.rglob("agent.time")):  # An agent saves it every 30 seconds.
+            saved.unlink()
         clock = WallClock(self.folder / "agent.clock")
         agent.environment.update(clock.environment)
         agent.start()
