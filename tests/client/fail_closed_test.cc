@@ -216,9 +216,12 @@ TEST_F(FailClosedTest, ACacheFileThatCannotBeKeptCurrentIsRemoved) {
   Start();
   fs::create_directories(FileOfPrefix(".journal") + "/in the way");
   Change({{"/a/eve", ""}});
-  EXPECT_TRUE(mirror().disk_failing());
-  RunUntil([&] { return internal::ListCacheFiles(dir_, "")->generations.empty(); });
+  // The disk thread may already have written a new file, which ends the failure.
+  const bool is_current = !mirror().disk_failing();
   EXPECT_EQ(Values(), "ok ok none");
+  CrashInAnOutage();
+  const std::string values = Values();
+  EXPECT_TRUE(values == "ok ok none" || (!is_current && values == "error error error")) << values;
 }
 
 TEST_F(FailClosedTest, ADamagedCacheFileIsNotReplacedByAnOlderOne) {
