@@ -88,10 +88,10 @@ class Files(Changes):
         cases += [(text, text) for text in (base64.encodebytes(public), begin[:-5],
                                             b"# It starts with %s\nadmin: true" % begin)]
         texts = {f"{number:03}": text for number, (text, _) in enumerate(cases)}
-        self.tree("conf", {**texts, "private_key": b"abc"})
+        self.tree("conf", {**texts, "private_key": b"/etc/app/key.pem"})
         shown = [re.sub(rb"\(hidden \w+\)", b"*", base64.b64decode(one["after"]["value"]))
                  for one in self.json("apply /c/ conf --dry-run")["differences"]]
-        self.assertEqual(shown, [expected for _, expected in cases] + [b"*"])
+        self.assertEqual(shown, [expected for _, expected in cases] + [b"/etc/app/key.pem"])
 
     def test_what_was_confirmed_is_not_applied_over_a_newer_write(self):
         self.serve()

@@ -169,9 +169,6 @@ std::string MaskBase64(std::string_view value) {
 }  // namespace
 
 std::string MaskSecrets(std::string_view key, std::string_view value) {
-  // `apply` makes a key of each field of its source.
-  if (key.substr(key.find_last_of("/.") + 1) == "private_key" && !value.empty())
-    return Hidden(value);
   return MaskBase64(MaskPlainSecrets(key, value));
 }
 
