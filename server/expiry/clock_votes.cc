@@ -8,13 +8,7 @@ namespace holdfast::server {
 
 void ClockVotes::Record(NodeId member, absl::Time wall, absl::Duration uptime,
                         absl::Duration round_trip) {
-  const bool is_slow = round_trip > kRoundTripMax;
-  const auto known = readings_.find(member);
-  if (is_slow && known != readings_.end() && known->second.may_lag_by == absl::ZeroDuration() &&
-      uptime - round_trip - known->second.uptime <= kPromptReadingPreferredFor) {
-    return;
-  }
-  readings_[member] = {wall, uptime, is_slow ? round_trip : absl::ZeroDuration()};
+  readings_[member] = {wall, uptime, round_trip};
 }
 
 std::optional<ClusterTime> ClockVotes::TimeAt(absl::Duration uptime,
@@ -28,10 +22,10 @@ std::optional<ClusterTime> ClockVotes::TimeAt(absl::Duration uptime,
     std::vector<absl::Time> at_most;
     for (const NodeId id : *voters) {
       const auto found = readings_.find(id);
-      if (found == readings_.end() || uptime - found->second.uptime > kReadingLifetime) continue;
+      if (found == readings_.end()) continue;
       const Reading& reading = found->second;
       at_least.push_back(reading.wall + (uptime - reading.uptime));
-      at_most.push_back(at_least.back() + reading.may_lag_by);
+      at_most.push_back(at_least.back() + reading.round_trip);
     }
     const size_t majority = voters->size() / 2 + 1;
     if (at_least.size() < majority) return std::nullopt;
@@ -43,6 +37,36 @@ std::optional<ClusterTime> ClockVotes::TimeAt(absl::Duration uptime,
   }
   time.may_lag_by = latest_at_most - time.latest;
   return time;
+}
+
+void PolledTime::Update(const ClusterTime& result, absl::Duration uptime) {
+  if (uptime < polled_at_) return;
+  if (uptime >= newest_at_) {
+    newest_earliest_ = result.earliest;
+    newest_at_ = uptime;
+  }
+  const std::optional<ClusterTime> known = At(uptime);
+  if (known.has_value() && uptime - polled_at_ < kPreferredFor) {
+    const absl::Time known_end = known->latest + known->may_lag_by;
+    const absl::Time end = result.latest + result.may_lag_by;
+    const bool confirms =
+        result.earliest <= known_end + kTolerance && known->earliest <= end + kTolerance;
+    if (confirms && end - result.earliest > known_end - known->earliest + kTolerance) return;
+  }
+  result_ = result;
+  polled_at_ = uptime;
+}
+
+std::optional<ClusterTime> PolledTime::At(absl::Duration uptime) const {
+  const absl::Duration age = uptime - polled_at_;
+  if (age > kLifetime) return std::nullopt;
+  return ClusterTime{result_.earliest + age, result_.latest + age, result_.may_lag_by};
+}
+
+absl::Time PolledTime::DeletableAt(absl::Duration uptime) const {
+  const std::optional<ClusterTime> known = At(uptime);
+  if (!known.has_value()) return absl::InfinitePast();
+  return std::min(known->earliest, newest_earliest_ + (uptime - newest_at_));
 }
 
 }  // namespace holdfast::server

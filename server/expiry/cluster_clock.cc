@@ -2,6 +2,7 @@
 
 #include <algorithm>
 #include <mutex>
+#include <set>
 #include <string>
 #include <utility>
 #include <vector>
@@ -13,6 +14,8 @@ namespace holdfast::server {
 namespace {
 
 constexpr absl::Duration kClockTick = absl::Seconds(1);
+// A reply has the time rounded down to this unit.
+constexpr absl::Duration kReplyResolution = absl::Milliseconds(1);
 
 }  // namespace
 
@@ -20,12 +23,20 @@ struct ClusterClock::State {
   State(const base::Runtime* runtime, NodeId self) : runtime(runtime), self(self) {}
 
   absl::Duration UptimeNow() const { return absl::Nanoseconds(runtime->Sample().boot_ns); }
+  // The time of the boot by this member's wall clock, which changes when that clock is set.
+  absl::Time BootTime() const { return runtime->WallTime() - UptimeNow(); }
+  bool HasClockJumped(absl::Time boot_time) const {
+    return absl::AbsDuration(BootTime() - boot_time) > PolledTime::kTolerance;
+  }
 
   // REQUIRES: `mutex` is held.
   std::optional<ClusterTime> Now(const raft::Membership& voters) {
     const absl::Duration uptime = UptimeNow();
-    votes.Record(self, runtime->WallTime(), uptime);
-    return votes.TimeAt(uptime, voters);
+    if (voters.voters.size() == 1 && voters.IsVoter(self) && voters.voters_outgoing.empty()) {
+      const absl::Time wall = runtime->WallTime();
+      time.Update({wall, wall}, uptime);
+    }
+    return time.At(uptime);
   }
 
   // REQUIRES: `mutex` is held.
@@ -52,9 +63,11 @@ struct ClusterClock::State {
   const base::Runtime* const runtime;
   const NodeId self;
   std::mutex mutex;
-  ClockVotes votes;
+  PolledTime time;
+  std::set<NodeId> voters_of_time;
   std::shared_ptr<const raft::Membership> membership;  // The membership at the last poll.
   absl::Duration polled_at = -absl::InfiniteDuration();
+  absl::Time boot_time_at_poll;
   absl::Duration first_polled_at = absl::InfiniteDuration();
   std::vector<Done> waiting;
   bool stopped = false;
@@ -78,6 +91,13 @@ std::optional<ClusterTime> ClusterClock::Now() const {
   const std::lock_guard lock(state_->mutex);
   if (state_->membership == nullptr) return std::nullopt;
   return state_->Now(*state_->membership);
+}
+
+std::optional<absl::Time> ClusterClock::DeletableUntil() const {
+  if (!Now().has_value()) return std::nullopt;
+  const std::lock_guard lock(state_->mutex);
+  if (state_->HasClockJumped(state_->boot_time_at_poll)) return std::nullopt;
+  return state_->time.DeletableAt(state_->UptimeNow());
 }
 
 bool ClusterClock::IsSettled() const {
@@ -113,7 +133,8 @@ void ClusterClock::Tick() {
   if (membership == nullptr) return;
   std::unique_lock lock(state_->mutex);
   const bool due = state_->membership == nullptr || *state_->membership != *membership ||
-                   state_->UptimeNow() - state_->polled_at >= kPollInterval || !state_->IsCertain();
+                   state_->UptimeNow() - state_->polled_at >= kPollInterval ||
+                   !state_->IsCertain() || state_->HasClockJumped(state_->boot_time_at_poll);
   lock.unlock();
   if (due) PollVoters();
   state_->NotifyIfSettled();
@@ -126,17 +147,31 @@ void ClusterClock::PollVoters() {
     const std::lock_guard lock(state_->mutex);
     state_->membership = membership;
     state_->polled_at = state_->UptimeNow();
+    state_->boot_time_at_poll = state_->BootTime();
     state_->first_polled_at = std::min(state_->first_polled_at, state_->polled_at);
   }
+  const auto votes = std::make_shared<ClockVotes>();
+  const absl::Duration asked_at = state_->UptimeNow();
+  const absl::Time wall = member_.runtime->WallTime();
+  const absl::Duration read_at = state_->UptimeNow();
+  votes->Record(member_.ids.self, wall, read_at, read_at - asked_at);
   for (const NodeId id : member_.peers->Others()) {
     if (!membership->IsVoter(id)) continue;
-    const auto record = [state = state_, id, asked_at = state_->UptimeNow()](
-                            const absl::StatusOr<raft::v1::TimeReply>& reply) {
-      if (!reply.ok()) return;
+    const auto record = [state = state_, votes, membership, id, asked_at,
+                         boot_time =
+                             wall - read_at](const absl::StatusOr<raft::v1::TimeReply>& reply) {
+      if (!reply.ok() || state->HasClockJumped(boot_time)) return;
       {
         const std::lock_guard lock(state->mutex);
         const absl::Duration now = state->UptimeNow();
-        state->votes.Record(id, absl::FromUnixMillis(reply->unix_ms()), now, now - asked_at);
+        votes->Record(id, absl::FromUnixMillis(reply->unix_ms()), now,
+                      now - asked_at + kReplyResolution);
+        const std::optional<ClusterTime> result = votes->TimeAt(asked_at, *membership);
+        if (!result.has_value()) return;
+        // What other voters have agreed on must not settle a dispute between the present ones.
+        if (std::exchange(state->voters_of_time, membership->voters) != membership->voters)
+          state->time = {};
+        state->time.Update(*result, asked_at);
       }
       state->NotifyIfSettled();
     };

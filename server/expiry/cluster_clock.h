@@ -34,6 +34,8 @@ class ClusterClock {
 
   // Returns nullopt unless a majority of the voters has responded recently.
   std::optional<ClusterTime> Now() const;
+  // Returns the time up to which keys may be deleted, or nullopt if that is unknown.
+  std::optional<absl::Time> DeletableUntil() const;
   // Returns true once the clocks agree closely enough to compute a TTL, or once kPollTimeout has
   // passed since this member's first poll. Waiting any longer would not help.
   bool IsSettled() const;

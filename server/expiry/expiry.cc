@@ -132,9 +132,9 @@ void Expiry::Open(const Caller& caller, const etcdserverpb::PutRequest* put,
 bool Expiry::DeleteExpiredKeys() {
   if (!member_.machine->has_attributes() || member_.node->status().role != raft::Role::kLeader)
     return false;
-  const std::optional<ClusterTime> now = clock_.Now();
+  const std::optional<absl::Time> now = clock_.DeletableUntil();
   if (!now.has_value()) return false;
-  const int64_t until = absl::ToUnixSeconds(now->earliest);
+  const int64_t until = absl::ToUnixSeconds(*now);
   if (!member_.machine->store()->expiry().MayBeDue(until)) return false;
   command::v1::Note note;
   note.set_kind(command::v1::Note::EXPIRY);

@@ -1,6 +1,7 @@
 // Tests the cluster time, by which keys expire and from which TTLs count (Expiry E3).
 #include <gtest/gtest.h>
 
+#include <algorithm>
 #include <map>
 
 #include "protocol/key_attributes.h"
@@ -36,6 +37,16 @@ std::pair<int64_t, int64_t> ErrorsOf(const std::optional<ClusterTime>& time) {
 }
 using ClockErrors = std::pair<int64_t, int64_t>;
 
+// Polls three voters at `second`, and returns the errors of the resulting time.
+ClockErrors ErrorsAfterPoll(PolledTime& time, int64_t second,
+                            const std::map<uint64_t, int64_t>& ahead) {
+  const absl::Duration uptime = absl::Seconds(second);
+  if (const auto result = TimeOfClocks(ahead, VotersOf({1, 2, 3}), uptime))
+    time.Update(*result, uptime);
+  const auto [earliest, latest] = ErrorsOf(time.At(uptime));
+  return {earliest - second, latest - second};
+}
+
 TEST(ClusterTimeTest, AMinorityOfWrongClocksDoesNotMoveIt) {
   EXPECT_EQ(ErrorsOf(TimeOfClocks({{1, kOneYear}, {2, 0}, {3, 0}}, VotersOf({1, 2, 3}))),
             ClockErrors(0, 0));
@@ -57,7 +68,52 @@ TEST(ClusterTimeTest, LearnersAndOldReadingsDoNotCount) {
   EXPECT_FALSE(TimeOfClocks({{1, 0}, {4, 0}}, VotersOf({1, 2, 3})).has_value());
   EXPECT_EQ(ErrorsOf(TimeOfClocks({{1, 0}, {2, 0}}, VotersOf({1, 2, 3}), absl::Seconds(7))),
             ClockErrors(7, 7));
-  EXPECT_FALSE(TimeOfClocks({{1, 0}, {2, 0}}, VotersOf({1, 2, 3}), absl::Hours(2)).has_value());
+  PolledTime time;
+  EXPECT_FALSE(time.At(absl::ZeroDuration()).has_value());
+  EXPECT_EQ(ErrorsAfterPoll(time, 0, {{1, 0}, {2, 0}}), ClockErrors(0, 0));
+  EXPECT_EQ(ErrorsAfterPoll(time, 3000, {{1, kOneYear}}), ClockErrors(0, 0));
+  EXPECT_FALSE(time.At(absl::Hours(2)).has_value());
+}
+
+TEST(ClusterTimeTest, ClocksThatAreWrongOneAfterTheOtherAreNoMajority) {
+  for (const int64_t error : {kOneYear, -kOneYear}) {
+    PolledTime time;
+    EXPECT_EQ(ErrorsAfterPoll(time, 0, {{1, 0}, {2, 0}, {3, error}}), ClockErrors(0, 0));
+    EXPECT_EQ(ErrorsAfterPoll(time, 1, {{1, 0}, {2, error}}), ClockErrors(0, 0));
+    EXPECT_EQ(ErrorsAfterPoll(time, 3000, {{1, error}, {2, 0}}), ClockErrors(0, 0));
+    EXPECT_EQ(ErrorsAfterPoll(time, 3590, {{1, error}, {2, 0}}),
+              ClockErrors(std::min<int64_t>(error, 0), std::max<int64_t>(error, 0)));
+  }
+}
+
+TEST(ClusterTimeTest, AStoppedMemberHelpsToDeleteNothing) {
+  PolledTime time;
+  EXPECT_EQ(time.DeletableAt(absl::ZeroDuration()), absl::InfinitePast());
+  ErrorsAfterPoll(time, 0, {{1, 0}, {2, kOneYear}, {3, kOneYear}});
+  ErrorsAfterPoll(time, 10, {{1, 0}, {2, kOneYear}});
+  EXPECT_EQ(time.DeletableAt(absl::Seconds(12)), absl::FromUnixSeconds(kTrueTime + 12));
+}
+
+TEST(ClusterTimeTest, ALateReplyToAnEarlierPollIsIgnored) {
+  PolledTime time;
+  ErrorsAfterPoll(time, 2, {{1, 0}, {2, 0}});
+  EXPECT_EQ(ErrorsAfterPoll(time, 1, {{1, kOneYear}, {2, kOneYear}}), ClockErrors(0, 0));
+}
+
+TEST(ClusterTimeTest, NoRoundTripShortensATtl) {
+  const absl::Time asked = absl::FromUnixSeconds(kTrueTime) + absl::Milliseconds(999);
+  for (const int milliseconds : {2, 250, 499, 501, 2900}) {
+    const absl::Duration round_trip = absl::Milliseconds(milliseconds);
+    ClockVotes votes;
+    votes.Record(NodeId(1), asked, absl::ZeroDuration());
+    for (const NodeId peer : {NodeId(2), NodeId(3)})
+      votes.Record(peer, asked, round_trip, round_trip);
+    command::v1::Command command;
+    command.mutable_put()->set_holdfast_ttl(5);
+    ASSERT_TRUE(ResolveAttributes(votes.TimeAt(round_trip, VotersOf({1, 2, 3})), &command).ok());
+    EXPECT_GE(absl::FromUnixSeconds(command.put().holdfast_expires()),
+              asked + round_trip + absl::Seconds(5));
+  }
 }
 
 TEST(ClusterTimeTest, RepliesThatWaitedDuringAPauseDoNotShortenATtl) {
@@ -65,11 +121,14 @@ TEST(ClusterTimeTest, RepliesThatWaitedDuringAPauseDoNotShortenATtl) {
   for (const bool has_earlier_replies : {false, true}) {
     ClockVotes votes;
     for (const NodeId peer : {NodeId(2), NodeId(3)}) {
-      if (has_earlier_replies) votes.Record(peer, at(0), absl::ZeroDuration());
       votes.Record(peer, at(10), absl::Seconds(13), /*round_trip=*/absl::Seconds(3));
     }
     votes.Record(NodeId(1), at(13), absl::Seconds(13));
-    const std::optional<ClusterTime> now = votes.TimeAt(absl::Seconds(13), VotersOf({1, 2, 3}));
+    PolledTime time;
+    if (has_earlier_replies) time.Update({at(0), at(0)}, absl::ZeroDuration());
+    time.Update(votes.TimeAt(absl::Seconds(10), VotersOf({1, 2, 3})).value_or(ClusterTime()),
+                absl::Seconds(10));
+    const std::optional<ClusterTime> now = time.At(absl::Seconds(13));
     // The bounds must not be ahead, because they delete and hide keys.
     EXPECT_EQ(ErrorsOf(now), has_earlier_replies ? ClockErrors(13, 13) : ClockErrors(10, 10));
     command::v1::Command command;
@@ -80,10 +139,11 @@ TEST(ClusterTimeTest, RepliesThatWaitedDuringAPauseDoNotShortenATtl) {
 }
 
 TEST(ClusterTimeTest, OnASlowLinkAChangedClockIsStillNoticed) {
-  ClockVotes votes;
-  votes.Record(NodeId(2), absl::FromUnixSeconds(kTrueTime + kOneYear), absl::ZeroDuration());
-  votes.Record(NodeId(2), absl::FromUnixSeconds(kTrueTime), absl::Seconds(70), absl::Seconds(1));
-  EXPECT_EQ(ErrorsOf(votes.TimeAt(absl::Seconds(70), VotersOf({2}))), ClockErrors(0, 0));
+  PolledTime time;
+  ErrorsAfterPoll(time, 0, {{1, kOneYear}, {2, kOneYear}});
+  const absl::Time right = absl::FromUnixSeconds(kTrueTime);
+  time.Update({right, right, absl::Seconds(1)}, absl::Seconds(10));
+  EXPECT_EQ(ErrorsOf(time.At(absl::Seconds(10))), ClockErrors(0, 0));
 }
 
 TEST(ClusterTimeTest, AJointConfigurationNeedsBothMajorities) {
