@@ -7,6 +7,7 @@
 #include <utility>
 
 #include "agent/copy/local_read.h"
+#include "base/invariant.h"
 #include "base/strings.h"
 #include "client/mirror/override_layer.h"
 
@@ -20,6 +21,12 @@ size_t BytesOf(const mvccpb::Event& event) {
   return kEventOverheadBytes + event.kv().key().size() + event.kv().value().size() +
          event.prev_kv().key().size() + event.prev_kv().value().size() +
          event.kv().holdfast_metadata().size() + event.prev_kv().holdfast_metadata().size();
+}
+
+// Returns whether the events can follow the revision `last` in a watch.
+bool ContinuesAfter(int64_t last, const EventBuffer::Events& events) {
+  return events.empty() || (INVARIANT(RevisionOf(events.front()) > last) &&
+                            INVARIANT(std::ranges::is_sorted(events, {}, RevisionOf)));
 }
 
 }  // namespace
@@ -125,7 +132,7 @@ EventBuffer::Change EventBuffer::OnPublished(const MirrorSnapshot& records,
     batch = TakePending(now.revision);
   }
   if (gap || !batch.empty()) changed_at_ = gap ? now.revision : RevisionOf(batch.back());
-  gap = gap || override_changed;
+  gap = gap || override_changed || !ContinuesAfter(last_, batch);
   const bool must_withhold = !gap && !FillPrevKvs(batch, {records_, hidden_by_trial_});
   if (other_history) {
     withheld_through_ = 0;
@@ -194,6 +201,10 @@ void EventBuffer::ResetAt(int64_t revision) {
 }
 
 void EventBuffer::Trim() {
+  if (!INVARIANT(events_.empty() == (bytes_ == 0)) ||
+      !INVARIANT(events_.empty() || RevisionOf(events_.back()) <= last_)) {
+    ResetAt(last_);
+  }
   while (bytes_ > bytes_max_ && RevisionOf(events_.front()) < RevisionOf(events_.back())) {
     DropThrough(RevisionOf(events_.front()));
   }

@@ -3,6 +3,7 @@
 #include <algorithm>
 #include <utility>
 
+#include "base/invariant.h"
 #include "base/strings.h"
 #include "wire/etcd/etcd_errors.h"
 
@@ -286,7 +287,9 @@ void WatchHub::Stream::ServeNext() {
   ready_.pop_front();
   watch.ready.reset();
   const EventBuffer& buffer = watch.topic->buffer_;
-  if (watch.invalidated || (watch.behind && watch.next < buffer.first())) {
+  // A watch that is ahead of the buffer would be moved back, and get events twice.
+  if (watch.invalidated || (watch.behind && (watch.next < buffer.first() ||
+                                             !INVARIANT(watch.next <= buffer.last() + 1)))) {
     WatchResponse& end = Queue(watch, buffer.last());
     end.set_canceled(true);
     end.set_compact_revision(std::max(buffer.first(), buffer.InvalidatedThrough(watch.span) + 1));

@@ -2,8 +2,10 @@
 
 #include <fmt/format.h>
 
+#include <algorithm>
 #include <utility>
 
+#include "base/invariant.h"
 #include "base/log.h"
 #include "base/log_limit.h"
 #include "base/strings.h"
@@ -30,6 +32,23 @@ std::string LostPermissionText(const v1::Rollout& rollout) {
   return fmt::format("its proposer, {}, may no longer write its keys", rollout.proposer());
 }
 constexpr std::string_view kOutOfSpace = "the store is out of space";
+
+// A rollout only moves forward, and never forgets a mirror that it has chosen.
+bool IsValidUpdate(const v1::Rollout& rollout, const v1::Rollout& next) {
+  return INVARIANT(next.id() == rollout.id() && next.state() == rollout.state()) &&
+         INVARIANT(next.step() >= rollout.step()) &&
+         INVARIANT(next.step_first() <= next.chosen_size()) &&
+         INVARIANT(std::ranges::mismatch(rollout.chosen(), next.chosen()).in1 ==
+                   rollout.chosen().end());
+}
+
+bool IsValidDecision(const v1::Rollout& rollout, const RolloutDecision& decision) {
+  using enum RolloutDecision::Action;
+  if (decision.action == kWait) return true;
+  if (decision.action == kUpdate) return IsValidUpdate(rollout, decision.next);
+  const bool ends_trial = decision.action == kCommit || decision.action == kHalt;
+  return INVARIANT(rollout.state() == (ends_trial ? v1::Rollout::TRYING : v1::Rollout::WATCHING));
+}
 
 }  // namespace
 
@@ -136,6 +155,7 @@ absl::Status RolloutDriver::Drive(const StagedPrefix& staged) {
                                  .censuses = parts_.censuses->Poll(request, tracked.poll),
                                  .proposal_waits = staged.waiting.has_value()};
   const RolloutDecision decision = Decide(rollout, round, &tracked.memory);
+  if (!IsValidDecision(rollout, decision)) return base::ErrInvariant();
   return Execute(staged, decision, tracked.memory.credential_prefixes);
 }
 

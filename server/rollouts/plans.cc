@@ -6,6 +6,7 @@
 #include <optional>
 #include <utility>
 
+#include "base/invariant.h"
 #include "base/prefix_end.h"
 #include "base/user_text.h"
 #include "protocol/large_values.h"
@@ -98,6 +99,8 @@ RolloutPlan RolloutPlanner::Conclude(v1::Rollout record, v1::Rollout::State stat
 }
 
 absl::StatusOr<RolloutPlan> RolloutPlanner::Start(bool even_if_failed) const {
+  if (!INVARIANT(staged_.waiting.has_value() && staged_.in_progress() == nullptr))
+    return base::ErrInvariant();
   v1::Rollout record = staged_.waiting.value_or(v1::Rollout());
   const absl::StatusOr<ChangeSet> changes = ReadChangeSet(RangesOf(view_), record.id());
   if (!changes.ok()) return changes.status();
@@ -294,6 +297,14 @@ absl::StatusOr<RolloutPlan> RolloutPlanner::Commit(std::string_view push_reason,
   absl::Status keys = RolloutPlanner(view_, checked, incarnation_, now_ms_).CheckKeys();
   if (!keys.ok()) return keys;
   v1::Rollout record = *staged_.in_progress();
+  const auto is_staged = [&](const auto& change) {
+    return change.first.starts_with(staged_.rule.prefix());
+  };
+  if (!INVARIANT(record.state() == v1::Rollout::TRYING) ||
+      !INVARIANT(record.keys() == std::ssize(*staged_.changes)) ||
+      !INVARIANT(std::ranges::all_of(*staged_.changes, is_staged))) {
+    return base::ErrInvariant();
+  }
   record.set_state(v1::Rollout::WATCHING);
   record.set_changed_ms(now_ms_);
   record.set_caveat(std::string(caveat));
@@ -324,6 +335,10 @@ absl::StatusOr<RolloutPlan> RolloutPlanner::Revert(std::string_view why, ChangeF
     credential_prefixes.try_emplace(prefix);
   RememberFailure(*staged_.changes, &record, fault);
   const int64_t committed = record.committed_revision();
+  if (!INVARIANT(record.state() == v1::Rollout::WATCHING) ||
+      !INVARIANT(committed > record.base_revision())) {
+    return base::ErrInvariant();
+  }
   etcdserverpb::TxnRequest writes;
   int64_t kept = 0;
   int64_t credentials = 0;
