@@ -12,9 +12,11 @@
 #include <cstdarg>
 #include <cstdio>
 #include <cstring>
+#include <filesystem>
 #include <map>
 #include <memory>
 #include <string>
+#include <utility>
 #include <vector>
 
 #include "base/check.h"
@@ -26,6 +28,7 @@ namespace {
 constexpr uint64_t kDiskBytes = uint64_t{64} << 30;
 constexpr uint64_t kDiskBlockBytes = 4096;
 constexpr off_t kSectorBytes = 512;
+constexpr uint64_t kFailOneIn = 4;
 
 // The unsynced writes of one file, with the data that is needed to undo them.
 struct UnsyncedFile {
@@ -113,30 +116,54 @@ void UndoWrite(const UnsyncedFile& file, const UnsyncedFile::Write& write, off_t
   Real(SYS_ftruncate, file.fd, std::max(write.size_before, kept > 0 ? write.offset + kept : 0));
 }
 
+bool IsReadOnly() { return Simulating() && ThisProcess()->host->read_only; }
+
+void CountFreeBytes(Host* host) {
+  if (host->disk_bytes == 0) return;
+  host->free_bytes = host->disk_bytes;
+  for (const auto& entry : std::filesystem::recursive_directory_iterator(host->name)) {
+    if (entry.is_regular_file()) host->free_bytes -= std::min(host->free_bytes, entry.file_size());
+  }
+}
+
+// Returns false if the host's files cannot grow by so many bytes.
+bool TakeSpace(Host* host, off_t bytes) {
+  if (bytes <= 0) return true;
+  if (host->disk_bytes == 0) return host->free_bytes > 0;
+  if (std::cmp_less(host->free_bytes, bytes)) CountFreeBytes(host);
+  if (std::cmp_less(host->free_bytes, bytes)) return false;
+  host->free_bytes -= bytes;
+  return true;
+}
+
 int SyncFile(int fd) {
   const Host* const host = ThisProcess()->host;
   const uint64_t last_write = TheDisks().writes;
   const absl::Duration time = host->sync_time * (0.5 + static_cast<double>(Random() % 100) / 100);
   Sleep(std::max(time, host->disk_stalled_until - Now()));
+  if (host->fails_syncs && Random() % kFailOneIn == 0) return Fail(EIO);
   if (host->may_lose_power) MakeDurable(fd, last_write);
   return 0;
 }
 
 int Extend(int fd, off_t end) {
   if (StatusOf(fd).st_size >= end) return 0;
-  if (ThisProcess()->host->free_bytes == 0) return ENOSPC;
+  if (!TakeSpace(ThisProcess()->host, end - StatusOf(fd).st_size)) return ENOSPC;
   return Real(SYS_ftruncate, fd, end) == 0 ? 0 : errno;
 }
 
-// Redirects paths in /proc, whose real contents differ between runs.
+// Redirects paths in /proc and /sys/fs/cgroup, whose real contents differ between runs.
 std::string SimulatedPath(const char* path) {
   const std::string_view name = path;
+  if (Simulating() && name.starts_with("/sys/fs/cgroup/"))
+    return ThisProcess()->host->name + std::strrchr(path, '/');
   if (!Simulating() || !name.starts_with("/proc/") || name.starts_with("/proc/self/cwd/"))
     return path;
   return ThisProcess()->host->name + (name.ends_with("/boot_id") ? "/boot_id" : "/missing");
 }
 
 int OpenFile(int directory, const char* path, int flags, mode_t mode) {
+  if ((flags & O_ACCMODE) != O_RDONLY && IsReadOnly()) return Fail(EROFS);
   const int fd = Real(SYS_openat, directory, path, flags, mode);
   if (fd < 0 || !Simulating()) return fd;
   CHECK(fd < kFirstSimulatedFd);
@@ -147,9 +174,11 @@ int OpenFile(int directory, const char* path, int flags, mode_t mode) {
 }  // namespace
 
 long WriteToFile(int fd, const void* bytes, size_t size, off_t offset) {
-  const Host* const host = OwnerOf(fd) != nullptr ? OwnerOf(fd)->host : nullptr;
-  if (host != nullptr && host->free_bytes == 0 &&
-      (offset < 0 || offset + static_cast<off_t>(size) > StatusOf(fd).st_size)) {
+  Host* const host = OwnerOf(fd) != nullptr ? OwnerOf(fd)->host : nullptr;
+  if (host != nullptr && host->read_only) return Fail(EROFS);
+  if (host != nullptr && (host->free_bytes == 0 || host->disk_bytes != 0) &&
+      !TakeSpace(host,
+                 static_cast<off_t>(size) + (offset < 0 ? 0 : offset - StatusOf(fd).st_size))) {
     return Fail(ENOSPC);
   }
   if (host != nullptr && host->may_lose_power) RecordWrite(host, fd, size, offset);
@@ -239,11 +268,30 @@ int closedir(DIR* directory) {
   return original(directory);
 }
 
+int unlinkat(int directory, const char* path, int flags) noexcept {
+  return IsReadOnly() ? Fail(EROFS) : Real(SYS_unlinkat, directory, path, flags);
+}
+int unlink(const char* path) noexcept { return unlinkat(AT_FDCWD, path, 0); }
+int remove(const char* path) noexcept {
+  const int result = unlink(path);
+  return result != 0 && errno == EISDIR ? rmdir(path) : result;
+}
+int rename(const char* from, const char* to) noexcept {
+  return IsReadOnly() ? Fail(EROFS) : Real(SYS_rename, from, to);
+}
+
+ssize_t pread(int fd, void* into, size_t size, off_t offset) {
+  const Process* const owner = OwnerOf(fd);
+  if (owner != nullptr && owner->host->fails_reads && Random() % kFailOneIn == 0) return Fail(EIO);
+  return Real(SYS_pread64, fd, into, size, offset);
+}
+
 ssize_t pwrite(int fd, const void* bytes, size_t size, off_t offset) {
   return WriteToFile(fd, bytes, size, offset);
 }
 
 int ftruncate(int fd, off_t size) noexcept {
+  if (IsReadOnly()) return Fail(EROFS);
   if (UnsyncedFile* const file =
           OwnerOf(fd) != nullptr ? FindUnsynced(StatusOf(fd).st_ino) : nullptr) {
     std::erase_if(file->writes, [size](const auto& write) { return write.offset >= size; });
@@ -269,10 +317,12 @@ int fallocate(int fd, int mode, off_t offset, off_t length) {
 }
 
 int statvfs(const char*, struct statvfs* disk) noexcept {
+  Host* const host = ThisProcess()->host;
+  CountFreeBytes(host);
   *disk = {};
   disk->f_bsize = disk->f_frsize = kDiskBlockBytes;
-  disk->f_blocks = kDiskBytes / kDiskBlockBytes;
-  disk->f_bfree = disk->f_bavail = ThisProcess()->host->free_bytes / kDiskBlockBytes;
+  disk->f_blocks = (host->disk_bytes != 0 ? host->disk_bytes : kDiskBytes) / kDiskBlockBytes;
+  disk->f_bfree = disk->f_bavail = host->free_bytes / kDiskBlockBytes;
   return 0;
 }
 

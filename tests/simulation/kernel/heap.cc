@@ -24,8 +24,9 @@ constexpr size_t kSizeClasses = 160;
 
 struct alignas(16) BlockHeader {
   uint64_t block_bytes;
-  uint32_t size_class;
-  uint32_t offset;  // The offset of the caller's bytes in the block.
+  uint16_t size_class;
+  uint16_t measurement;  // The number of the Measurement that counts the block, or 0.
+  uint32_t offset;       // The offset of the caller's bytes in the block.
 };
 
 struct Heap {
@@ -35,6 +36,14 @@ struct Heap {
   std::array<char*, kSizeClasses> free_blocks = {};
 };
 constinit Heap heap;
+
+struct Measurement {
+  const Process* process = nullptr;
+  uint16_t number = 1;
+  uint64_t bytes = 0;
+  uint64_t peak = 0;
+};
+constinit Measurement measurement;
 
 void MapHeap(uintptr_t address, size_t bytes) {
   const long mapped =
@@ -49,10 +58,11 @@ void MapHeap(uintptr_t address, size_t bytes) {
 // two.
 BlockHeader ClassFor(size_t bytes) {
   const auto round_up = [bytes](size_t step) { return (bytes + step - 1) / step; };
-  if (bytes <= kSmallBlockMax) return {round_up(16) * 16, static_cast<uint32_t>(round_up(16)), 0};
+  if (bytes <= kSmallBlockMax)
+    return {round_up(16) * 16, static_cast<uint16_t>(round_up(16)), 0, 0};
   const size_t shift = std::bit_width(bytes - 1) - 3;
   const size_t steps = round_up(size_t{1} << shift);
-  return {steps << shift, static_cast<uint32_t>(shift * 4 + steps), 0};
+  return {steps << shift, static_cast<uint16_t>(shift * 4 + steps), 0, 0};
 }
 
 BlockHeader* HeaderOf(void* bytes) { return static_cast<BlockHeader*>(bytes) - 1; }
@@ -73,6 +83,11 @@ void* Allocate(size_t bytes, size_t alignment = sizeof(BlockHeader), bool zeroed
     heap.unused += header.block_bytes;
   }
   header.offset = alignment - (reinterpret_cast<uintptr_t>(block) & (alignment - 1));
+  if (measurement.process != nullptr && measurement.process == ThisProcess()) {
+    header.measurement = measurement.number;
+    measurement.bytes += header.block_bytes;
+    measurement.peak = std::max(measurement.peak, measurement.bytes);
+  }
   *HeaderOf(block + header.offset) = header;
   return block + header.offset;
 }
@@ -80,6 +95,7 @@ void* Allocate(size_t bytes, size_t alignment = sizeof(BlockHeader), bool zeroed
 void Release(void* bytes) {
   if (bytes < heap.begin || bytes >= heap.end) return;
   const BlockHeader header = *HeaderOf(bytes);
+  if (header.measurement == measurement.number) measurement.bytes -= header.block_bytes;
   char* const block = static_cast<char*>(bytes) - header.offset;
   std::memcpy(block, &heap.free_blocks[header.size_class], sizeof(block));
   heap.free_blocks[header.size_class] = block;
@@ -128,3 +144,11 @@ void* realloc(void* block, size_t bytes) noexcept {
 }  // extern "C"
 
 }  // namespace holdfast::simulation::kernel
+
+uint64_t holdfast::simulation::PeakAllocation(const Process* process,
+                                              const std::function<void()>& work) {
+  kernel::measurement = {process, static_cast<uint16_t>(kernel::measurement.number + 1)};
+  work();
+  kernel::measurement.process = nullptr;
+  return kernel::measurement.peak;
+}

@@ -77,6 +77,8 @@ void MixIntoDigest(uint64_t value);
 bool Wait(const void* key, Nanos deadline = kForever);
 // Wakes up to `threads` threads that wait for `key`, and returns how many it woke.
 int Wake(const void* key, int threads = std::numeric_limits<int>::max());
+// Occasionally lets other threads run, if the calling thread belongs to a member.
+void MaybePreempt();
 // Runs `event` at that time, during a switch between threads. The event must not wait.
 void ScheduleEvent(Nanos time, std::function<void()> event);
 

@@ -3,7 +3,7 @@
 //
 // The files of this directory define functions of the C library, such as pthread_create, epoll_wait
 // and fdatasync, so the code under test and its libraries run unchanged. One thread runs at a time.
-// Threads switch only when one waits, and the seed picks the next one.
+// Threads switch when one waits, and the seed picks the next one.
 #pragma once
 
 #include <cstdint>
@@ -36,8 +36,15 @@ struct Host {
   absl::Duration distance;
   absl::Duration sync_time;   // The average duration of a file sync.
   Moment disk_stalled_until;  // No sync completes before this time.
-  // The free space that its disk reports. Writes do not reduce it, and only 0 causes ENOSPC.
+  // The free space that its disk reports. Without `disk_bytes`, writes do not reduce it, and only 0
+  // causes ENOSPC.
   uint64_t free_bytes = uint64_t{50} << 30;
+  // If this is not 0, it is the size of the disk, which the host's files fill.
+  uint64_t disk_bytes = 0;
+  // While these are set, one in four reads or syncs fails with EIO.
+  bool fails_reads = false;
+  bool fails_syncs = false;
+  bool read_only = false;  // Whether writing, renaming and removing files fails with EROFS.
   // Whether unsynced writes are recorded, so that a power cut can lose them.
   bool may_lose_power = false;
 };
@@ -83,6 +90,11 @@ void Pause(Process* process);
 void Resume(Process* process);
 // `observe` is called at each switch of threads, with the process that runs next. It must not wait.
 void ObserveSwitches(void (*observe)(const Process*));
+// From now on, a member's thread that holds no lock may let others run before it takes one.
+void SwitchAtLocks();
+// Runs `work`, and returns the most bytes that `process` held at once of those that it allocated
+// meanwhile. Only one call may be in progress.
+uint64_t PeakAllocation(const Process* process, const std::function<void()>& work);
 // Starts a detached thread in the calling process.
 void Spawn(std::function<void()> body);
 
@@ -90,6 +102,8 @@ Moment Now();
 // Returns what a correct wall clock shows at that moment.
 absl::Time TrueTime(Moment moment);
 void Sleep(absl::Duration duration);
+// Advances all clocks at once, as if every process were paused for that time. It costs no CPU.
+void SkipTime(absl::Duration duration);
 
 // Cuts or restores the network in one direction. While it is cut, TCP keeps its packets and
 // retransmits them.

@@ -24,6 +24,10 @@ constexpr int kMutexKindMask = 3;
 enum LockState : int { kUnlocked, kLocked, kContended };
 enum OnceState : int { kNotRun, kRunning, kDone };
 
+constinit bool switches_at_locks = false;
+// Some locks are shared by all processes, so a thread must not be killed while it holds one.
+constinit thread_local int locks_held = 0;
+
 // gRPC has one set of threads for the whole real process. They must outlive every simulated
 // process.
 bool BelongsToGrpc(void* (*body)(void*)) {
@@ -97,10 +101,12 @@ int pthread_mutex_trylock(pthread_mutex_t* mutex) noexcept {
     return EBUSY;
   }
   ++state.__count;
+  if (switches_at_locks) ++locks_held;
   return 0;
 }
 
 int pthread_mutex_lock(pthread_mutex_t* mutex) noexcept {
+  if (switches_at_locks && locks_held == 0) MaybePreempt();
   while (pthread_mutex_trylock(mutex) != 0) {
     mutex->__data.__lock = kContended;
     Wait(mutex);
@@ -109,6 +115,7 @@ int pthread_mutex_lock(pthread_mutex_t* mutex) noexcept {
 }
 
 int pthread_mutex_unlock(pthread_mutex_t* mutex) noexcept {
+  if (switches_at_locks) --locks_held;
   if (--mutex->__data.__count > 0) return 0;
   if (mutex->__data.__lock == kContended) Wake(mutex);
   mutex->__data.__lock = kUnlocked;
@@ -191,3 +198,5 @@ long syscall(long number, ...) noexcept {
 }  // extern "C"
 
 }  // namespace holdfast::simulation::kernel
+
+void holdfast::simulation::SwitchAtLocks() { kernel::switches_at_locks = true; }

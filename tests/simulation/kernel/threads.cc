@@ -54,6 +54,8 @@ constexpr size_t kWaitLists = 4093;
 constexpr Nanos kSwitchTime = 2'000;
 constexpr Nanos kClockReadTime = 50;
 constexpr uint64_t kDelayOneIn = 16;
+constexpr uint64_t kPreemptOneIn = 16;
+constexpr uint64_t kPreemptNanosMax = 100'000;
 
 enum Stage : int { kCreated, kAsleep, kEnding };
 
@@ -182,7 +184,7 @@ SimulatedThread* PickThread() {
     SimulatedThread* const thread = s.ready.back();
     s.ready.pop_back();
     if (!thread->alive()) continue;
-    if (!thread->process->paused) return thread;
+    if (!thread->process->paused || thread->serves_others) return thread;
     s.paused.push_back(thread);
   }
 }
@@ -312,6 +314,12 @@ int Wake(const void* key, int threads) {
   return woken;
 }
 
+void MaybePreempt() {
+  const SimulatedThread* const self = scheduler->running;
+  if (self->stage == kAsleep && self->process->host->runs_member && Random() % kPreemptOneIn == 0)
+    Wait(&self->timer, Clock() + static_cast<Nanos>(Random() % kPreemptNanosMax));
+}
+
 void ScheduleEvent(Nanos time, std::function<void()> event) {
   scheduler->timers.push(
       {time, ++scheduler->timers_set, nullptr, new std::function<void()>(std::move(event))});
@@ -362,6 +370,7 @@ int ThreadNumber() {
 void SetServesOthers(bool serves) {
   scheduler->running->serves_others = serves;
   if (!scheduler->running->alive()) AbandonThread();
+  if (!serves && scheduler->running->process->paused) Wait(&serves, Clock());
 }
 
 void AbandonThread() {
@@ -389,6 +398,10 @@ Process* ThisProcess() {
 }
 
 void ObserveSwitches(void (*observe)(const Process*)) { kernel::scheduler->observe = observe; }
+
+void SkipTime(absl::Duration duration) {
+  kernel::scheduler->now += absl::ToInt64Nanoseconds(duration);
+}
 
 void Pause(Process* process) { process->paused = true; }
 
