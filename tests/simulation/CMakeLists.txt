@@ -13,11 +13,15 @@ target_link_libraries(holdfast_simulated_kernel PUBLIC holdfast_base holdfast_mv
 
 # Optimized like the code that it runs, unlike other tests.
 add_library(holdfast_simulated_world STATIC
-  access.cc agents.cc bulk.cc busy_mirror.cc callers.cc changes.cc cluster.cc data_checks.cc
-  data_clients.cc faults.cc guard_model.cc guards.cc guest.cc history_recorder.cc lifetimes.cc
-  plan.cc probes.cc recovery.cc report.cc rollout_checks.cc rollout_records.cc root_recovery.cc
-  runner.cc services.cc space.cc timeline.cc watchers.cc worker.cc world.cc write_sessions.cc)
-target_link_libraries(holdfast_simulated_world PUBLIC holdfast_agent holdfast_ctl holdfast_server)
+  access.cc agents.cc backups.cc bulk.cc busy_mirror.cc callers.cc changes.cc cluster.cc
+  commands.cc data_checks.cc data_clients.cc expected_violations.cc faults.cc fleet.cc
+  fleet_changes.cc fleet_plan.cc guard_model.cc guards.cc guest.cc history_recorder.cc judge.cc
+  lifetimes.cc logins.cc lone_member.cc outages.cc overload.cc plan.cc probes.cc recovery.cc
+  report.cc rollout_checks.cc rollout_records.cc root_recovery.cc runner.cc scenario.cc
+  scenario_runs.cc second_cluster.cc services.cc space.cc step_kinds.cc summary.cc timeline.cc
+  watchers.cc worker.cc world.cc write_sessions.cc)
+target_link_libraries(holdfast_simulated_world PUBLIC holdfast_agent holdfast_ctl holdfast_server
+  PRIVATE tomlplusplus::tomlplusplus)
 
 # The source is compiled apart from the program, because gRPC would use the unoptimized std::string
 # of a test's own source.
@@ -37,5 +41,7 @@ holdfast_simulated_program(holdfast-instructions instructions.cc EXCLUDE_FROM_AL
 
 holdfast_add_test(store_simulation_test simulation DETERMINISTIC
   holdfast-store-sim --first 1 --count 70 --replay-every 10)
+holdfast_add_test(store_scenarios_test simulation DETERMINISTIC
+  holdfast-store-sim --scenario ${CMAKE_CURRENT_SOURCE_DIR}/scenarios)
 holdfast_python_test(store_simulation_tool_test simulation DETERMINISTIC
   tool_test.py ${CMAKE_BINARY_DIR})

@@ -109,18 +109,17 @@ void ChangeAccessBehindMember(World& world, Dice dice) {
   if (!world.IsHealthy(Now(), Now()) || world.guest.allowed_since == kNever) return;
   const Periods::Scope fault(world.faults);
   BeginRevocation(world);
-  if (const auto status =
-          WriteAfterLateChange(world, {"user", "revoke-role", "guest", "reader"}, dice);
-      status.has_value() && status->ok()) {
-    ReportViolation("G6/revoked-user-writes", "right after the revocation, before {}",
-                    SecondsText(Now()));
-  }
-  if (const auto status =
-          WriteAfterLateChange(world, {"user", "grant-role", "guest", "reader"}, dice);
-      status.has_value() && absl::IsPermissionDenied(*status)) {
-    ReportViolation("G13/allowed-user-is-denied", "right after the grant, before {}",
-                    SecondsText(Now()));
-  }
+  constexpr std::string_view kDisturbed = "the command has failed, or met another fault";
+  const auto revoked =
+      WriteAfterLateChange(world, {"user", "revoke-role", "guest", "reader"}, dice);
+  Judge<"G6/revoked-user-writes">()
+      .Unless(!revoked.has_value(), kDisturbed)
+      .Expect(revoked != absl::OkStatus(), "right after the revocation");
+  const auto granted = WriteAfterLateChange(world, {"user", "grant-role", "guest", "reader"}, dice);
+  Judge<"G13/allowed-user-is-denied">()
+      .Unless(!granted.has_value(), kDisturbed)
+      .Expect(!absl::IsPermissionDenied(granted.value_or(absl::OkStatus())),
+              "right after the grant");
   GrantGuest(world);
 }
 
@@ -131,7 +130,8 @@ void RevokeGuestInOutage(World& world, Dice dice) {
   AwaitHealth(world);
   if (!world.IsHealthy(Now(), Now()) || world.cluster.Members().size() == 1) return;
   const Periods::Scope fault(world.faults);
-  const size_t disturbances = world.faults.count() + world.recoveries.count();
+  // The isolation below is one more fault.
+  const size_t disturbances = world.faults.count() + world.recoveries.count() + 1;
   const Moment began = Now();
   const bool was_allowed =
       world.guest.allowed_since < began - kHealingTime || world.guest.first_revoked_at == kNever;
@@ -143,10 +143,12 @@ void RevokeGuestInOutage(World& world, Dice dice) {
           dice.Seconds(15, 80));
   // The time of the outage must not count toward kForgetTime.
   Sleep(kForgetTime / 2);
-  if (was_allowed && world.guest.forgot_at > began &&
-      disturbances == world.faults.count() + world.recoveries.count())
-    ReportViolation("G5/mirror-forgets-without-cause", "at {}, in an outage",
-                    SecondsText(world.guest.forgot_at));
+  Judge<"G5/mirror-forgets-in-outage">()
+      .Unless(!was_allowed, "an earlier denial may still count")
+      .Unless(disturbances != world.faults.count() + world.recoveries.count(),
+              "another fault may hide the member that is cut off")
+      .Expect(world.guest.forgot_at <= began, "it forgot at {}",
+              SecondsText(world.guest.forgot_at));
   GrantGuest(world);
 }
 
@@ -154,7 +156,7 @@ void EndTokens(World& world, Dice dice) {
   const OperatorLock lock(world.granting);
   const Periods::Scope fault(world.faults);
   const Moment began = Now();
-  world.ends_tokens = true;
+  const Periods::Scope change(world.token_changes);
   if (!world.Run({"auth", "end-tokens", dice.Pick({"guest", "--all"})}).ok()) return;
   world.guest.tokens_ending_at = began;
   world.guest.tokens_ended_at = Now();
@@ -194,6 +196,7 @@ void ChangeCredential(World& world, Dice dice) {
   } else if (!dice.OneIn(8)) {
     world.Run({"put", key, world.NewValue("secret")});
   } else {
+    const Periods::Scope period(world.invalid_credentials);
     const std::string policy = fmt::format("{}policy", kCredentials);
     world.Run({"put", policy, world.NewValue("invalid")});
     Sleep(dice.Seconds(5, 30));

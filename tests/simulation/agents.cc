@@ -56,12 +56,14 @@ int RunAgent(World& world) {
 void StartAgent(World& world, Dice dice) {
   AgentMachine& machine = world.agent;
   machine.host = world.AddClientHost("agent", dice);
+  machine.host->may_lose_power = true;
   machine.guards_off = dice.OneIn(2);
   LogStory("starts the agent, with its guards for Workers KV {}",
            machine.guards_off ? "off" : "on");
   Spawn([&world, &machine] {
     for (;; Sleep(kAgentPoll)) {
-      if (machine.process != nullptr && machine.process->alive()) continue;
+      if (!machine.host->up || (machine.process != nullptr && machine.process->alive())) continue;
+      machine.started_at = Now();
       machine.asked_to_stop = false;
       machine.process = StartProcess(machine.host, "agent", [&world] { return RunAgent(world); });
     }
@@ -81,10 +83,10 @@ void RestartAgent(World& world, Dice dice) {
 
 void SettleAgent(World& world) {
   if (world.agent.host == nullptr) return;
-  const Process* const caller = StartProcess(world.agent.host, "last-reader", [&world] {
+  RunProcess(world.agent.host, [&world] {
     const Endpoint endpoint = OpenEndpoints(world, world.RootUser()).back();
     for (const char* range : {kData, kFreeConfig}) {
-      world.Await("G13/agent-stays-behind",
+      world.Await(Judge<"G13/agent-stays-behind">(),
                   fmt::format("a linearizable read of {} from the agent's mirror", range), [&] {
                     return ReadAndRecord(world, endpoint, range,
                                          RequestFor<etcdserverpb::RangeRequest>(range))
@@ -92,9 +94,7 @@ void SettleAgent(World& world) {
                            world.seen.reads.back().linearizable;
                   });
     }
-    return 0;
   });
-  while (caller->alive()) Sleep(kAgentPoll);
 }
 
 }  // namespace holdfast::simulation

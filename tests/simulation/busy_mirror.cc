@@ -47,16 +47,17 @@ void ReadBusily(World& world, Dice dice) {
   const auto client = Client::Open(options);
   if (!client.ok()) return;
   Mirror& mirror = *(*client)->mirror(kData);
+  const Moment opened_at = Now();
   const auto check = [&] {
     const Result<MirrorSnapshot> read = mirror.Snapshot();
-    if (!read.ok()) return;
+    if (!Judge<"G16/mirror-fails-read">().Expect(read.ok(), "{}", read.status().ToString())) return;
     ObservedRead& reading = RecordSnapshot(world, read->value, read->fresh.revision());
     if (read->fresh.proof() == Proof::kProven) reading.age = read->fresh.MaxAge();
-    if (reading.age > 2 * kFreshWithin && world.IsHealthy(Now() - kHealingTime, Now()) &&
-        Now() > kHealingTime && world.cluster.stores().size() == 1) {
-      ReportViolation("G13/mirror-falls-behind", "{} had data that was {} old at {}", reading.path,
-                      SecondsText(reading.age), SecondsText(Now()));
-    }
+    Judge<"G13/mirror-falls-behind">()
+        .Unless(!world.IsHealthy(Now() - kHealingTime, Now()), kDuringFault)
+        .Unless(Now() < opened_at + kFreshWithin, "it has just started")
+        .Unless(world.StoreOf(reading) == nullptr, kBetweenStores)
+        .Expect(reading.age <= 2 * kFreshWithin, "its data was {} old", SecondsText(reading.age));
   };
   absl::StatusOr<Live<int>> live = absl::NotFoundError("");
   for (; !world.settling; Sleep(dice.Seconds(0, 0.4))) {
@@ -64,8 +65,8 @@ void ReadBusily(World& world, Dice dice) {
     check();
     if (!live.ok() || !absl::IsNotFound(live->Get().status())) continue;
     kLiveKeyDeleted.Reach();
-    if (live->fresh().proof() == Proof::kProven)
-      ReportViolation("G4/deleted-value-has-an-age", "{} at {}", kLiveKey, SecondsText(Now()));
+    Judge<"G4/deleted-value-has-an-age">().Expect(live->fresh().proof() != Proof::kProven, "{}",
+                                                  kLiveKey);
   }
 }
 

@@ -147,7 +147,7 @@ void AwaitEndOfRollouts(World& world) {
   // than Await allows.
   for (const Moment until = Now() + 2 * kRecoveryTime; Now() < until && IsRolloutInProgress(world);)
     Sleep(absl::Seconds(1));
-  world.Await("G13/rollout-never-ends", "the end of all rollouts",
+  world.Await(Judge<"G13/rollout-never-ends">(), "the end of all rollouts",
               [&] { return !IsRolloutInProgress(world); });
 }
 
@@ -171,9 +171,7 @@ void SetUpConfiguration(World& world) {
   if (!world.settings.keeps_format) {
     world.Require("the rule", [&] { return world.Run(rule).ok(); });
     world.is_staged = true;
-  } else if (world.Run(rule).ok()) {
-    ReportViolation("G12/feature-is-used", "a rule was set");
-  } else {
+  } else if (Judge<"G12/feature-is-used">().Expect(!world.Run(rule).ok(), "a rule was set")) {
     kRuleRejected.Reach();
   }
 }
@@ -248,8 +246,9 @@ void DeleteEverything(World& world, Dice dice) {
   const OperatorLock lock(world.configuring);
   if (world.is_staged) {
     const std::string value = world.NewValue("unstaged");
-    if (world.Run({"put", AppKey(0), value}).ok() || world.Run({"del", AppKey(0)}).ok())
-      ReportViolation("G9/plain-write-passes", "{} was changed without a rollout", AppKey(0));
+    Judge<"G9/plain-write-passes">().Expect(
+        !world.Run({"put", AppKey(0), value}).ok() && !world.Run({"del", AppKey(0)}).ok(),
+        "{} was changed without a rollout", AppKey(0));
     return;
   }
   const Periods::Scope period(world.guarded);
@@ -287,24 +286,25 @@ void GrowAndApprove(World& world, Dice dice) {
   const bool is_approved =
       world.Run({"accept", dice.Pick({kConfig, "/config/large/", "/con"})}).ok();
   Sleep(kApprovalTime);
-  const bool is_undisturbed = world.IsHealthy(began, Now()) && world.cluster.stores().size() == 1 &&
-                              world.seen.harms.empty() && !world.overrides.Overlap(began, Now());
+  const Case approval = Judge<"G11/approval-is-ignored">()
+                            .Unless(!is_written || !is_approved, "a command has failed")
+                            .Unless(!world.IsHealthy(began, Now()), kDuringFault)
+                            .Unless(world.overrides.Overlap(began, Now()), "an override is active");
   for (const Service& service : world.services) {
+    if (service.kind != Service::Kind::kApplication || service.last_read == nullptr) continue;
     const bool has_failed =
         std::ranges::any_of(world.seen.incidents, [&](const Incident& incident) {
           return incident.service == service.host->name &&
                  (incident.kind != Incident::Kind::kRestart ||
                   incident.at > world.growth_approved_at);
         });
-    if (!is_written || !is_approved || !is_undisturbed || has_failed ||
-        service.kind != Service::Kind::kApplication)
-      continue;
-    if (service.last_read != nullptr && service.last_read->values.contains(kLargeKey)) {
+    if (approval
+            .Unless(has_failed || !world.seen.harms.empty(),
+                    "a validator or probation may hold the change")
+            .Unless(world.StoreOf(*service.last_read) == nullptr, kBetweenStores)
+            .Expect(service.last_read->values.contains(kLargeKey), "{} does not serve {}",
+                    service.host->name, kLargeKey))
       kGrowthApproved.Reach();
-    } else {
-      ReportViolation("G11/approval-is-ignored", "{} does not serve {} at {}", service.host->name,
-                      kLargeKey, SecondsText(Now()));
-    }
   }
   world.Require("the removal of the large value", [&] {
     return world.Run({"del", kLargeKey}).ok();
@@ -367,8 +367,9 @@ void SettleConfiguration(World& world) {
       return Write(world, {"put", key, good}, ChangeMode::kPush, {{key, good}}).exit_code == 0;
     });
   }
-  if (world.cluster.stores().size() > 1)
-    world.Require("an approval", [&] { return world.Run({"accept", "/"}).ok(); });
+  if (world.cluster.stores().size() == 1) return;
+  world.growth_approved_at = std::min(world.growth_approved_at, Now());
+  world.Require("an approval", [&] { return world.Run({"accept", "/"}).ok(); });
 }
 
 }  // namespace holdfast::simulation

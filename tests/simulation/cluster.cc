@@ -14,6 +14,7 @@
 #include "server/server.h"
 #include "tests/simulation/callers.h"
 #include "tests/simulation/history_recorder.h"
+#include "tests/simulation/judge.h"
 #include "tests/simulation/report.h"
 
 namespace holdfast::simulation {
@@ -105,6 +106,7 @@ Store* Cluster::AbandonStore(bool replaces) {
   const int rank = store().rank + (replaces ? 1 : 0);
   stores_.emplace_back().rank = rank;
   store().began_at = Now();
+  store().serves_since = kNever;
   store().number = static_cast<int>(stores_.size()) - 1;
   return &store();
 }
@@ -121,26 +123,42 @@ void Cluster::Disable(Member* member) {
   if (member->running()) Kill(member->process);
 }
 
-std::vector<std::string> Cluster::FlagsOf(const Member& member) const {
+void StartMemberProcess(Member* member, const Settings& settings, const std::string& directory,
+                        std::vector<std::string> flags) {
   // RocksDB remembers the paths that this real process has locked, even for a member that was
   // killed. So each start reaches the machine's directory through its own symbolic link.
-  const std::string link = fmt::format("{}-start{}", member.name(), launches_);
-  std::filesystem::create_directory_symlink(member.name(), link);
+  static int starts = 0;
+  const std::string link = fmt::format("{}-start{}", member->name(), ++starts);
+  std::filesystem::create_directory_symlink(member->name(), link);
+  flags.insert(
+      flags.end(),
+      {"--name=" + member->name(), fmt::format("--data-dir={}/{}", link, directory),
+       fmt::format("--listen-client-urls=http://10.0.0.{}:{}", member->host->number, kClientPort),
+       "--listen-peer-urls=" + member->PeerUrl(),
+       "--initial-advertise-peer-urls=" + member->PeerUrl(),
+       "--initial-cluster=" + member->initial_cluster, "--bcrypt-cost=4", "--session-ttl=1m",
+       "--cpu-scheduling=normal"});
+  if (settings.auth) flags.push_back(fmt::format("--root-password-file={}", kPasswordFile));
+  member->asked_to_stop = false;
+  member->stopping_since = kNever;
+  member->started_at = Now();
+  member->process = StartProcess(member->host, member->name(),
+                                 [member, flags] { return RunMember(flags, member); });
+}
+
+std::vector<std::string> Cluster::FlagsOf(const Member& member) const {
   std::vector<std::string> flags = {
-      "--name=" + member.name(), "--data-dir=" + link + "/data",
-      fmt::format("--listen-client-urls=http://10.0.0.{}:{}", member.host->number, kClientPort),
-      "--listen-peer-urls=" + member.PeerUrl(), "--initial-advertise-peer-urls=" + member.PeerUrl(),
-      "--initial-cluster=" + member.initial_cluster,
       member.joins ? "--initial-cluster-state=existing" : "--initial-cluster-state=new",
       fmt::format("--history-bytes={}", kHistoryLimitBytes),
       // The default would depend on the real machine.
-      member.host->number % 2 == 0 ? "--store-memory-bytes=16M" : "--store-memory-bytes=640M",
-      "--bcrypt-cost=4", "--session-ttl=1m", "--cpu-scheduling=normal"};
+      member.host->number % 2 == 0 ? "--store-memory-bytes=16M" : "--store-memory-bytes=640M"};
   const auto add_if = [&flags](bool wanted, const std::string& flag) {
     if (wanted) flags.push_back(flag);
   };
   add_if(member.forces_new_cluster, "--force-new-cluster=true");
-  add_if(settings_.auth, fmt::format("--root-password-file={}", kPasswordFile));
+  for (const char* limit : {"--cache-bytes=1M", "--mirror-loads=4", "--mirror-rate-bytes=1M",
+                            "--snapshot-rate-bytes=1M", "--watch-progress-notify-interval=1s"})
+    add_if(settings_.small_limits, limit);
   add_if(settings_.keeps_format && &member == &machines_.front(), "--store-format=2");
   add_if(settings_.small_log, "--snapshot-count=100");
   add_if(settings_.small_log, "--log-bytes=1M");
@@ -150,12 +168,8 @@ std::vector<std::string> Cluster::FlagsOf(const Member& member) const {
 }
 
 void Cluster::Launch(Member* member) {
-  ++launches_;
-  member->asked_to_stop = false;
-  member->stopping_since = kNever;
-  const Process* const process = member->process =
-      StartProcess(member->host, member->name(),
-                   [member, flags = FlagsOf(*member)] { return RunMember(flags, member); });
+  StartMemberProcess(member, settings_, "data", FlagsOf(*member));
+  const Process* const process = member->process;
   if (!member->is_recorded) return;
   StartProcess(observer_host_, "historian", [this, process, store = member->store] {
     RecordHistory(process, settings_.auth ? "root" : "", &store->timeline);
@@ -166,10 +180,11 @@ void Cluster::Launch(Member* member) {
 void Cluster::Supervise(Member* member, Dice dice) {
   while (true) {
     Sleep(dice.Seconds(0.2, 2));
-    if (member->running() && Now() - member->stopping_since > kStopTimeMax) {
-      ReportViolation("G13/member-hangs-in-stop",
-                      "{} began to stop at {}; --trace shows its stacks", member->name(),
-                      SecondsText(member->stopping_since));
+    if (member->stopping_since != kNever && member->enabled &&
+        !Judge<"G13/member-hangs-in-stop">().Expect(
+            !member->running() || Now() - member->stopping_since <= kStopTimeMax,
+            "{} began to stop at {}; --trace shows its stacks", member->name(),
+            SecondsText(member->stopping_since))) {
       PrintStacksAndStop(member->process);
       Kill(member->process, 0);
     }
@@ -179,18 +194,16 @@ void Cluster::Supervise(Member* member, Dice dice) {
     const bool is_current = member->in_cluster && member->store == &store();
     if (code != kKilled && !member->asked_to_stop)
       LogStory("{} has exited with code {}", member->name(), code);
-    if (code == 0 && !member->asked_to_stop) {
-      if (is_current)
-        ReportViolation("G8/newer-store-stops", "{} has stopped for good by {}", member->name(),
-                        SecondsText(Now()));
-      member->enabled = false;
-      continue;
+    const bool has_stopped = code == 0 && !member->asked_to_stop;
+    if (is_current) {
+      Judge<"G8/newer-store-stops">().Expect(!has_stopped, "{} has stopped for good",
+                                             member->name());
+      Judge<"G13/member-fails">()
+          .Unless(member->may_fail, "its disk was faulty, or it is joining")
+          .Expect(code != 1, "{} has exited with code 1", member->name());
     }
-    if (code == 1 && is_current && !member->may_fail) {
-      ReportViolation("G13/member-fails", "{} has exited with code 1 by {}", member->name(),
-                      SecondsText(Now()));
-    }
-    Launch(member);
+    member->enabled = !has_stopped;
+    if (member->enabled) Launch(member);
   }
 }
 

@@ -7,6 +7,7 @@
 #include <vector>
 
 #include "tests/simulation/kernel/kernel.h"
+#include "tests/simulation/periods.h"
 #include "tests/simulation/plan.h"
 #include "tests/simulation/timeline.h"
 
@@ -28,6 +29,8 @@ struct Store {
   // it.
   Moment abandoned_at = kNever;
   Moment began_at;
+  // From this time on it serves, and its timeline has all that it has inherited.
+  Moment serves_since = -kNever;
   // The times at which its last member was stopped. The timeline may lack the last revisions before
   // each of them.
   std::vector<Moment> stops;
@@ -59,6 +62,8 @@ struct Member {
   Moment stopping_since = kNever;  // When its latest process began an orderly stop.
   // The time since which it has been unable to reach any other member.
   Moment isolated_at = kNever;
+  Moment started_at;     // When its latest process began.
+  Periods local_faults;  // It is paused, its disk is faulty, or its connections are being reset.
 
   const std::string& name() const { return host->name; }
   bool running() const { return process != nullptr && process->alive(); }
@@ -67,6 +72,11 @@ struct Member {
   // Returns the address at which the calling process reaches the member's client port.
   std::string Address() const;
 };
+
+// Starts a process of `member` with these flags, and those that all members have. `directory` is
+// relative to its host's.
+void StartMemberProcess(Member* member, const Settings& settings, const std::string& directory,
+                        std::vector<std::string> flags);
 
 class Cluster {
  public:
@@ -106,7 +116,6 @@ class Cluster {
   Host* const observer_host_;
   std::deque<Member> machines_;
   std::deque<Store> stores_;
-  int launches_ = 0;
 };
 
 }  // namespace holdfast::simulation

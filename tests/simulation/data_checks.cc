@@ -8,6 +8,7 @@
 #include <set>
 #include <tuple>
 
+#include "tests/simulation/data_clients.h"
 #include "tests/simulation/steps.h"
 #include "tests/simulation/world.h"
 
@@ -20,7 +21,6 @@ constexpr absl::Duration kUnseenTime = absl::Seconds(5);
 constexpr absl::Duration kUnseenTimeWithFaults = absl::Seconds(60);
 // A mirror may keep serving a revision that is at most this far beyond the timeline.
 constexpr int64_t kUnseenRevisionsMax = 3;
-constexpr absl::Duration kWatchLag = absl::Seconds(1);
 
 const State kUnknownWriteApplied("a write with an unknown outcome has taken effect");
 const State kWriteLostByRecovery("a recovery loses an acknowledged write");
@@ -62,11 +62,11 @@ class StoreUses {
         seen = std::min(seen, use.ended);
       }
       for (const Use& use : uses) {
-        for (auto newer = first_seen.upper_bound(use.newest); newer != first_seen.end(); ++newer) {
-          if (use.began <= newer->second) continue;
-          ReportViolation("G8/older-store-used-again",
-                          "{} used a newer store at {}, and an older one at {}", user,
-                          SecondsText(newer->second), SecondsText(use.began));
+        for (const auto& [rank, seen_at] : first_seen) {
+          if (rank == 0 || use.began <= seen_at) continue;
+          Judge<"G8/older-store-used-again">().Expect(
+              use.newest >= rank, "{} used a newer store at {}, and an older one at {}", user,
+              SecondsText(seen_at), SecondsText(use.began));
         }
       }
     }
@@ -125,62 +125,65 @@ int64_t LastRevisionWithSameValues(const ObservedRead& reading, const Timeline& 
   return revision;
 }
 
-// Returns the first requirement that the read does not meet, assuming that it comes from this
-// store. `revision` is 0 if the timeline lacks the read's revision.
-std::optional<ObservedRead::Requirement> UnmetRequirement(const ObservedRead& reading,
-                                                          const Store& store, int64_t revision) {
-  std::vector<ObservedRead::Requirement> requirements = reading.requirements;
-  requirements.insert(requirements.begin(),
-                      {.violation = "G4/age-is-too-small", .time = reading.ended - reading.age});
-  if (reading.linearizable)
-    requirements.insert(requirements.begin(),
-                        {.violation = "G3/read-is-stale", .time = reading.began});
-  for (const ObservedRead::Requirement& requirement : requirements) {
-    const Version* missed =
-        revision == 0 ? nullptr : store.timeline.NextChange(reading.range, revision);
+// A store from which a read may come. `revision` is 0 if its timeline lacks the read's revision.
+struct ReadSource {
+  const Store* store;
+  int64_t revision;
+};
+
+bool Meets(const ObservedRead& reading, const ObservedRead::Requirement& requirement,
+           const ReadSource& source) {
+  if (requirement.time > source.store->abandoned_at) return false;
+  if (source.revision == 0) return true;
+  const Timeline& timeline = source.store->timeline;
+  const auto is_current_at = [&](int64_t revision) {
+    const Version* missed = timeline.NextChange(reading.range, revision);
     while (requirement.only_deletions && missed != nullptr && missed->value.has_value())
-      missed = store.timeline.NextChange(reading.range, missed->revision);
-    if (requirement.time > store.abandoned_at) return requirement;
-    if (missed != nullptr &&
-        (missed->seen_at < requirement.time || missed->revision <= requirement.revision))
-      return requirement;
-  }
-  return std::nullopt;
+      missed = timeline.NextChange(reading.range, missed->revision);
+    return missed == nullptr ||
+           (missed->seen_at >= requirement.time && missed->revision > requirement.revision);
+  };
+  return is_current_at(source.revision) ||
+         (reading.from_mirror && !reading.linearizable &&
+          is_current_at(LastRevisionWithSameValues(reading, timeline, source.revision)));
 }
 
-void CheckReading(const World& world, const ObservedRead& reading, StoreUses& uses) {
-  std::set<int> ranks;
-  std::optional<ObservedRead::Requirement> unmet;
-  bool fits = false;
+std::vector<ReadSource> SourcesOf(const World& world, const ObservedRead& reading) {
+  std::vector<ReadSource> sources;
   for (const Store& store : world.cluster.stores()) {
     if (reading.ended < store.began_at) continue;
     const int64_t revision = RevisionShown(world, reading, store.timeline);
     const bool unknown =
         reading.revision == 0
-            ? world.cluster.stores().size() > 1 || store.timeline.HasGaps()
+            ? !store.stops.empty() || store.timeline.HasGaps()
             : MayHaveUnseen(world, store, reading.revision, reading.began, reading.ended) ||
                   (reading.from_mirror && MirrorMayHaveUnseen(store, reading.revision));
-    if (revision == 0 && !unknown) continue;
-    ranks.insert(store.rank);
-    auto requirement = UnmetRequirement(reading, store, revision);
-    if (requirement.has_value() && revision != 0 && reading.from_mirror && !reading.linearizable) {
-      requirement = UnmetRequirement(reading, store,
-                                     LastRevisionWithSameValues(reading, store.timeline, revision));
-    }
-    if (requirement.has_value()) unmet = requirement;
-    fits = fits || !requirement.has_value();
+    if (revision != 0 || unknown) sources.push_back({&store, revision});
   }
+  return sources;
+}
+
+void CheckReading(const World& world, const ObservedRead& reading, StoreUses& uses) {
+  const std::vector<ReadSource> sources = SourcesOf(world, reading);
+  std::set<int> ranks;
+  for (const ReadSource& source : sources) ranks.insert(source.store->rank);
   uses.Add(reading.user, reading.began, reading.ended, ranks);
-  if (fits) return;
-  if (!unmet.has_value()) {
-    return ReportViolation(
-        reading.from_mirror ? "G5/state-never-existed" : "G3/state-never-existed", "{}",
-        Describe(reading));
-  }
-  ReportViolation(unmet->violation, "{}. It had to show the changes up to {}, which --trace lists",
-                  Describe(reading),
-                  unmet->revision != 0 ? fmt::format("revision {}", unmet->revision)
-                                       : SecondsText(unmet->time));
+  const auto require = [&](const ObservedRead::Requirement& requirement) {
+    bool is_met = false;
+    bool may_be_met = false;
+    for (const ReadSource& source : sources) {
+      if (Meets(reading, requirement, source)) (source.revision != 0 ? is_met : may_be_met) = true;
+    }
+    requirement.check.Unless(!is_met && may_be_met, kHistoryUnknown)
+        .Expect(is_met, "{}; --trace lists the revisions", is_met ? "" : Describe(reading));
+  };
+  require({reading.from_mirror ? Judge<"G5/state-never-existed">()
+                               : Judge<"G3/state-never-existed">()});
+  if (sources.empty()) return;
+  if (reading.linearizable) require({Judge<"G3/read-is-stale">(), reading.began});
+  if (reading.age != absl::InfiniteDuration())
+    require({Judge<"G4/age-is-too-small">(), reading.ended - reading.age});
+  std::ranges::for_each(reading.requirements, require);
 }
 
 std::string Describe(const ObservedWrite& writing) {
@@ -196,15 +199,17 @@ bool IsStoredAt(const ObservedWrite& writing, const Timeline& timeline, int64_t 
 void CheckAcknowledged(const World& world, const ObservedWrite& writing, StoreUses& uses) {
   std::set<int> ranks;
   bool is_in_newest = false;
+  bool is_stored = false;
   for (const Store& store : world.cluster.stores()) {
     is_in_newest = IsStoredAt(writing, store.timeline, writing.revision);
+    is_stored = is_stored || is_in_newest;
     if (is_in_newest || MayHaveUnseen(world, store, writing.revision, writing.began, writing.ended))
       ranks.insert(store.rank);
   }
   uses.Add(writing.user, writing.began, writing.ended, ranks);
-  if (ranks.empty())
-    ReportViolation("G1/write-is-lost", "{} is not at its revision {}", Describe(writing),
-                    writing.revision);
+  Judge<"G1/write-is-lost">()
+      .Unless(!is_stored && !ranks.empty(), kHistoryUnknown)
+      .Expect(is_stored, "{} is not at its revision {}", Describe(writing), writing.revision);
   if (!ranks.empty() && !is_in_newest && world.cluster.stores().size() > 1)
     kWriteLostByRecovery.Reach();
 }
@@ -212,14 +217,8 @@ void CheckAcknowledged(const World& world, const ObservedWrite& writing, StoreUs
 // Checks a write whose response has no revision, as in Workers KV. The key must have had the
 // written value at some time during the call.
 void CheckEffect(const World& world, const ObservedWrite& writing) {
-  const Timeline& timeline = world.cluster.stores().front().timeline;
-  if (world.cluster.stores().size() > 1 || timeline.HasGaps()) return;
-  const int64_t last = timeline.RevisionAt(
-      world.IsHealthy(writing.began, writing.ended) ? writing.ended + kWatchLag : kNever);
-  for (int64_t revision = timeline.RevisionAt(writing.began); revision <= last; ++revision) {
-    if (timeline.ValueAt(writing.key, revision) == writing.value) return;
-  }
-  ReportViolation("G1/write-is-lost", "{} has had no effect", Describe(writing));
+  CheckValuesDuring(world, Judge<"G1/write-is-lost">(), {{writing.key, writing.value}},
+                    writing.began, writing.ended, Describe(writing));
 }
 
 // Checks the versions of one key against the writes that may have caused them. A rejection after
@@ -235,32 +234,32 @@ void CheckVersions(const Timeline& timeline, Moment replaced_at, const std::stri
   }
   for (const Version& version : timeline.VersionsOf(key)) {
     if (!version.value.has_value()) {
-      if (InRange(key, kData) && --deletions_left < 0) {
-        ReportViolation("G1/write-is-repeated",
-                        "{} was deleted more often than anybody asked, at revision {}", key,
-                        version.revision);
+      if (InRange(key, kData)) {
+        Judge<"G1/write-is-repeated">().Expect(
+            --deletions_left >= 0, "{} was deleted more often than anybody asked, at revision {}",
+            key, version.revision);
       }
       continue;
     }
     const auto found = unused.extract(*version.value);
-    if (found.empty()) {
-      ReportViolation("G1/write-is-repeated", "{} got {} again at revision {}, or nobody wrote it",
-                      key, *version.value, version.revision);
-      continue;
-    }
+    Judge<"G1/write-is-repeated">().Expect(!found.empty(),
+                                           "{} got {} again at revision {}, or nobody wrote it",
+                                           key, *version.value, version.revision);
+    if (found.empty()) continue;
     const ObservedWrite& writing = *found.mapped();
     if (writing.outcome == ObservedWrite::Outcome::kUnknown) kUnknownWriteApplied.Reach();
-    if (writing.outcome == ObservedWrite::Outcome::kRejected && writing.ended < replaced_at) {
-      ReportViolation("G1/refused-write-is-applied", "{} failed, but is at revision {}",
-                      Describe(writing), version.revision);
-    }
-    if (!writing.if_modified_at.has_value() || !timeline.Knows(version.revision - 1)) continue;
+    Judge<"G1/refused-write-is-applied">()
+        .Unless(writing.ended >= replaced_at && replaced_at != kNever, kBetweenStores)
+        .Expect(writing.outcome != ObservedWrite::Outcome::kRejected,
+                "{} failed, but is at revision {}", Describe(writing), version.revision);
+    if (!writing.if_modified_at.has_value()) continue;
     const Version* const before = timeline.Find(key, version.revision - 1);
-    if (*writing.if_modified_at !=
-        (before != nullptr && before->value.has_value() ? before->revision : 0)) {
-      ReportViolation("G3/compare-is-wrong", "{} took effect, but its compare did not hold",
-                      Describe(writing));
-    }
+    const int64_t modified_at =
+        before != nullptr && before->value.has_value() ? before->revision : 0;
+    Judge<"G3/compare-is-wrong">()
+        .Unless(!timeline.Knows(version.revision - 1), kHistoryUnknown)
+        .Expect(writing.if_modified_at == modified_at,
+                "{} took effect, but its compare did not hold", Describe(writing));
   }
 }
 
@@ -294,7 +293,84 @@ bool AreSameEvents(const std::vector<ObservedWatch::Event>& expected,
                             });
 }
 
+void CheckEvents(const World& world, const ObservedWatch& watching) {
+  const auto has_previous = [](const ObservedWatch::Event& event) {
+    return event.previous.has_value();
+  };
+  bool fits = false;
+  bool may_fit = false;
+  bool has_all_previous = false;
+  for (const Store& store : world.cluster.stores()) {
+    const Timeline& timeline = store.timeline;
+    if (!timeline.HasEvents(watching.after_revision, watching.through_revision)) {
+      may_fit =
+          may_fit ||
+          MayHaveUnseen(world, store, watching.through_revision, watching.began, watching.ended) ||
+          (watching.is_of_agent && MirrorMayHaveUnseen(store, watching.through_revision)) ||
+          timeline.HasGapIn(watching.after_revision, watching.through_revision);
+    } else if (const auto events = EventsOf(timeline, watching);
+               AreSameEvents(events, watching.events)) {
+      fits = true;
+      has_all_previous =
+          has_all_previous || std::ranges::count_if(events, has_previous) ==
+                                  std::ranges::count_if(watching.events, has_previous);
+    }
+  }
+  const std::string what = fmt::format(
+      "a watch of {} at {} delivered {} events after revision {}, up to {}", watching.range,
+      watching.path, watching.events.size(), watching.after_revision, watching.through_revision);
+  Judge<"G3/watch-events-are-wrong">()
+      .Unless(!fits && may_fit, kHistoryUnknown)
+      .Expect(fits, "{}", what);
+  if (!fits || watching.events.empty()) return;
+  Judge<"G3/watch-lacks-previous-value">()
+      .Unless(world.compactions.Overlap(-kNever, watching.ended) ||
+                  world.settings.compacts_by_time || world.settings.small_quota,
+              "a compaction may have removed it")
+      .Expect(has_all_previous, "{}", what);
+}
+
+void CheckWatchIsCurrent(const World& world, const ObservedWatch& watching) {
+  const Store* const store = world.StoreDuring(watching.began, watching.expired_at);
+  const Version* const missed =
+      store == nullptr ? nullptr
+                       : store->timeline.NextChange(watching.range, watching.through_revision);
+  const Case check = watching.is_of_agent ? WithAgentHolds(world, Judge<"G17/agent-is-behind">(),
+                                                           watching.began, watching.expired_at)
+                                          : Judge<"G3/watch-is-silent">();
+  check.Unless(!world.IsHealthy(watching.began, watching.expired_at), kDuringFault)
+      .Unless(store == nullptr, kBetweenStores)
+      .Expect(missed == nullptr || missed->seen_at >= watching.expired_at - kDeliveryTime,
+              "a watch of {} at {} was still at revision {} at {}", watching.range, watching.path,
+              watching.through_revision, SecondsText(watching.expired_at));
+}
+
 }  // namespace
+
+void CheckValuesDuring(const World& world, const Case& check, const DesiredValues& desired,
+                       Moment began, Moment ended, const std::string& call) {
+  bool is_found = false;
+  bool may_be_unseen = false;
+  for (const Store& store : world.cluster.stores()) {
+    if (ended < store.began_at || began > store.abandoned_at) continue;
+    const Timeline& timeline = store.timeline;
+    const int64_t first = timeline.RevisionAt(began);
+    const int64_t last =
+        timeline.RevisionAt(world.IsHealthy(began, ended + kWatchLag) ? ended + kWatchLag : kNever);
+    for (int64_t revision = first; revision <= last && !is_found;) {
+      is_found = std::ranges::all_of(desired, [&](const auto& entry) {
+        return timeline.ValueAt(entry.first, revision) == entry.second;
+      });
+      const Version* const next = timeline.NextChange("", revision);
+      revision = next != nullptr ? next->revision : last + 1;
+    }
+    may_be_unseen = may_be_unseen || timeline.HasGapIn(first, last) ||
+                    MayHaveUnseen(world, store, timeline.last() + 1, began, ended);
+  }
+  check.Unless(!is_found && may_be_unseen, kHistoryUnknown)
+      .Expect(is_found, "{} succeeded at {}, but the keys were not as it asked", call,
+              SecondsText(ended));
+}
 
 void CheckReads(const World& world) {
   StoreUses uses;
@@ -321,29 +397,8 @@ void CheckWrites(const World& world) {
 void CheckWatches(const World& world) {
   for (const ObservedWatch& watching : world.seen.watches) {
     if (watching.after_revision == 0) continue;
-    const auto fits = [&](const Store& store) {
-      const Timeline& timeline = store.timeline;
-      if (!timeline.HasEvents(watching.after_revision, watching.through_revision)) {
-        return MayHaveUnseen(world, store, watching.through_revision, watching.began,
-                             watching.ended) ||
-               (watching.is_of_agent && MirrorMayHaveUnseen(store, watching.through_revision)) ||
-               timeline.HasGapIn(watching.after_revision, watching.through_revision);
-      }
-      return AreSameEvents(EventsOf(timeline, watching), watching.events);
-    };
-    if (std::ranges::none_of(world.cluster.stores(), fits)) {
-      ReportViolation("G3/watch-events-are-wrong",
-                      "a watch of {} at {} delivered {} events after revision {}, up to {}",
-                      watching.range, watching.path, watching.events.size(),
-                      watching.after_revision, watching.through_revision);
-    }
-    if (world.cluster.stores().size() > 1) continue;
-    const Version* const missed = world.cluster.stores().front().timeline.NextChange(
-        watching.range, watching.through_revision);
-    if (missed != nullptr && missed->seen_at < watching.current_at) {
-      ReportViolation("G3/watch-is-silent", "a watch of {} at {} has not delivered revision {}",
-                      watching.range, watching.path, missed->revision);
-    }
+    CheckEvents(world, watching);
+    if (watching.expired_at != kNever) CheckWatchIsCurrent(world, watching);
   }
 }
 

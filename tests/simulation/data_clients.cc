@@ -62,6 +62,7 @@ class LibraryUser {
   template <class Result>
   void EndWriting(ObservedWrite& writing, const absl::StatusOr<Result>& result) {
     writing.ended = Now();
+    CheckCallSucceeds(world_, writing.began, result.status());
     if (!result.ok()) {
       const bool is_unknown =
           MaybeCommitted(result.status()) || absl::IsAlreadyExists(result.status());
@@ -73,7 +74,7 @@ class LibraryUser {
     writing.outcome = ObservedWrite::Outcome::kDone;
     writing.revision = static_cast<int64_t>(result->token.revision);
     token_ = result->token;
-    token_store_ = world_.cluster.store().number;
+    token_at_ = writing.began;
   }
 
   ObservedRead& AddReading(const std::string& range, Moment began, uint64_t revision,
@@ -132,9 +133,9 @@ class LibraryUser {
     modified_at_[key] = 0;
     AddReading(key, writing.began, result->token.revision, result->results.at(0).range.entries)
         .linearizable = true;
-    if (modified_at_[key] == expected)
-      ReportViolation("G3/compare-is-wrong", "{} was refused, but its compare held",
-                      AbbreviateValue(value));
+    Judge<"G3/compare-is-wrong">().Expect(modified_at_[key] != expected,
+                                          "{} was refused, but its compare held",
+                                          AbbreviateValue(value));
   }
 
   void Get(const std::string& key) {
@@ -145,6 +146,14 @@ class LibraryUser {
     const Moment began = Now();
     const auto result =
         client_->Range(range == key ? RangeQuery::Key(key) : RangeQuery::Prefix(range), options);
+    const bool has_old_token = options.level() == ReadOptions::Level::kAtLeast &&
+                               world_.StoreDuring(token_at_, Now()) == nullptr;
+    const bool is_tight =
+        options.level() == ReadOptions::Level::kBounded && options.max_age() < kFreshWithin;
+    CheckCallSucceeds(world_, began, result.status(),
+                      has_old_token ? "its token may be of another store"
+                      : is_tight    ? "it accepts less age than fresh data may have"
+                                    : "");
     if (!result.ok()) return;
     ObservedRead& reading =
         AddReading(range, began, result->fresh.revision(), result->value.entries);
@@ -154,14 +163,14 @@ class LibraryUser {
     if (reading.age > kFreshWithin && reading.age != absl::InfiniteDuration()) kStaleRead.Reach();
     if (options.level() == ReadOptions::Level::kBounded) {
       reading.requirements.push_back(
-          {.violation = "G4/bound-is-exceeded", .time = began - options.max_age()});
+          {.check = Judge<"G4/bound-is-exceeded">(), .time = began - options.max_age()});
     }
     // Reverted disks reuse revisions within one incarnation, so a token cannot detect the new
     // store.
-    if (options.level() == ReadOptions::Level::kAtLeast &&
-        token_store_ == world_.cluster.store().number && !world_.recovering) {
+    if (options.level() == ReadOptions::Level::kAtLeast) {
       reading.requirements.push_back(
-          {.violation = "G3/token-is-ignored", .revision = static_cast<int64_t>(token_.revision)});
+          {.check = Judge<"G3/token-is-ignored">().Unless(has_old_token, kBetweenStores),
+           .revision = static_cast<int64_t>(token_.revision)});
     }
   }
 
@@ -170,9 +179,14 @@ class LibraryUser {
   const std::string name_ = ThisProcess()->name;
   std::unique_ptr<Client> client_;
   Token token_;
-  int token_store_ = 0;
+  Moment token_at_;
   std::map<std::string, int64_t> modified_at_;
 };
+
+bool IsInService(World& world, const Endpoint& endpoint) {
+  return endpoint.is_agent ||
+         std::ranges::count(world.cluster.Members(), endpoint.name, &Member::name) > 0;
+}
 
 void PutPlainly(World& world, const Endpoint& endpoint, Dice& dice) {
   etcdserverpb::PutRequest request;
@@ -189,7 +203,10 @@ void ReadPlainly(World& world, const Endpoint& endpoint, Dice& dice) {
   const int64_t newest = world.cluster.store().timeline.last();
   if (dice.OneIn(6))
     request.set_revision(std::max<int64_t>(1, newest - static_cast<int64_t>(dice.Below(50))));
-  ReadAndRecord(world, endpoint, range, request).IgnoreError();
+  const Moment began = Now();
+  const absl::Status status = ReadAndRecord(world, endpoint, range, request);
+  if (request.revision() == 0 && IsInService(world, endpoint))
+    CheckCallSucceeds(world, began, status);
 }
 
 }  // namespace
@@ -224,6 +241,22 @@ void StartOnAgentHost(World& world, std::string_view stem, Dice dice,
   });
 }
 
+Case WithAgentHolds(const World& world, const Case& check, Moment from, Moment to) {
+  return check.When(world.guarded.Overlap(from - kDeliveryTime, to), "behind-guard")
+      .When(world.StoreDuring(-kNever, to) == nullptr, "after-replacement");
+}
+
+void CheckCallSucceeds(const World& world, Moment began, const absl::Status& status,
+                       std::string_view excuse) {
+  const bool has_old_token = world.token_changes.count() > 0 || world.cluster.stores().size() > 1;
+  Judge<"G13/healthy-cluster-fails-call">()
+      .Unless(!world.IsHealthy(began, Now()), kDuringFault)
+      .Unless(!excuse.empty(), excuse)
+      .Unless(absl::IsResourceExhausted(status) && world.may_lack_space, kOutOfSpace)
+      .Unless(absl::IsUnauthenticated(status) && has_old_token, "the operator has ended its token")
+      .Expect(status.ok(), "{}", status.ToString());
+}
+
 const ObservedWrite& PutAndRecord(World& world, const Endpoint& endpoint,
                                   const etcdserverpb::PutRequest& request) {
   ObservedWrite& writing =
@@ -238,9 +271,14 @@ const ObservedWrite& PutAndRecord(World& world, const Endpoint& endpoint,
   const bool rejected =
       rpc.status.message() == "etcdserver: no leader" || absl::IsResourceExhausted(rpc.status) ||
       absl::IsFailedPrecondition(rpc.status) || absl::IsPermissionDenied(rpc.status);
-  if (absl::IsUnauthenticated(rpc.status) && !world.ends_tokens &&
-      world.cluster.stores().size() == 1)
-    ReportViolation("G13/valid-token-is-refused", "by {} at {}", endpoint.name, SecondsText(Now()));
+  if (world.settings.auth) {
+    Judge<"G13/valid-token-is-refused">()
+        .Unless(world.token_changes.count() > 0 || world.cluster.stores().size() > 1,
+                "the operator may have ended it")
+        .Expect(!absl::IsUnauthenticated(rpc.status), "by {}", endpoint.name);
+  }
+  if (InRange(request.key(), kData) && IsInService(world, endpoint))
+    CheckCallSucceeds(world, writing.began, rpc.status);
   if (rejected) writing.outcome = ObservedWrite::Outcome::kRejected;
   if (!rpc.ok()) return writing;
   writing.outcome = ObservedWrite::Outcome::kDone;
@@ -268,6 +306,13 @@ absl::Status ReadAndRecord(World& world, const Endpoint& endpoint, const std::st
   reading.linearizable =
       reading.from_mirror ? consistency == "linearizable" : !request.serializable();
   if (!reading.from_mirror || reading.linearizable) reading.user = endpoint.User();
+  // An etcd client does not see the trailer in which the agent admits that a read is stale.
+  if (endpoint.is_agent && !request.serializable()) {
+    const Case current =
+        Judge<"G17/agent-is-behind">().Unless(!world.IsHealthy(began, Now()), kDuringFault);
+    reading.requirements.push_back(
+        {.check = WithAgentHolds(world, current, began, Now()), .time = began});
+  }
   if (rpc.trailers["holdfast-proof"] == "proven") {
     // The age was measured at some time during the call.
     reading.age = absl::Milliseconds(std::stoll(rpc.trailers["holdfast-age-ms"])) + (Now() - began);

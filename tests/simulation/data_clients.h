@@ -13,6 +13,9 @@
 
 namespace holdfast::simulation {
 
+// How long a watch in a healthy cluster may take to deliver an event.
+inline constexpr absl::Duration kDeliveryTime = absl::Seconds(3);
+
 // A member or the agent (the local proxy that serves the etcd API), with a client that is connected
 // to it.
 struct Endpoint {
@@ -36,6 +39,14 @@ const Endpoint& PickMember(World& world, const std::vector<Endpoint>& endpoints,
 void StartOnAgentHost(World& world, std::string_view stem, Dice dice,
                       const std::function<void(Dice)>& body);
 
+// Adds to `check` the reasons for which the agent may lack data between these times.
+Case WithAgentHolds(const World& world, const Case& check, Moment from, Moment to);
+// Checks the outcome of a valid call that began at `began` and has just ended (G13).
+void CheckCallSucceeds(const World& world, Moment began, const absl::Status& status,
+                       std::string_view excuse = {});
+// Checks that the keys had the desired values at some time during a successful `call`.
+void CheckValuesDuring(const World& world, const Case& check, const DesiredValues& desired,
+                       Moment began, Moment ended, const std::string& call);
 // Sends the put, and returns its record with the outcome. The record lasts as long as `world`.
 const ObservedWrite& PutAndRecord(World& world, const Endpoint& endpoint,
                                   const etcdserverpb::PutRequest& request);

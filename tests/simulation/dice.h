@@ -4,6 +4,7 @@
 
 #include <cstdint>
 #include <initializer_list>
+#include <string>
 #include <vector>
 
 #include "absl/time/time.h"
@@ -22,6 +23,13 @@ class Dice : public base::Rng {
   absl::Duration Seconds(double from, double to) {
     constexpr uint64_t kPoints = 1'000'000;
     return absl::Seconds(from + (to - from) * static_cast<double>(Below(kPoints)) / kPoints);
+  }
+
+  // Returns random bytes, which do not compress.
+  std::string Bytes(size_t count) {
+    std::vector<uint64_t> words(count / sizeof(uint64_t) + 1);
+    for (uint64_t& word : words) word = Next();
+    return {reinterpret_cast<const char*>(words.data()), count};
   }
 
   // These return a uniformly random element. REQUIRES: `choices` is not empty.

@@ -78,8 +78,9 @@ void RestartMember(World& world, Dice dice) {
 
 void PauseMember(World& world, Dice dice) {
   const Periods::Scope fault(world.faults);
-  const Member* const member = dice.Pick(world.cluster.Members());
+  Member* const member = dice.Pick(world.cluster.Members());
   if (!member->running() || member->process->paused) return;
+  const Periods::Scope local(member->local_faults);
   const absl::Duration length = FaultLength(dice);
   LogStory("pauses {} for {}", member->name(), SecondsText(length));
   Process* const process = member->process;
@@ -165,7 +166,8 @@ void LoseQuorumForLong(World& world, Dice dice) {
 
 void DropConnections(World& world, Dice dice) {
   const Periods::Scope fault(world.faults);
-  const Member* const member = dice.Pick(world.cluster.Members());
+  Member* const member = dice.Pick(world.cluster.Members());
+  const Periods::Scope local(member->local_faults);
   LogStory("resets the connections of {}, several times", member->name());
   for (int i = 0; i < 5; ++i) {
     ResetConnections(member->host);
@@ -187,6 +189,7 @@ void FillDisk(World& world, Dice dice) {
   const OperatorLock lock(world.filling);
   const Periods::Scope fault(world.faults);
   Member* const member = dice.Pick(world.cluster.Members());
+  const Periods::Scope local(member->local_faults);
   const uint64_t left = dice.Pick<uint64_t>({0, uint64_t{100} << 20});
   const absl::Duration length = FaultLength(dice);
   LogStory("leaves {} bytes free on the disk of {} for {}", left, member->name(),
@@ -209,6 +212,26 @@ void SetClockWrong(World& world, Dice dice) {
   LogStory("sets the clock of {} off by {}", member->name(), absl::FormatDuration(error));
   world.has_wrong_clock = true;
   member->host->clock_error = error;
+}
+
+void MoveWrongClock(World& world, Dice dice) {
+  const OperatorLock lock(world.recovering);
+  std::vector<Member*> others = world.cluster.Members();
+  Member* const wrong = std::ranges::max(others, {}, [](const Member* member) {
+    return absl::AbsDuration(member->host->clock_error);
+  });
+  std::erase(others, wrong);
+  if (!world.has_wrong_clock || others.empty()) return;
+  const Periods::Scope fault(world.faults);
+  LogStory("stops {}, and corrects its clock", wrong->name());
+  Cluster::Disable(wrong);
+  const absl::Duration error = std::exchange(wrong->host->clock_error, absl::ZeroDuration());
+  Sleep(dice.Seconds(0, 15));
+  Host* const next = dice.Pick(others)->host;
+  LogStory("sets the clock of {} off by {}", next->name, absl::FormatDuration(error));
+  next->clock_error = error;
+  Sleep(dice.Seconds(15, 25));
+  world.cluster.Enable(wrong);
 }
 
 }  // namespace holdfast::simulation

@@ -24,7 +24,6 @@ constexpr size_t kTableBytesMax = size_t{100} << 10;
 constexpr absl::Duration kPoll = absl::Milliseconds(200);
 // The manual says about two seconds for an approval, and one second for a validator's retry.
 constexpr absl::Duration kArrivalTime = absl::Seconds(4);
-constexpr absl::Duration kWatchLag = absl::Seconds(1);
 
 const State kGuardRejects("a guard holds back a change of the table");
 const State kApprovalArrives("an approval lets a change of the table pass");
@@ -100,17 +99,16 @@ class TableReader {
     table_.validating_until = Now() + absl::Seconds(1);
     const int start = starts_;
     Sleep(absl::Seconds(1));
-    if (mirror_ != nullptr && start == starts_ && mirror_->status().refused_revision == 0)
-      ReportViolation("G15/overrun-is-not-reported", "a validator was hanging at {}",
-                      SecondsText(Now()));
+    if (mirror_ == nullptr || start != starts_) return;
+    Judge<"G15/overrun-is-not-reported">().Expect(mirror_->status().refused_revision != 0,
+                                                  "a validator was hanging");
   }
 
   void Record(const MirrorSnapshot& snapshot, bool is_first) {
     table_.serving.clear();
     for (const Entry& entry : snapshot.Entries()) {
       table_.serving[entry.key] = AbbreviateValue(entry.value);
-      if (IsHarmful(entry.value))
-        ReportViolation("G5/rejected-data-is-served", "{} at {}", entry.key, SecondsText(Now()));
+      Judge<"G5/rejected-data-is-served">().Expect(!IsHarmful(entry.value), "{}", entry.key);
     }
     LogStory("serves {} keys with {} bytes", snapshot.size(), snapshot.bytes());
     table_.changes.push_back(
@@ -334,10 +332,12 @@ class TableEditor {
                             change.at > world_.cluster.store().began_at + kWatchLag &&
                             timeline().Knows(change.set.revision) &&
                             timeline().ValuesAt(kTable, change.set.revision) == change.set.values;
-      if (is_known && !Evaluate(change.set.revision).may_pass) {
-        ReportViolation("G9/guard-lets-change-pass", "{} served revision {} at {}", host_->name,
-                        change.set.revision, SecondsText(change.at));
-      }
+      Judge<"G9/guard-lets-change-pass">()
+          .Unless(change.is_first, "a first read has nothing to be compared with")
+          .Unless(follows_other_store, kBetweenStores)
+          .Unless(!is_known, kHistoryUnknown)
+          .Expect(is_known && Evaluate(change.set.revision).may_pass, "{} served revision {} at {}",
+                  host_->name, change.set.revision, SecondsText(change.at));
       table_.model.served.push_back(change.set);
     }
   }
@@ -357,14 +357,17 @@ class TableEditor {
       if (was_behind && !table_.model.approvals.empty()) kApprovalArrives.Reach();
       return;
     }
-    if (!is_certain_ || table_.live_since > began || !world_.IsHealthy(began, Now()) ||
-        std::ranges::any_of(stored, [](const auto& entry) { return IsHarmful(entry.second); }))
-      return;
+    const Case hold =
+        Judge<"G11/guard-holds-without-cause">()
+            .Unless(!is_certain_, kHistoryUnknown)
+            .Unless(table_.live_since > began || !world_.IsHealthy(began, Now()), kDuringFault)
+            .Unless(std::ranges::any_of(stored,
+                                        [](const auto& entry) { return IsHarmful(entry.second); }),
+                    "its validator rejects the stored data");
+    hold.Expect(hold.excused() || !Evaluate(timeline().last()).must_pass,
+                "{} does not serve revision {}", host_->name, timeline().last());
+    if (hold.excused()) return;
     kGuardRejects.Reach();
-    if (Evaluate(timeline().last()).must_pass) {
-      ReportViolation("G11/guard-holds-without-cause", "{} does not serve revision {} at {}",
-                      host_->name, timeline().last(), SecondsText(Now()));
-    }
     for (Approval& approval : table_.model.approvals)
       approval.is_received = approval.is_received ||
                              approval.last >= timeline().RevisionAt(table_.loaded_at + kWatchLag);

@@ -7,6 +7,8 @@
 namespace holdfast::simulation {
 namespace {
 
+constexpr std::string_view kOnItsWay = "the change of access may still be on its way";
+
 const State kGuestDenied("a revoked user is denied");
 const State kGuestDeniedByAgent("the agent denies a revoked user");
 const State kGuestWatchEnds("a revocation ends a watch");
@@ -26,27 +28,33 @@ void ReadAsGuest(World& world, const Endpoint& endpoint, Dice& dice) {
   const bool is_exact = !request.serializable() && !endpoint.is_agent && !world.recovering;
   const Moment settled =
       world.IsHealthy(began - kRevocationTime, Now()) ? began - kRevocationTime : -kNever;
-  if (world.guest.revoked_since < (is_exact ? began : settled)) {
-    if (!status.ok()) return (endpoint.is_agent ? kGuestDeniedByAgent : kGuestDenied).Reach();
-    ReportViolation("G6/revoked-user-reads", "guest read through {} at {}, and was revoked at {}",
-                    endpoint.name, SecondsText(began), SecondsText(world.guest.revoked_since));
+  if (world.guest.revoked_since < began) {
+    if (!status.ok()) (endpoint.is_agent ? kGuestDeniedByAgent : kGuestDenied).Reach();
+    Judge<"G6/revoked-user-reads">()
+        .Unless(!is_exact && world.guest.revoked_since >= settled, kOnItsWay)
+        .Expect(!status.ok(), "guest read through {}, and was revoked at {}", endpoint.name,
+                SecondsText(world.guest.revoked_since));
   }
   const bool is_too_old = std::ranges::any_of(world.cluster.Members(), [&](const Member* member) {
     return member->name() == endpoint.name && world.cluster.Members().size() > 1 &&
-           !world.recoveries.Overlap(-kNever, Now()) &&
+
            member->isolated_at + world.guest.age_limit + absl::Seconds(1) < began;
   });
-  if (is_too_old) kGuestTooOld.Reach();
-  if (is_too_old && status.ok())
-    ReportViolation("G6/old-permissions-are-used", "by {} at {}", endpoint.name,
-                    SecondsText(began));
-  if (absl::IsPermissionDenied(status) &&
-      (world.guest.allowed_since < settled || IsNeverRevoked(world))) {
-    ReportViolation("G13/allowed-user-is-denied", "{} denied guest at {}", endpoint.name,
-                    SecondsText(began));
+  if (is_too_old) {
+    kGuestTooOld.Reach();
+    Judge<"G6/old-permissions-are-used">()
+        .Unless(world.recoveries.Overlap(began - kHealingTime, Now()),
+                "the member may be the only voter")
+        .Expect(!status.ok(), "by {}", endpoint.name);
+  }
+  if (world.guest.allowed_since != kNever) {
+    Judge<"G13/allowed-user-is-denied">()
+        .Unless(world.guest.allowed_since >= settled && !IsNeverRevoked(world), kOnItsWay)
+        .Expect(!absl::IsPermissionDenied(status), "{} denied guest", endpoint.name);
   }
   // A user that was deleted and added again needs a new token.
-  if (!status.ok() && dice.OneIn(3)) endpoint.client->ForgetToken();
+  if (!status.ok() && world.guest.revoked_since == kNever && dice.OneIn(3))
+    endpoint.client->ForgetToken();
 }
 
 // Returns a random transaction that the guest's role never allows.
@@ -85,58 +93,67 @@ void WriteAsGuest(World& world, const Endpoint& endpoint, Dice& dice) {
   const Moment began = Now();
   if (dice.OneIn(2)) {
     const etcdserverpb::TxnRequest call = ForbiddenCall(world, dice);
-    if (endpoint.client->Txn(call).ok())
-      ReportViolation("G6/forbidden-call-succeeds", "{} through {}", call.ShortDebugString(),
-                      endpoint.name);
+    Judge<"G6/forbidden-call-succeeds">().Expect(!endpoint.client->Txn(call).ok(), "{} through {}",
+                                                 call.ShortDebugString(), endpoint.name);
     return;
   }
   etcdserverpb::PutRequest put;
   put.set_key(kDropBox);
-  if (endpoint.client->Put(put).ok() && world.guest.revoked_since < began &&
-      world.guest.may_not_write && !world.recovering) {
-    ReportViolation("G6/revoked-user-writes", "guest wrote through {} at {}, and was revoked at {}",
-                    endpoint.name, SecondsText(began), SecondsText(world.guest.revoked_since));
-  }
+  const bool is_written = endpoint.client->Put(put).ok();
+  if (world.guest.revoked_since >= began || !world.guest.may_not_write) return;
+  Judge<"G6/revoked-user-writes">()
+      .Unless(world.StoreDuring(world.guest.revoked_since, Now()) == nullptr, kBetweenStores)
+      .Expect(!is_written, "guest wrote through {}, and was revoked at {}", endpoint.name,
+              SecondsText(world.guest.revoked_since));
+}
+
+// Checks that `value`, the last one that a watch has delivered, was written before any revocation.
+void CheckGuestWatch(const World& world, const Endpoint& endpoint, Moment created_at,
+                     const std::string& value) {
+  const Moment revoked_at =
+      std::min(world.guest.revoked_since,
+               created_at < world.guest.tokens_ending_at ? world.guest.tokens_ended_at : kNever);
+  if (revoked_at == kNever) return;
+  const Moment allowed_until =
+      revoked_at + (endpoint.is_agent ? kRevocationTime : absl::ZeroDuration());
+  const bool is_secret = std::ranges::any_of(world.seen.writes, [&](const ObservedWrite& writing) {
+    return writing.value == value && writing.began > allowed_until;
+  });
+  Judge<"G6/revoked-user-watches">()
+      .Unless(world.StoreDuring(revoked_at, Now()) == nullptr, kBetweenStores)
+      .Unless(endpoint.is_agent && !world.IsHealthy(revoked_at, Now()), kDuringFault)
+      .Expect(!is_secret, "guest got {} through {}, and was revoked at {}", value, endpoint.name,
+              SecondsText(revoked_at));
 }
 
 void WatchAsGuest(World& world, const Endpoint& endpoint) {
   const auto watch = endpoint.client->Watch(RequestFor<etcdserverpb::WatchCreateRequest>(kData),
                                             absl::Seconds(20));
   Moment created_at = kNever;
+  std::string value;
   for (etcdserverpb::WatchResponse response; watch->Read(&response);) {
     if (response.canceled()) {
+      CheckGuestWatch(world, endpoint, created_at, value);
       if (created_at != kNever && world.guest.allowed_since == kNever) kGuestWatchEnds.Reach();
-      if (response.cancel_reason().find("permission denied") != std::string::npos &&
-          IsNeverRevoked(world))
-        ReportViolation("G13/allowed-user-is-denied", "{} ended a watch at {}", endpoint.name,
-                        SecondsText(Now()));
+      if (IsNeverRevoked(world))
+        Judge<"G13/allowed-user-is-denied">().Expect(
+            response.cancel_reason().find("permission denied") == std::string::npos,
+            "{} ended a watch", endpoint.name);
       endpoint.client->ForgetToken();
       return;
     }
     created_at = std::min(created_at, Now());
-    if (response.events().empty() || world.cluster.stores().size() > 1) continue;
-    const Moment revoked_at =
-        std::min(world.guest.revoked_since,
-                 created_at < world.guest.tokens_ending_at ? world.guest.tokens_ended_at : kNever);
-    const Moment allowed_until =
-        revoked_at + (endpoint.is_agent ? kRevocationTime : absl::ZeroDuration());
-    const std::string value = AbbreviateValue(response.events().rbegin()->kv().value());
-    const bool is_secret =
-        std::ranges::any_of(world.seen.writes, [&](const ObservedWrite& writing) {
-          return writing.value == value && writing.began > allowed_until;
-        });
-    if (is_secret && (!endpoint.is_agent || world.IsHealthy(revoked_at, Now()))) {
-      ReportViolation("G6/revoked-user-watches", "guest got {} through {}, and was revoked at {}",
-                      value, endpoint.name, SecondsText(revoked_at));
-    }
+    if (response.events().empty()) continue;
+    value = AbbreviateValue(response.events().rbegin()->kv().value());
+    CheckGuestWatch(world, endpoint, created_at, value);
   }
 }
 
 // A wrong password must fail however often it is tried.
 void MistypePassword(const Endpoint& endpoint) {
   for (int i = 0; i < 2; ++i) {
-    if (endpoint.client->LogIn("mistyped"))
-      ReportViolation("G6/wrong-password-passes", "at {}", endpoint.name);
+    Judge<"G6/wrong-password-passes">().Expect(!endpoint.client->LogIn("mistyped"), "at {}",
+                                               endpoint.name);
   }
 }
 
@@ -152,8 +169,8 @@ void MirrorAsGuest(World& world) {
     if (std::exchange(was_forgotten, is_forgotten) || !is_forgotten) continue;
     kGuestForgets.Reach();
     world.guest.forgot_at = Now();
-    if (Now() < world.guest.first_revoked_at + kForgetTime)
-      ReportViolation("G5/mirror-forgets-without-cause", "at {}", SecondsText(Now()));
+    Judge<"G5/mirror-forgets-without-cause">().Expect(
+        Now() >= world.guest.first_revoked_at + kForgetTime, "it was not denied for long enough");
   }
 }
 

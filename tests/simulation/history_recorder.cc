@@ -3,6 +3,7 @@
 #include <map>
 
 #include "tests/simulation/callers.h"
+#include "tests/simulation/judge.h"
 #include "tests/simulation/report.h"
 
 namespace holdfast::simulation {
@@ -32,7 +33,7 @@ void LoadRevision(EtcdClient& client, int64_t revision, Timeline* timeline) {
 
 void LogRevision(const Versions& events) {
   for (const auto& [key, version] : events) {
-    WriteEvent(kLogLine, fmt::format("revision {}: {} = {}", version.revision, key,
+    WriteEvent(kLogLine, fmt::format("revision {}: {} = {}", version.revision, AbbreviateValue(key),
                                      version.value.value_or("(deleted)")));
   }
 }
@@ -48,8 +49,8 @@ void AddEvents(const etcdserverpb::WatchResponse& response, const Process* membe
   for (const auto& [revision, events] : revisions) {
     if (revision > timeline->last()) LogRevision(events);
     const std::string problem = timeline->Add(revision, events);
-    if (!problem.empty())
-      ReportViolation("G2/histories-differ", "in a watch of {}, {}", member->name, problem);
+    Judge<"G2/histories-differ">().Expect(problem.empty(), "in a watch of {}, {}", member->name,
+                                          problem);
   }
 }
 

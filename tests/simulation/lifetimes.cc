@@ -12,8 +12,8 @@ constexpr char kLeased[] = "/leased/";
 constexpr char kExpiring[] = "/expiring/";
 // A healthy cluster may delete a key this much later than it is due.
 constexpr absl::Duration kDeletionTime = absl::Seconds(4);
-// Members read each other's clocks over the network, so those readings are inexact.
-constexpr absl::Duration kClockUncertainty = absl::Milliseconds(500);
+// A member may count this much of an outage against a lease before it notices the outage.
+constexpr absl::Duration kOutageNoticed = absl::Milliseconds(500);
 
 const State kLeaseExpires("a lease expires");
 const State kLeaseOutlivesFault("a lease is renewed through a fault");
@@ -69,22 +69,43 @@ const Version* DeletionOf(const Timeline& timeline, const std::string& key,
 Moment EndOfLease(const World& world, const LeaseUse& use) {
   Moment end = use.renewed_at + use.ttl;
   for (const auto& [from, to] : world.lease_outages) {
-    if (from > use.confirmed_at && from + kClockUncertainty < end)
-      end = std::max(end, to + (end - from) - kClockUncertainty);
+    if (from > use.confirmed_at && from + kOutageNoticed < end)
+      end = std::max(end, to + (end - from) - kOutageNoticed);
   }
   return std::min(end, use.revoked_at);
 }
 
 void CheckDeletion(const World& world, const std::string& key, const Version& deletion,
-                   Moment earliest, Moment latest) {
-  if (deletion.seen_at < earliest) {
-    ReportViolation("G7/key-expires-early", "{} was deleted by {}, and had to live until {}", key,
-                    SecondsText(deletion.seen_at), SecondsText(earliest));
+                   Moment earliest, Moment latest, bool is_of_this_store) {
+  Judge<"G7/key-expires-early">()
+      .Unless(!is_of_this_store, kBetweenStores)
+      .Expect(deletion.seen_at >= earliest, "{} was deleted by {}, and had to live until {}", key,
+              SecondsText(deletion.seen_at), SecondsText(earliest));
+  Judge<"G13/key-expires-late">()
+      .Unless(!world.IsHealthy(earliest - absl::Seconds(10), deletion.seen_at), kDuringFault)
+      .Expect(deletion.seen_at <= latest + kDeletionTime, "{} was due at {}, and deleted at {}",
+              key, SecondsText(latest), SecondsText(deletion.seen_at));
+}
+
+void CheckLifetimesIn(const World& world, const Store& store) {
+  const Timeline& timeline = store.timeline;
+  for (const LeaseUse& use : world.seen.leases) {
+    const Version* const deletion =
+        DeletionOf(timeline, use.key, use.key.substr(std::string_view(kLeased).size()));
+    if (deletion == nullptr) continue;
+    if (use.revoked_at == kNever) kLeaseExpires.Reach();
+    CheckDeletion(world, use.key, *deletion, EndOfLease(world, use), use.last_try_at + use.ttl,
+                  world.StoreDuring(use.renewed_at, use.confirmed_at) == &store);
   }
-  if (deletion.seen_at > latest + kDeletionTime &&
-      world.IsHealthy(earliest - absl::Seconds(10), deletion.seen_at)) {
-    ReportViolation("G13/key-expires-late", "{} was due at {}, and deleted at {}", key,
-                    SecondsText(latest), SecondsText(deletion.seen_at));
+  for (const ObservedWrite& writing : world.seen.writes) {
+    const Version* const deletion = InRange(writing.key, kExpiring)
+                                        ? DeletionOf(timeline, writing.key, writing.value)
+                                        : nullptr;
+    if (deletion == nullptr) continue;
+    (world.has_wrong_clock ? kKeyExpiresWithWrongClock : kKeyExpires).Reach();
+    const Moment written_at = std::prev(deletion)->seen_at;
+    CheckDeletion(world, writing.key, *deletion, writing.began + writing.ttl,
+                  written_at + writing.ttl, /*is_of_this_store=*/true);
   }
 }
 
@@ -109,41 +130,22 @@ void StartExpiringWriter(World& world, Dice dice) {
       const ObservedWrite::Outcome outcome = PutAndRecord(world, own.Pick(endpoints), put).outcome;
       if (!world.settings.keeps_format) continue;
       if (outcome == ObservedWrite::Outcome::kRejected) kExpiryRejected.Reach();
-      if (outcome == ObservedWrite::Outcome::kDone)
-        ReportViolation("G12/feature-is-used", "{} was written with an expiry", put.key());
+      Judge<"G12/feature-is-used">().Expect(outcome != ObservedWrite::Outcome::kDone,
+                                            "{} was written with an expiry", put.key());
     }
   });
 }
 
 void SettleLifetimes(World& world) {
   const Timeline& timeline = world.cluster.store().timeline;
-  world.Await("G13/key-never-expires", "the end of all leases and expiring keys", [&] {
+  world.Await(Judge<"G13/key-never-expires">(), "the end of all leases and expiring keys", [&] {
     return timeline.ValuesAt(kLeased, timeline.last()).empty() &&
            timeline.ValuesAt(kExpiring, timeline.last()).empty();
   });
 }
 
 void CheckLifetimes(const World& world) {
-  // A renewal in one store proves nothing about another store.
-  if (world.cluster.stores().size() > 1) return;
-  const Timeline& timeline = world.cluster.stores().front().timeline;
-  for (const LeaseUse& use : world.seen.leases) {
-    const Version* const deletion =
-        DeletionOf(timeline, use.key, use.key.substr(std::string_view(kLeased).size()));
-    if (deletion == nullptr) continue;
-    if (use.revoked_at == kNever) kLeaseExpires.Reach();
-    CheckDeletion(world, use.key, *deletion, EndOfLease(world, use), use.last_try_at + use.ttl);
-  }
-  for (const ObservedWrite& writing : world.seen.writes) {
-    const Version* const deletion = InRange(writing.key, kExpiring)
-                                        ? DeletionOf(timeline, writing.key, writing.value)
-                                        : nullptr;
-    if (deletion == nullptr) continue;
-    (world.has_wrong_clock ? kKeyExpiresWithWrongClock : kKeyExpires).Reach();
-    const Moment written_at = std::prev(deletion)->seen_at;
-    CheckDeletion(world, writing.key, *deletion, writing.began + writing.ttl - kClockUncertainty,
-                  written_at + writing.ttl);
-  }
+  for (const Store& store : world.cluster.stores()) CheckLifetimesIn(world, store);
 }
 
 }  // namespace holdfast::simulation

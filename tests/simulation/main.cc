@@ -1,7 +1,8 @@
 // holdfast-store-sim runs the whole store in virtual time, from seeds. README.md in this directory
 // describes it.
 //
-// It exits with 0 if it found no violation, with 1 if it found one, and with 2 for wrong arguments.
+// It exits with 0 if it found no unexpected violation, with 1 if it found one, and with 2 for wrong
+// arguments.
 #include <fmt/ranges.h>
 
 #include <CLI/CLI.hpp>
@@ -9,15 +10,16 @@
 #include <cmath>
 #include <cstdio>
 #include <deque>
-#include <set>
 
 #include "absl/strings/numbers.h"
 #include "absl/strings/str_split.h"
 #include "absl/time/clock.h"
 #include "base/rng.h"
+#include "base/strings.h"
 #include "tests/simulation/plan.h"
-#include "tests/simulation/report.h"
 #include "tests/simulation/runner.h"
+#include "tests/simulation/scenario_runs.h"
+#include "tests/simulation/summary.h"
 
 namespace holdfast::simulation {
 namespace {
@@ -25,7 +27,7 @@ namespace {
 constexpr int kExitViolation = 1;
 constexpr int kExitUsage = 2;
 constexpr uint64_t kFreshSeedsEnd = 1'000'000'000;
-// A batch of at least this many seeds has to reach every state.
+// A batch of at least this many seeds has to reach every state, and judge a case of every check.
 constexpr uint64_t kLongBatchSeeds = 1000;
 constexpr char kReplayDiffers[] = "replay-differs";
 
@@ -37,21 +39,22 @@ struct Options {
   std::optional<double> minutes;
   std::string violation;
   std::string theme;
+  std::vector<std::string> scenarios;
   size_t jobs = 1;
   uint64_t replay_every = 20;
   bool trace = false;
+  bool list = false;
+  bool require_coverage = false;
   bool no_shrink = false;
   bool until_failure = false;
   bool benchmark = false;
   bool in_this_process = false;
 };
 
-void PrintRun(const RunResult& result, bool with_logs) {
-  fmt::print("seed {}: {}\n", result.request.seed,
-             DrawPlan(result.request.seed, result.request.benchmark).settings.ToString());
-  for (const std::string& line : with_logs ? result.trace : result.story) fmt::print("{}\n", line);
-  for (const auto& [name, text] : result.violations) fmt::print("FAILED: {}: {}\n", name, text);
-  fmt::print("replay: ./dev sim {}\n", fmt::join(result.request.Arguments(), " "));
+RunRequest RequestOfSeed(uint64_t seed, const Options& options) {
+  return {.seed = seed,
+          .plan = DrawPlan(seed, options.benchmark),
+          .source = options.benchmark ? "--benchmark" : ""};
 }
 
 class Batch {
@@ -64,29 +67,28 @@ class Batch {
   int Run() {
     fmt::print("seeds from {} on\n", first_);
     RunSeeds();
-    PrintSummary();
+    summary_.Print();
     ExitIfInterrupted();
     if (failure_.has_value()) {
       const std::string name = failure_->violations.begin()->first;
-      PrintRun(options_.no_shrink || name == kReplayDiffers ? *failure_ : Shrink(*failure_, name),
-               /*with_logs=*/false);
+      const bool shrinks = !options_.no_shrink && name != kReplayDiffers;
+      const RunResult shown = shrinks ? Shrink(*failure_, name) : *failure_;
+      PrintRun(shown, /*with_logs=*/false);
+      if (shrinks) PrintAsScenario(shown, name);
       return kExitViolation;
     }
-    const bool misses_state = states_.size() < State::Names().size() && IsLong();
-    if (misses_state) fmt::print("FAILED: some states were never reached\n");
-    if (!misses_state) fmt::print("{} seeds, no violation\n", seeds_);
-    return misses_state ? kExitViolation : 0;
+    if ((IsLong() || options_.require_coverage) && !summary_.Gaps().empty()) {
+      for (const std::string& gap : summary_.Gaps()) fmt::print("FAILED: {}\n", gap);
+      return kExitViolation;
+    }
+    fmt::print("{} seeds, no violation but the expected ones; {} were replayed\n", summary_.runs(),
+               replayed_);
+    return 0;
   }
 
  private:
-  struct Finding {
-    uint64_t runs = 0;
-    uint64_t first_seed = 0;
-    double cpu_seconds = 0;  // The batch's CPU time when this was first found.
-  };
-
   bool IsLong() const {
-    return seeds_ >= kLongBatchSeeds && options_.theme.empty() && !options_.benchmark;
+    return summary_.runs() >= kLongBatchSeeds && options_.theme.empty() && !options_.benchmark;
   }
 
   void RunSeeds() {
@@ -95,11 +97,11 @@ class Batch {
     Runner runner;
     for (uint64_t started = 0; !(options_.until_failure && failure_.has_value());) {
       if (runner.running() < options_.jobs && !replays_.empty()) {
-        runner.Start({replays_.front(), {}, options_.benchmark});
+        runner.Start(RequestOfSeed(replays_.front(), options_));
         replays_.pop_front();
       } else if (runner.running() < options_.jobs && started < count_ &&
                  (started == 0 || absl::Now() < end)) {
-        runner.Start({NextSeed(), {}, options_.benchmark});
+        runner.Start(RequestOfSeed(NextSeed(), options_));
         ++started;
       } else if (runner.running() > 0) {
         std::optional<RunResult> result = runner.Finish();
@@ -126,54 +128,25 @@ class Batch {
       if (earlier.mapped() == result.digest) return;
       result.violations = {{kReplayDiffers, "the same seed gave another trace"}};
     } else {
-      ++seeds_;
-      cpu_seconds_ += result.cpu_seconds;
-      virtual_seconds_ += result.virtual_seconds;
-      for (const std::string& state : result.states) ++states_[state];
-      for (const std::string& figure : result.counts) ++counts_[figure];
+      summary_.Add(result);
       if (options_.replay_every != 0 && seed % options_.replay_every == 0) {
         digests_[seed] = result.digest;
         replays_.push_back(seed);
       }
     }
     for (const auto& [name, text] : result.violations) {
-      ++findings_.try_emplace(name, Finding{0, seed, cpu_seconds_}).first->second.runs;
       fmt::print("seed {}: {}: {}\n", seed, name, text.substr(0, text.find("\n/")));
     }
     std::fflush(stdout);
     if (!failure_.has_value() && !result.violations.empty()) failure_ = std::move(result);
   }
 
-  void PrintSummary() const {
-    fmt::print("\n{:>6}  state\n", "runs");
-    for (const std::string_view name : std::set(State::Names().begin(), State::Names().end())) {
-      const auto found = states_.find(std::string(name));
-      fmt::print("{:6}  {}\n", found == states_.end() ? 0 : found->second, name);
-    }
-    fmt::print("\n{:>6}  figure\n", "count");
-    for (const auto& [figure, count] : counts_) fmt::print("{:6}  {}\n", count, figure);
-    fmt::print("\n{:>6}  {:>10}  {:>11}  violation\n", "runs", "first seed", "CPU seconds");
-    for (const auto& [name, finding] : findings_) {
-      fmt::print("{:6}  {:10}  {:11.1f}  {}\n", finding.runs, finding.first_seed,
-                 finding.cpu_seconds, name);
-    }
-    fmt::print(
-        "\n{} seeds, {} of them replayed; {:.0f} virtual seconds in {:.1f} CPU seconds, {:.0f} for "
-        "each\n",
-        seeds_, replayed_, virtual_seconds_, cpu_seconds_, virtual_seconds_ / cpu_seconds_);
-  }
-
   const Options options_;
   const uint64_t first_;
   const uint64_t count_;
   uint64_t next_ = first_;
-  uint64_t seeds_ = 0;
   uint64_t replayed_ = 0;
-  double cpu_seconds_ = 0;
-  double virtual_seconds_ = 0;
-  std::map<std::string, uint64_t> states_;
-  std::map<std::string, uint64_t> counts_;
-  std::map<std::string, Finding> findings_;
+  BatchSummary summary_;
   std::map<uint64_t, uint64_t> digests_;  // The trace digests of the seeds that are to be replayed.
   std::deque<uint64_t> replays_;
   std::optional<RunResult> failure_;
@@ -186,8 +159,9 @@ void DeclareOptions(CLI::App& app, Options& options) {
                  "Run only these steps of the seed, such as 0,3,7, or none")
       ->needs(seed);
   app.add_flag("--trace", options.trace, "Print the programs' logs too")->needs(seed);
-  app.add_option("--shrink", options.violation,
-                 "First remove the steps that this violation or state does not need")
+  app.add_option(
+         "--shrink", options.violation,
+         "Remove the steps that this violation or state does not need, and print a scenario")
       ->needs(seed);
   app.add_option("--first", options.first, "The first seed of a batch; default: a random one")
       ->excludes(seed);
@@ -207,12 +181,21 @@ void DeclareOptions(CLI::App& app, Options& options) {
                "Print the batch's first failure with all its steps");
   app.add_flag("--benchmark", options.benchmark,
                "Run three members, five mirrors and one client, without faults");
-  app.add_flag("--in-this-process", options.in_this_process)->needs(seed)->group("");
+  app.add_flag("--require-coverage", options.require_coverage,
+               "Fail if a state is never reached or a check judges nothing, as a long batch does")
+      ->excludes(seed);
+  app.add_option("--scenario", options.scenarios,
+                 "Run these scenario files, or all in these directories; with --seed, print the "
+                 "story of that schedule")
+      ->check(CLI::ExistingPath)
+      ->excludes("--first", "--count", "--minutes", "--theme", "--benchmark", "--require-coverage");
+  app.add_flag("--list", options.list, "List all that a scenario can name");
+  app.add_flag("--in-this-process", options.in_this_process)->group("");
 }
 
 // Returns false if `text` does not list steps of the plan in rising order.
 bool ParseSteps(const std::string& text, RunRequest& request) {
-  const size_t count = DrawPlan(request.seed, request.benchmark).steps.size();
+  const size_t count = request.plan.steps.size();
   std::vector<size_t>& steps = request.steps.emplace();
   if (text == "none") return true;
   for (const auto word : absl::StrSplit(text, ',')) {
@@ -225,6 +208,40 @@ bool ParseSteps(const std::string& text, RunRequest& request) {
     steps.push_back(step);
   }
   return true;
+}
+
+int RunAndPrint(RunRequest request, const Options& options) {
+  if (options.steps.has_value() && !ParseSteps(*options.steps, request)) return kExitUsage;
+  RunResult result = RunOnce(request);
+  if (result.Shows(options.violation)) {
+    result = Shrink(result, options.violation);
+  } else if (!options.violation.empty()) {
+    fmt::print(stderr, "this run does not end in {}\n", options.violation);
+    return kExitUsage;
+  }
+  PrintRun(result, options.trace);
+  fmt::print("{:.0f} virtual seconds in {:.2f} CPU seconds; trace {:016x}\n",
+             result.virtual_seconds, result.cpu_seconds, result.digest);
+  if (!options.violation.empty()) PrintAsScenario(result, options.violation);
+  return result.violations.empty() ? 0 : kExitViolation;
+}
+
+int RunScenarios(const Options& options) {
+  const auto scenarios = ReadScenarios(options.scenarios);
+  if (!scenarios.ok() || (options.seed.has_value() && scenarios->size() > 1)) {
+    fmt::print(
+        stderr, "{}\n",
+        scenarios.ok() ? "--seed needs a single scenario" : base::Message(scenarios.status()));
+    return kExitUsage;
+  }
+  bool passed = true;
+  for (const auto& [path, scenario] : *scenarios) {
+    if (options.seed.has_value())
+      return RunAndPrint({*options.seed, scenario.plan, "--scenario=" + path}, options);
+    passed = RunScenario(path, scenario, options.jobs) && passed;
+    if (!passed && options.until_failure) break;
+  }
+  return passed ? 0 : kExitViolation;
 }
 
 int Main(int argc, char** argv) {
@@ -241,21 +258,14 @@ int Main(int argc, char** argv) {
     fmt::print(stderr, "--minutes needs a number above 0\n");
     return kExitUsage;
   }
-  if (!options.seed.has_value()) return Batch(options).Run();
-  RunRequest request = {*options.seed, {}, options.benchmark};
-  if (options.steps.has_value() && !ParseSteps(*options.steps, request)) return kExitUsage;
-  if (options.in_this_process) RunInThisProcess(request);
-  RunResult result = RunOnce(request);
-  if (result.Shows(options.violation)) {
-    result = Shrink(result, options.violation);
-  } else if (!options.violation.empty()) {
-    fmt::print(stderr, "this run does not end in {}\n", options.violation);
-    return kExitUsage;
+  if (options.in_this_process) RunInThisProcess();
+  if (options.list) {
+    PrintScenarioNames();
+    return 0;
   }
-  PrintRun(result, options.trace);
-  fmt::print("{:.0f} virtual seconds in {:.2f} CPU seconds; trace {:016x}\n",
-             result.virtual_seconds, result.cpu_seconds, result.digest);
-  return result.violations.empty() ? 0 : kExitViolation;
+  if (!options.scenarios.empty()) return RunScenarios(options);
+  if (options.seed.has_value()) return RunAndPrint(RequestOfSeed(*options.seed, options), options);
+  return Batch(options).Run();
 }
 
 }  // namespace

@@ -17,6 +17,7 @@
 #include <string>
 #include <vector>
 
+#include "tests/simulation/judge.h"
 #include "tests/simulation/kernel/kernel.h"
 #include "tests/simulation/timeline.h"
 
@@ -42,9 +43,9 @@ struct ObservedRead {
   absl::Duration age = absl::InfiniteDuration();
 
   // An additional requirement: the read must show every change that was seen by `time`, or whose
-  // revision is at most `revision`. Otherwise the checker reports `violation`.
+  // revision is at most `revision`. Otherwise it fails `check`.
   struct Requirement {
-    std::string_view violation;
+    Case check;
     Moment time = -absl::InfiniteDuration();
     int64_t revision = 0;
     // Requires only deletions, because a guard (a mirror's check of an update) may reject the other
@@ -90,8 +91,8 @@ struct ObservedWatch {
   int64_t after_revision = 0;
   int64_t through_revision = 0;  // The revision of its last event or progress notification.
   std::vector<Event> events = {};
-  // The watch must have delivered every change that was seen by this time.
-  Moment current_at = -absl::InfiniteDuration();
+  // If the watch has lasted until its own deadline, that time. It must have been current then.
+  Moment expired_at = kNever;
 };
 
 // A lease with one key, which a client renews for a while.
@@ -125,7 +126,9 @@ struct Command {
   // For a halt, the id of the rollout that the operator intends to stop.
   int64_t intended_rollout = 0;
 
-  bool IsPush() const { return text.find("--push") != std::string::npos; }
+  bool IsPush() const {
+    return text.find("--push") != std::string::npos || text.starts_with("rollout push");
+  }
 };
 
 // Records that a harmful value has reached a process that it harms.
@@ -157,8 +160,8 @@ struct Observations {
   std::deque<Command> commands;
   std::vector<Harm> harms;
   std::vector<Incident> incidents;
-  // The times at which an application read its configuration, in a process that had run for too
-  // long to be a short job.
+  // The times at which an application read its configuration, in a process that had run for twice
+  // the rule's step time.
   std::set<Moment> steady_reads;
   // When each key and value was first found in a disk cache of /config/.
   std::map<std::pair<std::string, std::string>, Moment> cached;

@@ -4,16 +4,17 @@
 
 #include <array>
 #include <cstdint>
+#include <map>
+#include <optional>
 #include <string>
 #include <string_view>
 #include <vector>
 
 #include "tests/simulation/dice.h"
 #include "tests/simulation/kernel/kernel.h"
+#include "tests/simulation/step_kinds.h"
 
 namespace holdfast::simulation {
-
-struct World;
 
 // The part of the product that a run mostly exercises. Other parts are added at random.
 enum class Theme {
@@ -25,19 +26,26 @@ enum class Theme {
   kAccess,
   kSpace,
   kGuards,
+  kFleet,
+  kOutage,
+  kIdentity,
+  kBackups,
+  kLimits,
   kBenchmark
 };
 
-inline constexpr std::array kThemeNames = {"data",   "recovery", "mirrors", "rollouts", "lifetimes",
-                                           "access", "space",    "guards",  "benchmark"};
+inline constexpr std::array kThemeNames = {
+    "data",   "recovery", "mirrors", "rollouts", "lifetimes", "access", "space",
+    "guards", "fleet",    "outage",  "identity", "backups",   "limits", "benchmark"};
 
 // How a bad configuration value harms the applications. With kErrors they keep running and report
 // the data as bad, and with kInvalid their validator rejects it. Each run uses only one kind.
 enum class HarmKind { kCrash, kHang, kErrors, kInvalid };
+inline constexpr std::array kHarmKindNames = {"crash", "hang", "errors", "invalid"};
 
 struct Settings {
   Theme theme = Theme::kData;
-  absl::Duration length;  // The period in which steps begin.
+  absl::Duration length;  // The clients run for this long, or until the last step is over.
   int members = 3;
   bool has_spare_host = false;  // Whether there is one more machine, for a new member.
   // Whether hosts have network latencies of milliseconds instead of microseconds.
@@ -45,6 +53,12 @@ struct Settings {
   bool delays_threads = false;  // Whether threads are sometimes scheduled late.
   bool cuts_power = false;      // Whether the members' machines may lose unsynced writes.
   bool auth = false;
+  bool accounts = false;  // Whether the store has the accounts that login services check.
+  bool fleet = false;     // Whether the store has the configuration of the fleet (fleet.h).
+  // Whether the members' threads may also switch before they take a free lock.
+  bool switches_at_locks = false;
+  // Sets the members' caches, transfer rates and concurrent loads far below their defaults.
+  bool small_limits = false;
   // Whether the permissions of the user `guest` have an age limit, so that a member with older data
   // rejects the user.
   bool limits_guest = false;
@@ -59,20 +73,23 @@ struct Settings {
   bool staged = false;
   HarmKind harm_kind = HarmKind::kCrash;
   // How long a service must serve new data before a crash is no longer blamed on that data.
-  absl::Duration probation;
+  absl::Duration probation = absl::Minutes(1);
 
   std::string ToString() const;
 };
 
-// The function of a step. It runs on its own thread in the operator's process, and returns when the
-// step is over. A step that starts a client returns at once.
-using Action = void (*)(World&, Dice);
+// Returns the settings that are on or off, by name.
+const std::map<std::string_view, bool Settings::*>& SettingFlags();
+
+// The seed of a step is drawn below this, which keeps it short in a scenario.
+inline constexpr uint64_t kStepSeeds = 1'000'000'000;
 
 struct Step {
-  Moment at;  // Counted from the end of the setup.
-  std::string_view name;
-  Action action = nullptr;
-  uint64_t seed = 0;  // Seeds the Dice that `action` receives.
+  Moment at;         // Counted from the end of the setup.
+  std::string name;  // Its key in StepKinds().
+  OptionTexts options = {};
+  // Seeds the step's Dice. If it is absent, it is drawn from the run's seed.
+  std::optional<int64_t> seed = {};
 };
 
 struct Plan {

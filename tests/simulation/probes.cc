@@ -21,27 +21,22 @@ const State kIsolatedNotReady("a member that is cut off is not ready");
 void ProbeReadiness(World& world, const Member* member) {
   const Moment began = Now();
   const int status = CallHttp(member->Address(), "GET /readyz").status;
-  const bool was_alone = member->isolated_at + kIsolationDelay < began &&
-                         world.cluster.Members().size() > 1 &&
-                         !world.recoveries.Overlap(began, Now());
-  if (was_alone && status != 200) kIsolatedNotReady.Reach();
-  if (was_alone && status == 200) {
-    ReportViolation("G15/ready-without-quorum", "{} was ready at {}, while it was cut off",
-                    member->name(), SecondsText(began));
+  if (member->isolated_at + kIsolationDelay < began && world.cluster.Members().size() > 1) {
+    if (status != 200) kIsolatedNotReady.Reach();
+    Judge<"G15/ready-without-quorum">()
+        .Unless(world.recoveries.Overlap(began, Now()), "the member may be the only voter")
+        .Expect(status != 200, "{} was ready while it was cut off", member->name());
   }
-  if (status != 200 && world.IsHealthy(began, Now())) {
-    ReportViolation("G13/member-is-not-ready", "/readyz of {} returned {} at {}", member->name(),
-                    status, SecondsText(began));
-  }
+  Judge<"G13/member-is-not-ready">()
+      .Unless(!world.IsHealthy(began, Now()), kDuringFault)
+      .Expect(status == 200, "/readyz of {} returned {}", member->name(), status);
 }
 
 void CheckFormat(const Member* member) {
   const HttpResult metrics = CallHttp(member->Address(), "GET /metrics");
-  if (metrics.status == 200 &&
-      metrics.body.find("\nholdfast_store_format 2\n") == std::string::npos) {
-    ReportViolation("G12/format-has-risen", "the store of {} no longer has format 2",
-                    member->name());
-  }
+  Judge<"G12/format-has-risen">().Expect(
+      metrics.body.find("\nholdfast_store_format 2\n") != std::string::npos,
+      "the store of {} no longer has format 2", member->name());
 }
 
 }  // namespace
@@ -74,15 +69,22 @@ void InspectCaches(World& world, Dice dice) {
 }
 
 void CheckCaches(const World& world) {
-  const Timeline& timeline = world.cluster.stores().front().timeline;
-  if (world.cluster.stores().size() > 1 || timeline.HasGaps() || !world.history_is_complete) return;
   for (const auto& [entry, found_at] : world.seen.cached) {
-    const std::vector<Version>& versions = timeline.VersionsOf(entry.first);
-    const auto stored = std::ranges::find(versions, entry.second, &Version::value);
-    if (stored == versions.end() || (stored->seen_at > found_at + absl::Seconds(1) &&
-                                     world.IsHealthy(found_at, stored->seen_at)))
-      ReportViolation("G5/cache-holds-uncommitted-value", "{} at {}", entry.second,
-                      SecondsText(found_at));
+    Moment stored_at = kNever;
+    bool is_complete = world.history_is_complete;
+    for (const Store& store : world.cluster.stores()) {
+      const std::vector<Version>& versions = store.timeline.VersionsOf(entry.first);
+      const auto stored = std::ranges::find(versions, entry.second, &Version::value);
+      if (stored != versions.end()) stored_at = std::min(stored_at, stored->seen_at);
+      is_complete =
+          is_complete && !store.timeline.HasGaps() && store.abandoned_at > found_at + kHealingTime;
+    }
+    const bool is_committed = stored_at <= found_at + kWatchLag;
+    const bool may_be_unseen =
+        !is_complete || (stored_at != kNever && !world.IsHealthy(found_at, stored_at));
+    Judge<"G5/cache-holds-uncommitted-value">()
+        .Unless(!is_committed && may_be_unseen, kHistoryUnknown)
+        .Expect(is_committed, "{} at {}", entry.second, SecondsText(found_at));
   }
 }
 
@@ -107,7 +109,7 @@ void CompareMembers(World& world) {
     }
     return compacted.size() == 1;
   });
-  if (hashes.size() > 1) ReportViolation("G2/hashes-differ", "at revision {}", timeline.last());
+  Judge<"G2/hashes-differ">().Expect(hashes.size() == 1, "at revision {}", timeline.last());
   Sleep(absl::Seconds(1));
   world.history_is_complete = true;
   if (world.settings.keeps_format) std::ranges::for_each(world.cluster.Members(), CheckFormat);

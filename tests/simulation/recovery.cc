@@ -10,6 +10,7 @@
 #include "absl/strings/str_split.h"
 #include "base/check.h"
 #include "base/file.h"
+#include "client/ctl/backup/backup_file.h"
 #include "tests/simulation/data_clients.h"
 #include "tests/simulation/steps.h"
 #include "tests/simulation/world.h"
@@ -145,16 +146,18 @@ void AwaitNewStore(World& world, const Member* member, const std::string& incarn
   std::string incarnation;
   world.Require("the new store",
                 [&] { return !(incarnation = IncarnationOf(world, member)).empty(); });
-  if (incarnation == incarnation_before) {
-    ReportViolation("G1/new-history-keeps-identity", "{} still has incarnation {}", member->name(),
-                    incarnation);
-  }
+  world.cluster.store().serves_since = Now() + 2 * kWatchLag;
+  Judge<"G1/new-history-keeps-identity">()
+      .Unless(incarnation_before.empty(), "the old store did not respond")
+      .Expect(incarnation != incarnation_before, "{} still has incarnation {}", member->name(),
+              incarnation);
   if (world.cluster.store().rank >= 2) kForcedTwice.Reach();
 }
 
 // Restarts the lost machines with their old data. At first, they may be unable to reach the newer
 // store.
 void BringOldMembersBack(World& world, const std::vector<Member*>& old, Dice& dice) {
+  const Periods::Scope period(world.old_members);
   Store* const old_store = old.front()->store;
   old_store->abandoned_at = kNever;
   {
@@ -182,7 +185,7 @@ void BringOldMembersBack(World& world, const std::vector<Member*>& old, Dice& di
     }
     HealLinks();
   }
-  world.Await("G8/older-store-goes-on", "the old members to stop", [&] {
+  world.Await(Judge<"G8/older-store-goes-on">(), "the old members to stop", [&] {
     return std::ranges::none_of(old, &Member::running) &&
            std::ranges::none_of(old, [](const Member* member) {
              return member->enabled &&
@@ -240,17 +243,60 @@ void CheckRestoredData(World& world, const Timeline& source, Moment began, Momen
     if (!InRange(key, kData) || first.revision > source.last()) continue;
     loaded[key] = first.value.value_or("");
   }
-  if (world.compactions.Overlap(ended, Now()) || world.settings.compacts_by_time) return;
   // The backup may come from a member that is behind.
   const int64_t first =
       world.IsHealthy(began, ended) ? source.RevisionAt(began - absl::Seconds(1)) : 1;
   const int64_t last = source.RevisionAt(ended + absl::Seconds(1));
-  if (!source.HasEvents(first, last)) return;
-  for (int64_t revision = first; revision <= last; ++revision) {
-    if (source.ValuesAt(kData, revision) == loaded) return;
+  const bool is_known = source.HasEvents(first, last);
+  bool is_found = false;
+  for (int64_t revision = first; is_known && !is_found && revision <= last; ++revision)
+    is_found = source.ValuesAt(kData, revision) == loaded;
+  Judge<"G15/backup-is-unsound">()
+      .Unless(
+          !is_known || world.compactions.Overlap(ended, Now()) || world.settings.compacts_by_time,
+          kHistoryUnknown)
+      .Expect(is_found, "the restored keys are those of no revision from {} to {}", first, last);
+}
+
+// A client that resumes its watch of the replaced store must get an error (G3).
+void CheckOldWatchEnds(const World& world, const Member* member, int64_t revision,
+                       bool is_repeated) {
+  const Moment began = Now();
+  EtcdClient client(member->Address(), world.RootUser());
+  auto request = RequestFor<etcdserverpb::WatchCreateRequest>(kData);
+  request.set_start_revision(revision + 1);
+  const auto watch = client.Watch(request, kDeliveryTime);
+  etcdserverpb::WatchResponse response;
+  while (watch->Read(&response) && !response.canceled()) {
   }
-  ReportViolation("G15/backup-is-unsound",
-                  "the restored keys are those of no revision from {} to {}", first, last);
+  Judge<"G3/watch-resumes-in-restored-store">()
+      .Unless(member->local_faults.Overlap(began, Now()), "its own machine is faulty")
+      .When(is_repeated, "second-restore")
+      .Expect(response.canceled() || !response.has_header() ||
+                  !absl::IsDeadlineExceeded(watch->Finish()),
+              "a watch after revision {} got no error", revision);
+}
+
+// Replaces the store on all present members. `incarnation` is that of the old one.
+void RestoreMembers(World& world, const std::string& backup, const std::string& incarnation) {
+  LogStory("stops all members");
+  Store* const store = world.cluster.AbandonStore(/*replaces=*/true);
+  world.guest.allowed_since = world.guest.revoked_since = kNever;
+  const std::string token = world.NewValue("token");
+  for (Member* member : world.cluster.Members()) {
+    fs::remove_all(member->DataDir());
+    member->store = store;
+    member->joins = false;
+    member->initial_cluster = world.cluster.MemberList();
+    const CommandResult result =
+        world.Run({"snapshot", "restore", backup, "--data-dir=" + member->DataDir(),
+                   "--name=" + member->name(), "--initial-advertise-peer-urls=" + member->PeerUrl(),
+                   "--initial-cluster-token=" + token,
+                   "--initial-cluster=" + member->initial_cluster, "--replace-source"});
+    Judge<"G15/backup-is-unsound">().Expect(result.ok(), "{} cannot be restored", backup);
+  }
+  for (Member* member : world.cluster.Members()) world.cluster.Enable(member);
+  AwaitNewStore(world, world.cluster.Members().front(), incarnation);
 }
 
 }  // namespace
@@ -282,6 +328,45 @@ void DamageDisk(World& world, Dice dice) {
   world.cluster.Enable(member);
   AwaitAllVoters(world);
   kDamagedMemberRebuilt.Reach();
+}
+
+void FailDisk(World& world, Dice dice) {
+  const Recovery recovery(world);
+  Member* const member = dice.Pick(world.cluster.Members());
+  {
+    const Periods::Scope fault(world.faults);
+    const Periods::Scope local(member->local_faults);
+    const bool of_reads = dice.OneIn(2);
+    LogStory("lets {} of the disk of {} fail", of_reads ? "reads" : "syncs", member->name());
+    member->may_fail = true;
+    (of_reads ? member->host->fails_reads : member->host->fails_syncs) = true;
+    // A member reads most when it starts.
+    if (of_reads && member->running() && dice.OneIn(2)) Kill(member->process);
+    Sleep(dice.Seconds(1, 10));
+    member->host->fails_reads = member->host->fails_syncs = false;
+    Sleep(absl::Seconds(3));
+  }
+  AwaitAllVoters(world);
+}
+
+// The member's disk stalls as soon as it serves, which stands for the time that a large store
+// needs.
+void SaveSnapshotDuringRebuild(World& world, Dice /*dice*/) {
+  const Recovery recovery(world);
+  Member* const member = world.cluster.Members().front();
+  StartEmpty(world, member);
+  for (const Moment until = Now() + kHealingTime;
+       Now() < until && CallHttp(member->Address(), "GET /version").status != 200;)
+    Sleep(absl::Milliseconds(5));
+  member->host->disk_stalled_until = Now() + absl::Seconds(3);
+  const std::string file = "operator/" + world.NewValue("snapshot");
+  if (world.Run({"snapshot", "save", file}).ok()) {
+    const auto saved = ctl::ReadBackupHeader(file);
+    Judge<"G20/snapshot-is-empty">().Expect(saved.ok() && saved->revision() > 1,
+                                            "{} was saved while {} was rebuilt", file,
+                                            member->name());
+  }
+  AwaitAllVoters(world);
 }
 
 void ReplaceMachine(World& world, Dice dice) {
@@ -343,8 +428,7 @@ void RestoreBackup(World& world, Dice dice) {
   const bool has_user =
       world.settings.auth && world.Run({"user", "add", "leaver", "--no-password"}).ok();
   if (incremental && back_up()) Sleep(dice.Seconds(0, 10));
-  const bool has_left = has_user && world.Run({"user", "delete", "leaver"}).ok() &&
-                        !world.faults.Overlap(Now() - kHealingTime, Now());
+  const bool has_left = has_user && world.Run({"user", "delete", "leaver"}).ok();
   Sleep(absl::Seconds(1));
   const Moment began = Now();
   if (!back_up()) return;
@@ -355,32 +439,33 @@ void RestoreBackup(World& world, Dice dice) {
   const std::string incarnation = IncarnationOf(world, first);
   const std::vector<Member*> lost =
       dice.OneIn(2) ? LoseAllBut(world, first) : std::vector<Member*>();
-  LogStory("stops all members");
-  Store* const store = world.cluster.AbandonStore(/*replaces=*/true);
-  world.guest.allowed_since = world.guest.revoked_since = kNever;
-  const std::string token = world.NewValue("token");
-  for (Member* member : world.cluster.Members()) {
-    fs::remove_all(member->DataDir());
-    member->store = store;
-    member->joins = false;
-    member->initial_cluster = world.cluster.MemberList();
-    if (!world
-             .Run({"snapshot", "restore", backup, "--data-dir=" + member->DataDir(),
-                   "--name=" + member->name(), "--initial-advertise-peer-urls=" + member->PeerUrl(),
-                   "--initial-cluster-token=" + token,
-                   "--initial-cluster=" + member->initial_cluster, "--replace-source"})
-             .ok()) {
-      ReportViolation("G15/backup-is-unsound", "{} cannot be restored", backup);
-    }
-  }
-  for (Member* member : world.cluster.Members()) world.cluster.Enable(member);
-  AwaitNewStore(world, first, incarnation);
+  RestoreMembers(world, backup, incarnation);
+  CheckOldWatchEnds(world, first, source.last(), /*is_repeated=*/false);
+
   CheckRestoredData(world, source, began, ended);
-  if (has_left && !world.faults.Overlap(began - absl::Seconds(1), ended) &&
-      world.RunQuietly({"user", "get", "leaver"}).ok())
-    ReportViolation("G15/backup-is-unsound", "it has a user that was deleted before it");
+  if (has_left) {
+    Judge<"G15/backup-is-unsound">()
+        .Unless(world.faults.Overlap(began - kHealingTime, ended),
+                "it may come from a member that is behind")
+        .Expect(!world.RunQuietly({"user", "get", "leaver"}).ok(),
+                "it has a user that was deleted before it");
+  }
   kBackupRestored.Reach();
   lost.empty() ? AwaitAllVoters(world) : AddLostMembersAgain(world, lost, dice);
+}
+
+void RestoreTwice(World& world, Dice dice) {
+  const Recovery recovery(world);
+  const std::string backup = "operator/" + world.NewValue("backup");
+  if (!world.Run({"backup", backup}).ok()) return;
+  const Member* const first = world.cluster.Members().front();
+  for (const bool is_repeated : {false, true}) {
+    Sleep(dice.Seconds(2, 10));
+    const Timeline& replaced = world.cluster.store().timeline;
+    RestoreMembers(world, backup, IncarnationOf(world, first));
+    CheckOldWatchEnds(world, first, replaced.last(), is_repeated);
+    AwaitAllVoters(world);
+  }
 }
 
 void RevertDisks(World& world, Dice dice) {
@@ -425,14 +510,16 @@ void RevertDisks(World& world, Dice dice) {
     }
   }
   AwaitAllVoters(world);
+  store->serves_since = Now() + 2 * kWatchLag;
   if (missed != nullptr) missed->is_recorded = true;
 }
 
 void SettleCluster(World& world) {
   AwaitAllVoters(world);
   const CommandResult alarms = world.RunQuietly({"alarm", "list"});
-  if (alarms.output.find("NOSPACE") != std::string::npos && !world.may_lack_space) {
-    ReportViolation("G13/alarm-without-cause", "{}", alarms.output);
+  if (!Judge<"G13/alarm-without-cause">()
+           .Unless(world.may_lack_space, kOutOfSpace)
+           .Expect(alarms.output.find("NOSPACE") == std::string::npos, "{}", alarms.output)) {
     world.may_lack_space = true;
   }
   world.Require("a write", [&] { return world.RunQuietly({"put", "/settled", "yes"}).ok(); });

@@ -3,7 +3,6 @@
 #include <unistd.h>
 
 #include <algorithm>
-#include <set>
 
 #include "base/check.h"
 #include "tests/simulation/kernel/kernel.h"
@@ -34,11 +33,6 @@ void WriteLine(std::string_view kind, std::string_view text) {
 void WriteEvent(std::string_view kind, std::string_view text) {
   WriteLine(kind, fmt::format("{:8.3f}  {}: {}", absl::ToDoubleSeconds(Now()), ThisProcess()->name,
                               text));
-}
-
-void WriteViolation(std::string_view name, std::string_view text) {
-  static std::set<std::string, std::less<>> reported;
-  if (reported.emplace(name).second) WriteLine(kViolationLine, fmt::format("{}\t{}", name, text));
 }
 
 }  // namespace holdfast::simulation

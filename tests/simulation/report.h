@@ -20,6 +20,8 @@ inline constexpr std::string_view kLogLine = "log";      // Detail that is not p
 inline constexpr std::string_view kStateLine = "state";  // From State::Reach.
 inline constexpr std::string_view kCountLine = "count";  // From Count.
 inline constexpr std::string_view kViolationLine = "violation";
+// A check, an excuse or nothing, and the number of such cases (judge.h).
+inline constexpr std::string_view kCasesLine = "cases";
 // Ends a run, with its TraceDigest (a hash of its behavior, from kernel/kernel.h) and its virtual
 // length in seconds.
 inline constexpr std::string_view kEndLine = "end";
@@ -46,8 +48,6 @@ std::string SecondsText(absl::Duration duration);
 void WriteLine(std::string_view kind, std::string_view text);
 // Writes a line like WriteLine, with the time and the name of the calling process before `text`.
 void WriteEvent(std::string_view kind, std::string_view text);
-// Does the work of ReportViolation, for a text that is already formatted.
-void WriteViolation(std::string_view name, std::string_view text);
 
 // Adds one to the counter with this name. A batch of runs prints the totals at its end.
 inline void Count(std::string_view counter) { WriteLine(kCountLine, counter); }
@@ -56,15 +56,6 @@ inline void Count(std::string_view counter) { WriteLine(kCountLine, counter); }
 template <class... Arguments>
 void LogStory(fmt::format_string<Arguments...> format, Arguments&&... arguments) {
   WriteEvent(kStoryLine, fmt::format(format, std::forward<Arguments>(arguments)...));
-}
-
-// Reports that a guarantee was violated. `name` is the guarantee's id from
-// docs/reference/guarantees.md and the kind of violation, as in "G1/write-is-lost". Only the first
-// violation with each name is reported, and the run continues.
-template <class... Arguments>
-void ReportViolation(std::string_view name, fmt::format_string<Arguments...> format,
-                     Arguments&&... arguments) {
-  WriteViolation(name, fmt::format(format, std::forward<Arguments>(arguments)...));
 }
 
 }  // namespace holdfast::simulation

@@ -4,6 +4,7 @@
 
 #include "base/check.h"
 #include "holdfast/rollouts.pb.h"
+#include "tests/simulation/report.h"
 
 namespace holdfast::simulation {
 namespace {
@@ -43,6 +44,7 @@ void AddStates(Records& records, const std::vector<Version>& versions) {
       CHECK(google::protobuf::util::JsonStringToMessage(*version.value, &rollout).ok());
     if (before != nullptr && before->id != rollout.id() && before->ended_at == kNever) {
       before->ended_at = version.seen_at;
+      before->ended_revision = version.revision;
       before->end = before->committed_revision != 0 ? RolloutRecord::End::kCommitted
                                                     : RolloutRecord::End::kDropped;
     }
@@ -51,6 +53,8 @@ void AddStates(Records& records, const std::vector<Version>& versions) {
     RolloutRecord& record = *(before = &RecordOf(records, rollout.id(), version.seen_at));
     record.end = EndOf(rollout.state());
     record.ended_at = record.end == RolloutRecord::End::kNone ? kNever : version.seen_at;
+    record.ended_revision = version.revision;
+    record.prefix = rollout.prefix();
     record.outcome = rollout.outcome();
     const bool is_committed =
         rollout.state() == v1::Rollout::WATCHING || rollout.state() == v1::Rollout::COMMITTED;
@@ -61,6 +65,12 @@ void AddStates(Records& records, const std::vector<Version>& versions) {
 }
 
 }  // namespace
+
+Case CountRollout(const Case& check) {
+  Count(check.excused() ? "rollouts whose outcome was excused"
+                        : "rollouts whose outcome was judged");
+  return check;
+}
 
 Records RolloutsIn(const Timeline& timeline) {
   Records records;

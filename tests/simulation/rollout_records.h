@@ -19,6 +19,7 @@ struct RolloutRecord {
   enum class End { kNone, kCommitted, kHalted, kReverted, kDropped };
 
   int64_t id = 0;
+  std::string prefix;
   DesiredValues changes;  // The proposed values by key. An absent value is a deletion.
   // These are the times at which a client first saw the proposal and its end.
   Moment proposed_at;
@@ -27,7 +28,13 @@ struct RolloutRecord {
   std::string outcome;  // The cluster's own description of the outcome.
   int64_t committed_revision = 0;
   int64_t reverted_revision = 0;
+  int64_t ended_revision = 0;
+
+  bool WasStopped() const { return end == End::kHalted || end == End::kReverted; }
 };
+
+// Counts a rollout as judged or excused, by the check of its outcome (G9 or G10). Returns `check`.
+Case CountRollout(const Case& check);
 
 // Returns all rollouts in the timeline, by id.
 std::map<int64_t, RolloutRecord> RolloutsIn(const Timeline& timeline);

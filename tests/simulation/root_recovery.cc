@@ -21,7 +21,7 @@ void RecoverRootPassword(World& world, Dice dice) {
   // This counts as a fault, because all clients log in as root and must log in again.
   const Periods::Scope fault(world.faults);
   const OperatorLock lock(world.recovering);
-  world.ends_tokens = true;
+  const Periods::Scope change(world.token_changes);
   // All requests have the password that the clients know.
   const std::string password = "operator/" + world.NewValue("password");
   std::ofstream(password) << kPassword;
@@ -44,10 +44,10 @@ void RecoverRootPassword(World& world, Dice dice) {
         world.Run({"auth", "recover", "--request", request, "--data-dir", member->DataDir()});
     if (!result.output.starts_with("recovered: root has the new password")) continue;
     kRootRecovered.Reach();
-    if (2 * voters[request].size() <= world.cluster.Members().size() || is_recovered) {
-      ReportViolation("G6/root-is-recovered-wrongly", "{} took effect with {} votes{}", request,
-                      voters[request].size(), is_recovered ? ", after another recovery" : "");
-    }
+    Judge<"G6/root-is-recovered-wrongly">().Expect(
+        2 * voters[request].size() > world.cluster.Members().size() && !is_recovered,
+        "{} took effect with {} votes{}", request, voters[request].size(),
+        is_recovered ? ", after another recovery" : "");
     is_recovered = true;
   }
 }

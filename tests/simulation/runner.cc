@@ -17,14 +17,19 @@
 #include <sstream>
 #include <utility>
 
+#include "absl/strings/str_split.h"
 #include "absl/time/time.h"
 #include "base/check.h"
+#include "tests/simulation/expected_violations.h"
+#include "tests/simulation/scenario.h"
 #include "tests/simulation/world.h"
 
 namespace holdfast::simulation {
 namespace {
 
 constexpr char kReportFile[] = "report";
+// Drawn plans take this way too, so that a printed scenario gives exactly the same run.
+constexpr char kPlanFile[] = "plan.toml";
 constexpr char kMemoryDirectory[] = "/dev/shm";
 constexpr uint64_t kScratchBytesMin = uint64_t{1} << 30;
 // Shrinking stops after this much CPU time, and returns the smallest run so far.
@@ -61,7 +66,12 @@ std::string ReadReport(const std::string& path, RunResult& result) {
     } else if (kind == kCountLine) {
       result.counts.push_back(text);
     } else if (kind == kViolationLine) {
-      result.violations[text.substr(0, text.find('\t'))] = text.substr(text.find('\t') + 1);
+      const std::string name = text.substr(0, text.find('\t'));
+      (ExpectedViolations().contains(name) ? result.expected : result.violations)[name] =
+          text.substr(name.size() + 1);
+    } else if (kind == kCasesLine) {
+      const std::vector<std::string> fields = absl::StrSplit(text, '\t');
+      result.cases[{fields.at(0), fields.at(1)}] = std::stoull(fields.at(2));
     } else if (kind == kEndLine) {
       std::istringstream(text) >> result.digest >> result.virtual_seconds;
     } else {
@@ -85,8 +95,20 @@ std::vector<std::string> RunRequest::Arguments() const {
   if (steps.has_value())
     arguments.push_back(steps->empty() ? "--steps=none"
                                        : fmt::format("--steps={}", fmt::join(*steps, ",")));
-  if (benchmark) arguments.emplace_back("--benchmark");
+  if (!source.empty()) arguments.push_back(source);
   return arguments;
+}
+
+Plan RunRequest::SelectedPlan() const {
+  Plan selected = {plan.settings, {}};
+  Dice dice(seed);
+  for (size_t number = 0; number < plan.steps.size(); ++number) {
+    Step step = plan.steps[number];
+    step.seed = step.seed.value_or(dice.Below(kStepSeeds));
+    if (!steps.has_value() || std::ranges::binary_search(*steps, number))
+      selected.steps.push_back(step);
+  }
+  return selected;
 }
 
 // The runs' files are in memory, so they must not outlive an interruption.
@@ -110,8 +132,9 @@ void Runner::KillAll() {
 // Starts a new program instead of forking, so that the state of this process cannot affect the run.
 void Runner::Start(const RunRequest& request) {
   const std::string directory = MakeScratchDirectory();
-  std::vector<std::string> words = request.Arguments();
-  words.insert(words.begin(), {"holdfast-store-sim", "--in-this-process"});
+  std::ofstream(directory + "/" + kPlanFile)
+      << FormatScenario({.plan = request.SelectedPlan(), .schedules = {request.seed}});
+  std::vector<std::string> words = {"holdfast-store-sim", "--in-this-process"};
   std::vector<char*> argv(words.size() + 1);
   std::ranges::transform(words, argv.begin(), [](std::string& word) { return word.data(); });
   std::string zone = "TZ=UTC";
@@ -174,7 +197,7 @@ void ExitIfInterrupted() {
 
 // Tries without each half of the steps, then each quarter, and so on down to single steps.
 RunResult Shrink(RunResult failed, const std::string& violation) {
-  std::vector<size_t> steps(DrawPlan(failed.request.seed, failed.request.benchmark).steps.size());
+  std::vector<size_t> steps(failed.request.plan.steps.size());
   std::iota(steps.begin(), steps.end(), 0);
   steps = failed.request.steps.value_or(steps);
   double cpu_seconds = 0;
@@ -182,7 +205,8 @@ RunResult Shrink(RunResult failed, const std::string& violation) {
     for (size_t at = 0; at < steps.size() && cpu_seconds < kShrinkCpuSecondsMax;) {
       std::vector<size_t> fewer = steps;
       fewer.erase(fewer.begin() + at, fewer.begin() + std::min(at + width, steps.size()));
-      RunResult tried = RunOnce({failed.request.seed, fewer, failed.request.benchmark});
+      RunResult tried =
+          RunOnce({failed.request.seed, failed.request.plan, failed.request.source, fewer});
       cpu_seconds += tried.cpu_seconds;
       if (tried.Shows(violation)) {
         steps = std::move(fewer);
@@ -195,7 +219,7 @@ RunResult Shrink(RunResult failed, const std::string& violation) {
   return failed;
 }
 
-void RunInThisProcess(const RunRequest& request) {
+void RunInThisProcess() {
   const rlimit cpu = {kRunCpuSecondsMax, kRunCpuSecondsMax + 5};
   const rlimit no_core = {0, 0};
   rlimit files = {};
@@ -207,12 +231,9 @@ void RunInThisProcess(const RunRequest& request) {
   setrlimit(RLIMIT_NOFILE, &files);
   for (const int number : {SIGSEGV, SIGABRT, SIGBUS, SIGXCPU})
     std::signal(number, PrintStackAndDie);
-  Plan plan = DrawPlan(request.seed, request.benchmark);
-  if (request.steps.has_value()) {
-    const std::vector<Step> all = std::exchange(plan.steps, {});
-    for (const size_t number : *request.steps) plan.steps.push_back(all.at(number));
-  }
-  RunPlan(request.seed, plan);
+  const absl::StatusOr<Scenario> scenario = ReadScenario(kPlanFile);
+  CHECK_OK(scenario.status());
+  RunPlan(scenario->schedules.front(), scenario->plan);
 }
 
 }  // namespace holdfast::simulation

@@ -11,6 +11,8 @@
 #include <string>
 #include <vector>
 
+#include "tests/simulation/plan.h"
+
 namespace holdfast::simulation {
 
 // A run that has used this much CPU time is considered to hang, and RLIMIT_CPU ends its process.
@@ -18,19 +20,29 @@ inline constexpr int kRunCpuSecondsMax = 60;
 
 struct RunRequest {
   uint64_t seed = 0;
+  Plan plan;
+  // The flag that selects the plan, or an empty string if it is drawn from the seed.
+  std::string source = {};
   // The indices in Plan::steps of the steps to run. If it is absent, all steps run.
-  std::optional<std::vector<size_t>> steps;
-  // Whether to run the fixed benchmark plan, which has no faults.
-  bool benchmark = false;
+  std::optional<std::vector<size_t>> steps = {};
+
+  // Returns the plan with only `steps`, each of which has a seed.
+  Plan SelectedPlan() const;
 
   // Returns the command-line flags that select this run.
   std::vector<std::string> Arguments() const;
 };
 
+// The numbers of cases by check and excuse. The excuse is empty for those that were judged.
+using CaseCounts = std::map<std::pair<std::string, std::string>, uint64_t>;
+
 struct RunResult {
   RunRequest request;
   // Maps each violation's name to its description. A crash of the process is the violation "crash".
   std::map<std::string, std::string> violations;
+  // The same for those of expected_violations.h, which are not in `violations`.
+  std::map<std::string, std::string> expected;
+  CaseCounts cases;
   std::vector<std::string> states;  // The situations that the run has covered.
   std::vector<std::string> counts;  // A counter's name for each time that it was incremented.
   std::vector<std::string> story;   // A readable log of what happened.
@@ -40,7 +52,7 @@ struct RunResult {
   double cpu_seconds = 0;
 
   bool Shows(const std::string& violation_or_state) const {
-    return violations.contains(violation_or_state) ||
+    return violations.contains(violation_or_state) || expected.contains(violation_or_state) ||
            std::ranges::count(states, violation_or_state) > 0;
   }
 };
@@ -80,7 +92,8 @@ RunResult RunOnce(const RunRequest& request);
 // Removes steps from a failed run for as long as it still ends in `violation`. Returns the smallest
 // such run that it finds in about 90 s of CPU time.
 RunResult Shrink(RunResult failed, const std::string& violation);
-// The main function of a run's process. It works in the current directory.
-[[noreturn]] void RunInThisProcess(const RunRequest& request);
+// The main function of a run's process. It works in the current directory, where Runner has left
+// its plan.
+[[noreturn]] void RunInThisProcess();
 
 }  // namespace holdfast::simulation

@@ -31,8 +31,7 @@ constexpr absl::Duration kGatewayAgeMax = absl::Seconds(15);
 // The library waits this long to send its farewell, which reports an orderly exit. It does not wait
 // while another client is open.
 constexpr absl::Duration kFarewellTime = absl::Milliseconds(250);
-// The manual says that a rollout treats a process that is younger than this as a short job.
-constexpr absl::Duration kShortJobMax = absl::Seconds(10);
+
 constexpr int kCacheFiles = 3;
 // A quarantined value is tried again after a minute, and also when a change that arrived with it
 // has been removed.
@@ -55,6 +54,12 @@ class ServiceProcess {
 
   int Run() {
     absl::StatusOr<std::unique_ptr<Client>> opened = Client::Open(Options());
+    if (service_.kind != Service::Kind::kGateway) {
+      Judge<"G16/service-cannot-start">()
+          .Unless(!service_.has_data, "it has never had valid data")
+          .When(!world_.seen.harms.empty(), "after-harm")
+          .Expect(opened.ok(), "{}", opened.status().ToString());
+    }
     if (!opened.ok()) return 1;
     client_ = *std::move(opened);
     const Moment job_ends =
@@ -137,7 +142,9 @@ class ServiceProcess {
     if (service_.kind == Service::Kind::kApplication) mirror.Heartbeat(kHeartbeatWithin);
     if (service_.lifts_quarantine) mirror.MarkAccepted(mirror.status().refused_revision);
     const Result<MirrorSnapshot> read = mirror.Snapshot();
-    if (!read.ok()) return;
+    if (!Judge<"G16/mirror-fails-read">().Expect(read.ok(), "{}", read.status().ToString())) return;
+    service_.has_data =
+        service_.has_data || (harmed_by_.empty() && Now() - first_read_at_ > kCachingTime);
     if (first_read_at_ == kNever) {
       first_read_at_ = Now();
       loads_at_first_read_ = mirror.status().loads;
@@ -155,19 +162,20 @@ class ServiceProcess {
         mirror.status().overridden) {
       kOverrideServed.Reach();
       reading.marked.insert(kOverriddenKey);
-      if (reading.age != absl::InfiniteDuration())
-        ReportViolation("G4/override-has-an-age", "in {} at {}", name_, SecondsText(Now()));
-    } else if (began_ > service_.overridden_since && previous_ == nullptr &&
-               world_.seen.harms.empty() && !world_.guarded.Overlap(-kNever, Now()) &&
-               world_.overrides.count() == 1) {
-      ReportViolation("G11/override-is-ignored", "by the first read of {} at {}", name_,
-                      SecondsText(Now()));
+      Judge<"G4/override-has-an-age">().Expect(reading.age == absl::InfiniteDuration(), "{}",
+                                               SecondsText(reading.age));
+    }
+    if (began_ > service_.overridden_since && previous_ == nullptr) {
+      Judge<"G11/override-is-ignored">()
+          .Unless(world_.overrides.count() > 1, "another command may have cleared it")
+          .When(!world_.seen.harms.empty() || world_.guarded.count() > 0, "after-rejection")
+          .Expect(reading.marked.contains(kOverriddenKey), "by the first read");
     }
     const bool is_new = previous_ == nullptr || previous_->values != reading.values;
     if (is_new && service_.kind == Service::Kind::kApplication)
       LogStory("serves {}", Summary(reading.values));
     if (is_new || Now() - previous_->ended >= kRecordInterval) {
-      if (service_.kind == Service::Kind::kApplication && Now() - began_ > kShortJobMax)
+      if (service_.kind == Service::Kind::kApplication && Now() - began_ > 2 * kStepTime)
         world_.seen.steady_reads.insert(Now());
       if (previous_ != nullptr) CheckDirection(reading);
       service_.last_read = previous_ = &world_.seen.reads.emplace_back(reading);
@@ -181,12 +189,10 @@ class ServiceProcess {
   void MarkTrial(const Mirror& mirror, ObservedRead& reading) const {
     kTrialServed.Reach();
     world_.seen.trials.emplace(mirror.status().trial, Now());
-    if (std::min(reading.age, Now() - trial_since_) > kTrialAgeMax &&
-        reading.age != absl::InfiniteDuration()) {
-      ReportViolation("G9/trial-outlives-the-quorum",
-                      "{} served a trial at {}, on data that was {} old", name_, SecondsText(Now()),
-                      SecondsText(reading.age));
-    }
+    Judge<"G9/trial-outlives-the-quorum">()
+        .Unless(reading.age == absl::InfiniteDuration(), "the read has no proven age")
+        .Expect(std::min(reading.age, Now() - trial_since_) <= kTrialAgeMax,
+                "it served a trial on data that was {} old", SecondsText(reading.age));
     const Timeline& timeline = world_.cluster.store().timeline;
     const std::string set = fmt::format("holdfast/sets/{}/", mirror.status().trial);
     for (const Command& command : world_.seen.commands) {
@@ -200,8 +206,8 @@ class ServiceProcess {
             !proposed.empty() &&
             proposed.front().value == (desired_value.has_value() ? "+" + *desired_value : "-");
         // The timeline may lack the proposal after a recovery or a compaction, or not have it yet.
-        const bool is_unknown =
-            world_.cluster.stores().size() > 1 || timeline.NextChange(set, 0) == nullptr;
+        const bool is_unknown = world_.StoreDuring(trial_since_ - reading.age, Now()) == nullptr ||
+                                timeline.NextChange(set, 0) == nullptr;
         if (is_of_trial || is_unknown) reading.marked.insert(key);
       }
     }
@@ -212,27 +218,30 @@ class ServiceProcess {
   void CheckDirection(const ObservedRead& reading) const {
     // After a full sync, an approval also covers the later changes that were compacted with it.
     const bool may_be_approved = world_.has_approved && world_.compactions.Overlap(-kNever, Now());
-    if (reading.values.empty() && !previous_->values.empty() && !may_be_approved &&
-        world_.cluster.stores().size() == 1) {
-      ReportViolation("G9/guard-lets-deletion-pass", "{} served no keys at {}", name_,
-                      SecondsText(Now()));
+    const bool is_one_store =
+        world_.StoreOf(reading) != nullptr && world_.StoreOf(reading) == world_.StoreOf(*previous_);
+    if (world_.guarded.count() > 0) {
+      Judge<"G9/guard-lets-deletion-pass">()
+          .Unless(!is_one_store, kBetweenStores)
+          .When(may_be_approved, "after-approval-and-compaction")
+          .Expect(!reading.values.empty() || previous_->values.empty(), "it served no keys");
+      Judge<"G9/guard-lets-growth-pass">()
+          .Unless(!is_one_store, kBetweenStores)
+          .Unless(world_.growth_approved_at != kNever, "the operator has approved it")
+          .Expect(!reading.values.contains(kLargeKey) || previous_->values.contains(kLargeKey),
+                  "it served {}", kLargeKey);
     }
-    if (reading.values.contains(kLargeKey) && !previous_->values.contains(kLargeKey) &&
-        world_.growth_approved_at == kNever && world_.cluster.stores().size() == 1) {
-      ReportViolation("G9/guard-lets-growth-pass", "{} served {} at {}", name_, kLargeKey,
-                      SecondsText(Now()));
-    }
-    if (reading.revision >= previous_->revision || world_.cluster.stores().size() > 1) return;
-    if (marked_bad_.empty()) {
-      return ReportViolation("G5/mirror-goes-back", "{} went from revision {} to {} at {}", name_,
-                             previous_->revision, reading.revision, SecondsText(Now()));
-    }
+    const bool goes_on =
+        Judge<"G5/mirror-goes-back">()
+            .Unless(!is_one_store, kBetweenStores)
+            .Unless(!marked_bad_.empty(), "the service has marked data as bad")
+            .Expect(reading.revision >= previous_->revision, "it went from revision {} to {}",
+                    previous_->revision, reading.revision);
+    if (is_one_store && !marked_bad_.empty()) CheckPushesStay(reading);
+    if (goes_on || !is_one_store) return;
     kGoesBack.Reach();
-    CheckPushesStay(reading);
     for (const auto& [key, value] : reading.values) {
-      if (!marked_bad_.contains(value) ||
-          (previous_->values.contains(key) && previous_->values.at(key) == value))
-        continue;
+      if (previous_->values.contains(key) && previous_->values.at(key) == value) continue;
       // MarkBad does not override the operator's rollback, so the mirror may return to the
       // rollback's data.
       const Version* const version = world_.cluster.store().timeline.Find(key, reading.revision);
@@ -241,27 +250,28 @@ class ServiceProcess {
                version->seen_at >= command.began &&
                version->seen_at <= command.ended + kRequestInterval;
       };
-      if (std::ranges::any_of(world_.seen.commands, has_written_it)) continue;
-      ReportViolation("G5/mirror-returns-to-bad-data",
-                      "{} went back to {} at {}, which it had marked bad", name_, value,
-                      SecondsText(Now()));
+      Judge<"G5/mirror-returns-to-bad-data">()
+          .Unless(std::ranges::any_of(world_.seen.commands, has_written_it),
+                  "the operator has rolled back to it")
+          .When(std::ranges::any_of(world_.seen.commands, &Command::IsPush), "after-push")
+          .Expect(!marked_bad_.contains(value), "it went back to {}", value);
     }
   }
 
-  // Checks that the mirror has not gone back past a push. A mirror that needed a full sync is
-  // exempt, because it does not know which changes were pushed.
+  // Checks that the mirror has not gone back past a push.
   void CheckPushesStay(const ObservedRead& reading) const {
-    if (client_->mirror(kConfig)->status().loads > loads_at_first_read_) return;
+    const bool had_full_sync = client_->mirror(kConfig)->status().loads > loads_at_first_read_;
     for (const Command& command : world_.seen.commands) {
       if (command.began < first_read_at_ || !command.IsPush()) continue;
       for (const auto& [key, desired_value] : command.desired) {
         const Version* const version =
             world_.cluster.store().timeline.Find(key, previous_->revision);
         if (version != nullptr && version->value == desired_value &&
-            version->seen_at >= command.began && version->seen_at <= command.ended &&
-            version->revision > reading.revision) {
-          ReportViolation("G5/mirror-goes-back-past-push", "{} dropped revision {} at {}", name_,
-                          version->revision, SecondsText(Now()));
+            version->seen_at >= command.began && version->seen_at <= command.ended) {
+          Judge<"G5/mirror-goes-back-past-push">()
+              .When(had_full_sync, "after-full-sync")
+              .Expect(version->revision <= reading.revision, "it dropped revision {}",
+                      version->revision);
         }
       }
     }
@@ -284,13 +294,11 @@ class ServiceProcess {
           errors_until_ = Now() + kErrorMemory;
           break;
         case HarmKind::kInvalid:
-          ReportViolation("G5/rejected-data-is-served", "{} served {} at {}", name_, value,
-                          SecondsText(Now()));
+          Judge<"G5/rejected-data-is-served">().Expect(false, "it served {}", value);
       }
     }
     const absl::Duration served_well =
         harmed_by_.empty() ? Now() - began_ - kRecordInterval : absl::ZeroDuration();
-    service_.has_data = service_.has_data || served_well > absl::ZeroDuration();
     // No data passes its probation while an override or a trial is active.
     const absl::Duration proven = std::min({served_well, Now() - service_.override_cleared_at,
                                             Now() - last_trial_at_ - kRecordInterval});
@@ -316,11 +324,25 @@ class ServiceProcess {
                                          one.kind == Command::Kind::kHurry;
                                 });
     const int at_once = (service_.has_good_data ? 1 : kCacheFiles + 1) + (may_be_decided ? 1 : 0);
-    if ((recent <= at_once && std::ssize(crashes) <= at_once + kRetriesMax) || !service_.has_data ||
-        world_.cluster.stores().size() > 1)
-      return;
-    ReportViolation("G9/service-crashes-again", "{} crashed on {} again at {}", name_, value,
-                    SecondsText(Now()));
+    Judge<"G9/service-crashes-again">()
+        .Unless(!service_.has_data, "it has never had valid data")
+        .Unless(world_.StoreDuring(version->seen_at - world_.settings.probation, Now()) == nullptr,
+                kBetweenStores)
+        .Expect(recent <= at_once && std::ssize(crashes) <= at_once + kRetriesMax,
+                "it crashed on {} again", value);
+  }
+
+  // A gateway must serve while the cluster is healthy, and for as long as its policy allows.
+  void CheckGatewayServes(const absl::Status& status) const {
+    const Moment proven_at = previous_ != nullptr ? previous_->ended - previous_->age : -kNever;
+    const bool is_too_old = Now() - proven_at > kGatewayAgeMax - kRequestInterval;
+    Judge<"G16/fail-closed-mirror-fails-read">()
+        .Unless(world_.invalid_credentials.Overlap(proven_at - kRevocationTime, Now()),
+                "its validator may reject the stored data")
+        .Unless(world_.StoreDuring(proven_at, Now()) == nullptr, kBetweenStores)
+        .Unless(is_too_old && !world_.IsHealthy(Now(), Now()),
+                "its data is older than its policy allows")
+        .Expect(status.ok(), "{}", status.ToString());
   }
 
   void CheckCredential() {
@@ -331,26 +353,31 @@ class ServiceProcess {
     }
     const std::string key = fmt::format("{}k{}", kCredentials, dice_.Below(kCredentialKeys));
     const Result<std::optional<Entry>> read = client_->mirror(kCredentials)->Get(key);
+    CheckGatewayServes(read.status());
     if (!read.ok()) return kGatewayFailsClosed.Reach();
-    if (read->fresh.proof() > min_proof_ ||
-        read->fresh.MaxAge() > kGatewayAgeMax + kRequestInterval) {
-      ReportViolation("G6/fail-closed-mirror-lacks-proof", "{} served {} at {}", name_, key,
-                      SecondsText(Now()));
-    }
+    Judge<"G6/fail-closed-mirror-lacks-proof">().Expect(
+        read->fresh.proof() <= min_proof_ &&
+            read->fresh.MaxAge() <= kGatewayAgeMax + kRequestInterval,
+        "it served {}", key);
     ObservedRead& reading =
         world_.seen.reads.emplace_back(ReadingOf(key, kCredentials, read->fresh));
     if (read->value.has_value()) reading.values[key] = read->value->value;
-    service_.last_read = &reading;
-    reading.requirements.push_back({.violation = "G6/fail-closed-mirror-is-too-old",
+    service_.last_read = previous_ = &reading;
+    reading.requirements.push_back({.check = Judge<"G6/fail-closed-mirror-is-too-old">(),
                                     .time = Now() - kGatewayAgeMax - kFreshWithin});
-    if (world_.cluster.stores().size() > 1) return;
-    reading.requirements.push_back(
-        {.violation = "G6/revocation-is-undone", .revision = service_.revision_served});
-    service_.revision_served = std::max(service_.revision_served, reading.revision);
-    if (world_.IsHealthy(Now() - kRevocationTime, Now()) && Now() - began_ > kRevocationTime) {
-      reading.requirements.push_back(
-          {.violation = "G6/revocation-is-delayed", .time = Now() - kRevocationTime});
-    }
+    const Store* const store = world_.StoreOf(reading);
+    const ObservedRead& newest = service_.newest_read != nullptr ? *service_.newest_read : reading;
+    const bool is_one_store = store != nullptr && store == world_.StoreOf(newest);
+    const Case undone = Judge<"G6/revocation-is-undone">()
+                            .Unless(!is_one_store, kBetweenStores)
+                            .When(service_.host->booted_at > newest.ended, "after-power-cut");
+    reading.requirements.push_back({.check = undone, .revision = newest.revision});
+    if (!is_one_store || reading.revision >= newest.revision) service_.newest_read = &reading;
+    const Case delayed =
+        Judge<"G6/revocation-is-delayed">()
+            .Unless(!world_.IsHealthy(Now() - kRevocationTime, Now()), kDuringFault)
+            .When(Now() - began_ < kFreshWithin, "at-start");
+    reading.requirements.push_back({.check = delayed, .time = Now() - kRevocationTime});
   }
 
   World& world_;
@@ -408,23 +435,21 @@ Service* BeginIncident(World& world, Dice& dice, Incident::Kind kind, std::strin
   return &service;
 }
 
-// Returns the violation to report if this service does not receive the store's harmless data.
-// Returns an empty string if it has crashed twice, so that a long quarantine is correct.
-std::string_view ViolationIfBehind(const World& world, const Service& service) {
+// Returns the check that fails if this service does not receive the store's harmless data.
+Case CheckOfCatchingUp(const World& world, const Service& service) {
   const auto count = [&](Incident::Kind kind) {
     return std::ranges::count_if(world.seen.incidents, [&](const Incident& incident) {
       return incident.kind == kind && incident.service == service.host->name;
     });
   };
-  if (service.kind == Service::Kind::kGateway) return "G13/mirror-stays-behind";
-  if (count(Incident::Kind::kAccident) + std::ssize(service.harmed_by) > 1) return "";
-  // Its mirror kept updating during the hang, and quarantined the fix when the process was killed.
-  if (!service.harmed_by.empty() && world.settings.harm_kind == HarmKind::kHang)
-    return "G9/hanging-service-passes";
-  if (count(Incident::Kind::kAccident) == 1) return "G10/one-accident-quarantines-for-long";
-  if (count(Incident::Kind::kExitWithoutClose) > 0) return "G10/exit-counts-as-crash";
-  return !service.harmed_by.empty() ? "G10/harm-quarantines-harmless-data"
-                                    : "G13/mirror-stays-behind";
+  const Case check = Judge<"G17/mirror-stays-behind">();
+  if (service.kind == Service::Kind::kGateway) return check;
+  return check
+      .When(count(Incident::Kind::kAccident) + std::ssize(service.harmed_by) > 1,
+            "after-two-failures")
+      .When(count(Incident::Kind::kAccident) == 1, "after-one-accident")
+      .When(count(Incident::Kind::kExitWithoutClose) > 0, "after-exit")
+      .When(!service.harmed_by.empty(), "after-harm");
 }
 
 }  // namespace
@@ -458,10 +483,9 @@ void RebootService(World& world, Dice dice) {
       BeginIncident(world, dice, Incident::Kind::kAccident, "cuts the power of");
   if (service == nullptr) return;
   CutPower(service->host);
-  // The manual documents that a power cut loses a mirror's newest changes and its probation record.
+  // The manual documents that a power cut loses a mirror's probation record.
   service->crashes.clear();
   service->has_good_data = false;
-  service->revision_served = 0;
   Sleep(dice.Seconds(1, 10));
   Boot(service->host);
 }
@@ -507,20 +531,18 @@ void SettleServices(World& world) {
     if (service.kind == Service::Kind::kJob) continue;
     const auto is_current = [&] {
       const ObservedRead* const last = service.last_read;
-      return last != nullptr && Now() - last->ended <= kFreshWithin && last->age <= kFreshWithin &&
+      return last != nullptr && last->ended > began && Now() - last->ended <= kFreshWithin &&
+             last->age <= kFreshWithin &&
              last->values == timeline.ValuesAt(last->range, timeline.last());
     };
-    const std::string_view violation = ViolationIfBehind(world, service);
     // Each attempt that CheckCrashLoop allows takes a minute if the service hangs.
     const bool hangs = world.settings.harm_kind == HarmKind::kHang && !service.harmed_by.empty();
     const Moment deadline = began + kRecoveryTime + kHangNoticedAfter * (hangs ? kCacheFiles : 0);
-    while (!violation.empty() && !is_current() && Now() < deadline) Sleep(absl::Seconds(1));
-    if (!violation.empty() && !is_current()) {
-      ReportViolation(violation, "{} does not serve the store's data as fresh at {}",
-                      service.host->name, SecondsText(Now()));
-    }
+    while (!is_current() && Now() < deadline) Sleep(absl::Seconds(1));
+    CheckOfCatchingUp(world, service)
+        .Expect(is_current(), "{} does not serve the store's data as fresh", service.host->name);
     service.lifts_quarantine = true;
-    world.Await("G13/mirror-stays-behind",
+    world.Await(Judge<"G13/mirror-stays-behind">(),
                 service.host->name + " to serve the store's data after MarkAccepted", is_current);
   }
 }

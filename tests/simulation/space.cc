@@ -52,13 +52,8 @@ void RewriteLargeValue(World& world, Dice dice) {
   const std::vector<Endpoint> endpoints = OpenEndpoints(world, world.RootUser());
   etcdserverpb::PutRequest put;
   put.set_key("/large");
-  std::string& value = *put.mutable_value();
   for (int i = 1; i <= kRewrites; ++i) {
-    // The value consists of random bytes, so that it does not compress.
-    for (value = world.NewValue("large") + "."; value.size() < kLargeValueBytes;) {
-      const uint64_t word = dice.Next();
-      value.append(reinterpret_cast<const char*>(&word), sizeof(word));
-    }
+    put.set_value(world.NewValue("large") + "." + dice.Bytes(kLargeValueBytes));
     if (absl::IsResourceExhausted(PickMember(world, endpoints, dice).client->Put(put).status)) {
       kQuotaReached.Reach();
     }
@@ -76,13 +71,13 @@ void SettleSpace(World& world) {
   if (!world.rewrote_large_value) return;
   const bool is_compacted = world.compacted_large_value || world.settings.compacts_by_time;
   if (!is_compacted) Sleep(kRecentHistoryTime);
-  const bool freed =
-      world.Await(is_compacted ? "G14/space-is-not-freed" : "G14/history-outgrows-its-limit",
-                  "the stores to shrink to their live data and history limit", [&] {
-                    return std::ranges::all_of(world.cluster.Members(), [](const Member* member) {
-                      return StoreBytes(member) <= kHistoryLimitBytes + kOverheadBytes;
-                    });
-                  });
+  const bool freed = world.Await(
+      is_compacted ? Judge<"G14/space-is-not-freed">() : Judge<"G14/history-outgrows-its-limit">(),
+      "the stores to shrink to their live data and history limit", [&] {
+        return std::ranges::all_of(world.cluster.Members(), [](const Member* member) {
+          return StoreBytes(member) <= kHistoryLimitBytes + kOverheadBytes;
+        });
+      });
   if (freed) kSpaceFreed.Reach();
 }
 

@@ -10,10 +10,9 @@
 #pragma once
 
 #include "tests/simulation/dice.h"
+#include "tests/simulation/step_kinds.h"
 
 namespace holdfast::simulation {
-
-struct World;
 
 // faults.cc: faults of members, their machines and the network.
 void KillMember(World& world, Dice dice);
@@ -29,15 +28,21 @@ void DropConnections(World& world, Dice dice);
 void StallDisk(World& world, Dice dice);
 void FillDisk(World& world, Dice dice);
 void SetClockWrong(World& world, Dice dice);
+// Stops the member whose clock is wrong and corrects it. The clock of another then goes wrong.
+void MoveWrongClock(World& world, Dice dice);
 
 // recovery.cc: membership changes and the operator's recovery procedures.
 void MoveLeader(World& world, Dice dice);
 void LoseDisk(World& world, Dice dice);
 void DamageDisk(World& world, Dice dice);
+// Lets some reads or syncs of one member's disk fail for a while.
+void FailDisk(World& world, Dice dice);
+void SaveSnapshotDuringRebuild(World& world, Dice dice);
 void ReplaceMachine(World& world, Dice dice);
 void AddAndRemoveMember(World& world, Dice dice);
 void ForceNewCluster(World& world, Dice dice);
 void RestoreBackup(World& world, Dice dice);
+void RestoreTwice(World& world, Dice dice);
 // Reverts the members' disks to earlier snapshots, sometimes except for one member.
 void RevertDisks(World& world, Dice dice);
 
@@ -141,7 +146,55 @@ void HaltRollout(World& world, Dice dice);
 // Runs `rollout next` or `rollout push`.
 void HurryRollout(World& world, Dice dice);
 
+// commands.cc: runs holdfastctl with the words of `command`, which single quotes can group. It must
+// end with the code `exits`, and its output or its errors must contain `prints`.
+void RunCommand(World& world, Dice dice, const StepOptions& options);
+
+// outages.cc: outages that reads must survive.
+// Reads from each member and from the agent, and logs in to each member.
+void StartReadProbe(World& world, Dice dice);
+// Takes away the quorum, all members, or the clients' network. Halfway through, the `readers` stay,
+// are killed and restart, or lose their power and reboot.
+void CauseOutage(World& world, Dice dice, const StepOptions& options);
+
+// logins.cc: a service that checks its users' passwords, API keys and login sessions.
+void StartLoginService(World& world, Dice dice);
+void DisableAccount(World& world, Dice dice);
+void MakeLoginCacheReadOnly(World& world, Dice dice);
+
+// fleet.cc: services with many processes. FleetService in fleet.h explains the options.
+void DeployService(World& world, Dice dice, const StepOptions& options);
+// Kills, suspends or stops all processes on the first machine of `service`, for `length`.
+void DisturbMachine(World& world, Dice dice, const StepOptions& options);
+
+// fleet_changes.cc: the operator changes the fleet's configuration.
+void StageFleet(World& world, Dice dice, const StepOptions& options);
+// Makes one kind of `change` to `key`, waits for its outcome, and repairs any harm.
+void ChangeFleet(World& world, Dice dice, const StepOptions& options);
+// Stops a machine of `service` for `length`, while the configuration grows key by key.
+void ReturnAfterGrowth(World& world, Dice dice, const StepOptions& options);
+
+// second_cluster.cc: another installation, which must not affect this one.
+// Runs a staging cluster at the address of a stopped member.
+void ReuseAddress(World& world, Dice dice);
+void ShareCacheWithStaging(World& world, Dice dice);
+// Restores a backup with this `flag`, on a fenced machine or in place of the stopped cluster.
+void RunDrill(World& world, Dice dice, const StepOptions& options);
+
+// backups.cc: a backup job that meets a `mishap` halfway, and restores of what it has saved.
+void RunBackupJob(World& world, Dice dice, const StepOptions& options);
+
+// overload.cc: one writer, reader or disk reaches a limit.
+void FloodStore(World& world, Dice dice);
+void DeleteByMistake(World& world, Dice dice);
+void ReplaceDataSet(World& world, Dice dice);
+void SqueezeOneDisk(World& world, Dice dice);
+void RewriteOnSmallDisk(World& world, Dice dice);
+void StrainMemory(World& world, Dice dice);
+
 // These run before the steps.
+void SetUpAccounts(World& world);
+void SetUpFleet(World& world);
 void SetUpConfiguration(World& world);
 void SetUpAccess(World& world);
 
@@ -156,13 +209,13 @@ void SettleSpace(World& world);
 // Checks that all members have the same hash of their data (G2).
 void CompareMembers(World& world);
 
-// These run last, and check the records of the whole run. They call ReportViolation for a
-// broken guarantee.
+// These run last, and check the records of the whole run.
 void CheckReads(const World& world);
 void CheckWrites(const World& world);
 void CheckWatches(const World& world);
 void CheckLifetimes(const World& world);
 void CheckRollouts(const World& world);
+void CheckCommands(const World& world);
 void CheckCaches(const World& world);
 
 }  // namespace holdfast::simulation

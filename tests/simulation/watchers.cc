@@ -9,9 +9,6 @@
 namespace holdfast::simulation {
 namespace {
 
-// How long a watch in a healthy cluster may take to deliver an event.
-constexpr absl::Duration kDeliveryTime = absl::Seconds(3);
-
 const State kWatchCompacted("a watch is refused as compacted");
 const State kAgentWatchDelivers("the agent delivers a watch event");
 
@@ -24,10 +21,9 @@ bool RecordWatchResponse(const etcdserverpb::WatchResponse& response, ObservedWa
   if (!response.created() && response.events().empty()) {
     watching.through_revision = std::max(watching.through_revision, response.header().revision());
   }
-  if (!response.events().empty() &&
-      response.events(0).kv().mod_revision() <= watching.through_revision) {
-    ReportViolation(
-        "G3/watch-events-are-wrong",
+  if (!response.events().empty()) {
+    Judge<"G3/watch-events-are-wrong">().Expect(
+        response.events(0).kv().mod_revision() > watching.through_revision,
         "a watch at {} got an event of revision {} after it was told that it had all up to {}",
         watching.path, response.events(0).kv().mod_revision(), watching.through_revision);
   }
@@ -43,18 +39,21 @@ bool RecordWatchResponse(const etcdserverpb::WatchResponse& response, ObservedWa
 }
 
 // A watch that was up to date in a healthy cluster has no reason to end (G3).
-void CheckCancellation(const World& world, const Endpoint& endpoint, const ObservedWatch& watching,
-                       Moment began) {
-  if (!world.IsHealthy(began, Now()) || Now() - began < kDeliveryTime) return;
-  if (endpoint.is_agent && world.guarded.Overlap(began - kDeliveryTime, Now())) return;
+void CheckEndOfWatch(const World& world, const Endpoint& endpoint, const ObservedWatch& watching) {
+  const Moment began = watching.began;
   const bool met_trial = endpoint.is_agent && watching.range == kFreeConfig &&
                          std::ranges::any_of(RolloutsIn(world.cluster.stores().back().timeline),
                                              [began](const auto& entry) {
                                                return entry.second.ended_at > began - kRecoveryTime;
                                              });
-  ReportViolation(met_trial ? "G3/trial-ends-unrelated-watch" : "G3/watch-ends-without-cause",
-                  "the watch of {} at {} was cancelled at {}", watching.range, watching.path,
-                  SecondsText(Now()));
+  Judge<"G3/watch-ends-without-cause">()
+      .Unless(!world.IsHealthy(began, Now()), "a fault may end a watch")
+      .Unless(Now() - began < kDeliveryTime, "it may have begun before a compaction")
+      .Unless(endpoint.is_agent && world.guarded.Overlap(began - kDeliveryTime, Now()),
+              "the agent withholds rejected events")
+      .When(met_trial, "after-unrelated-trial")
+      .Expect(watching.expired_at != kNever, "the watch of {} at {} was cancelled", watching.range,
+              watching.path);
 }
 
 }  // namespace
@@ -80,21 +79,19 @@ int64_t WatchOnce(World& world, const Endpoint& endpoint, const std::string& ran
     if (!RecordWatchResponse(response, watching)) {
       if (response.compact_revision() != 0) kWatchCompacted.Reach();
       endpoint.client->ForgetToken();
-      if (created) CheckCancellation(world, endpoint, watching, began);
+      if (created) CheckEndOfWatch(world, endpoint, watching);
       return 0;
     }
     created = true;
     if (endpoint.is_agent && !response.events().empty()) kAgentWatchDelivers.Reach();
     if (dice.OneIn(range == kBulk ? 2 : 8)) watch->RequestProgress();
   }
-  const bool may_be_held =
-      endpoint.is_agent && (range != kData || world.cluster.stores().size() > 1);
   if (!absl::IsDeadlineExceeded(watch->Finish())) {
     endpoint.client->ForgetToken();
-    if (created) CheckCancellation(world, endpoint, watching, began);
-  } else if (created && world.IsHealthy(began, Now()) && !may_be_held) {
-    watching.current_at = Now() - kDeliveryTime;
+  } else if (created) {
+    watching.expired_at = Now();
   }
+  if (created) CheckEndOfWatch(world, endpoint, watching);
   return watching.through_revision;
 }
 

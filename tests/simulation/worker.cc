@@ -92,12 +92,16 @@ class Worker {
     const std::string& cache_status = response.headers["cf-cache-status"];
     const bool is_fresh = cache_status == "HIT" || cache_status == "MISS";
     if (key == "s0" && began > expires_at_ && response.status == 404) kExpiredSessionHidden.Reach();
+    CheckCallSucceeds(world_, began,
+                      response.status == 200 || response.status == 404
+                          ? absl::OkStatus()
+                          : absl::UnknownError(response.body));
     if (response.status != 200 && (response.status != 404 || key == "s0" || !is_fresh)) return;
-    if (is_fresh && response.headers.contains("cf-expiration") &&
-        absl::FromUnixSeconds(std::stoll(response.headers["cf-expiration"])) + kExpirySlack <
-            TrueTime(began)) {
-      ReportViolation("G7/expired-key-is-fresh", "{} was served as {} at {}, after it had expired",
-                      response.body, cache_status, SecondsText(began));
+    if (is_fresh && response.headers.contains("cf-expiration")) {
+      const absl::Time expires =
+          absl::FromUnixSeconds(std::stoll(response.headers["cf-expiration"]));
+      Judge<"G7/expired-key-is-fresh">().Expect(expires + kExpirySlack >= TrueTime(began),
+                                                "{} was served as {}", response.body, cache_status);
     }
     if (cache_status == "HIT") kSessionFromMirror.Reach();
     if (cache_status == "STALE") kSessionStale.Reach();
@@ -111,11 +115,13 @@ class Worker {
                      .from_mirror = through_agent});
     if (response.status == 404) reading.values.clear();
     if (is_fresh) reading.age = kFreshWithin + (Now() - began);
-    if (response.status == 200 && world_.IsHealthy(began - kRevocationTime, Now()) &&
-        world_.cluster.stores().size() == 1) {
-      reading.requirements.push_back({.violation = "G6/logout-is-delayed",
-                                      .time = began - kRevocationTime,
-                                      .only_deletions = through_agent});
+    if (response.status == 200) {
+      const Case logout =
+          Judge<"G6/logout-is-delayed">()
+              .Unless(!world_.IsHealthy(began - kRevocationTime, Now()), kDuringFault)
+              .When(through_agent && world_.cluster.stores().size() > 1, "after-replacement");
+      reading.requirements.push_back(
+          {.check = logout, .time = began - kRevocationTime, .only_deletions = through_agent});
     }
   }
 

@@ -10,6 +10,7 @@
 
 #include "absl/strings/ascii.h"
 #include "absl/synchronization/mutex.h"
+#include "base/invariant.h"
 #include "client/call/grpc_use.h"
 #include "client/call/steady_timers.h"
 #include "tests/simulation/steps.h"
@@ -42,17 +43,15 @@ class TraceSink final : public spdlog::sinks::base_sink<spdlog::details::null_mu
   void flush_() override {}
 };
 
-[[noreturn]] void EndRun() {
-  WriteLine(kEndLine, fmt::format("{} {}", TraceDigest(), absl::ToDoubleSeconds(Now())));
-  ExitSimulation(0);
-}
+absl::Duration skipped_time;
 
-[[noreturn]] void CheckAndExit(const World& world) {
-  for (const auto check :
-       {CheckReads, CheckWrites, CheckWatches, CheckLifetimes, CheckRollouts, CheckCaches}) {
-    check(world);
-  }
-  EndRun();
+[[noreturn]] void EndRun(bool hangs) {
+  Judge<"G13/operator-hangs">().Expect(
+      !hangs, "a command has not returned; --trace shows the operator's stacks");
+  WriteCaseCounts();
+  WriteLine(kEndLine,
+            fmt::format("{} {}", TraceDigest(), absl::ToDoubleSeconds(Now() - skipped_time)));
+  ExitSimulation(0);
 }
 
 int Operate(uint64_t seed, const Plan& plan) {
@@ -62,6 +61,8 @@ int Operate(uint64_t seed, const Plan& plan) {
   });
   SetUpAccess(world);
   SetUpConfiguration(world);
+  SetUpAccounts(world);
+  SetUpFleet(world);
   const Moment start = Now();
   int running = 0;
   for (const Step& step : plan.steps) {
@@ -69,7 +70,7 @@ int Operate(uint64_t seed, const Plan& plan) {
     WriteEvent(kLogLine, fmt::format("step {}", step.name));
     ++running;
     Spawn([&world, &running, step] {
-      step.action(world, Dice(step.seed));
+      StepKinds().at(step.name).Run(world, Dice(step.seed.value_or(0)), step.options);
       --running;
     });
   }
@@ -85,9 +86,20 @@ int Operate(uint64_t seed, const Plan& plan) {
 
 }  // namespace
 
-bool Periods::Overlap(Moment from, Moment to) const {
-  return std::ranges::any_of(
-      all_, [&](const auto& period) { return period.first <= to && period.second >= from; });
+void CheckAndExit(const World& world) {
+  for (const auto check : {CheckReads, CheckWrites, CheckWatches, CheckLifetimes, CheckRollouts,
+                           CheckCommands, CheckCaches}) {
+    check(world);
+  }
+  EndRun(/*hangs=*/false);
+}
+
+void RunProcess(Host* host, const std::function<void()>& body) {
+  const Process* const process = StartProcess(host, host->name, [&body] {
+    body();
+    return 0;
+  });
+  while (process->alive()) Sleep(kLockPoll);
 }
 
 OperatorLock::OperatorLock(bool& taken) : taken_(taken) {
@@ -100,6 +112,23 @@ World::World(const Settings& run_settings, Dice dice)
 
 bool World::IsHealthy(Moment from, Moment to) const {
   return !faults.Overlap(from - kHealingTime, to) && !recoveries.Overlap(from - kHealingTime, to);
+}
+
+const Store* World::StoreDuring(Moment from, Moment to) const {
+  const auto& stores = cluster.stores();
+  const auto store = std::find_if(stores.rbegin(), stores.rend(),
+                                  [to](const Store& one) { return one.began_at <= to; });
+  return store != stores.rend() && store->serves_since <= from && !old_members.Overlap(from, to)
+             ? &*store
+             : nullptr;
+}
+
+void World::Skip(absl::Duration length) {
+  const Periods::Scope fault(faults);
+  const Periods::Scope skip(skips);
+  LogStory("lets {} pass", absl::FormatDuration(length));
+  SkipTime(length);
+  skipped_time += length;
 }
 
 std::string World::NewValue(std::string_view label) {
@@ -134,19 +163,24 @@ ClientOptions World::LibraryOptions() const {
   return options;
 }
 
-CommandResult World::RunQuietly(std::vector<std::string> arguments) {
-  std::vector<std::string> endpoints;
-  for (const Member* member : cluster.Members()) endpoints.push_back(member->Address());
-  arguments.insert(arguments.begin(), fmt::format("--endpoints={}", fmt::join(endpoints, ",")));
+CommandResult World::RunQuietly(std::vector<std::string> arguments, std::string endpoints) {
+  if (endpoints.empty()) {
+    for (const Member* member : cluster.Members())
+      endpoints += (endpoints.empty() ? "" : ",") + member->Address();
+  }
+  arguments.insert(arguments.begin(), "--endpoints=" + endpoints);
   if (settings.auth) arguments.insert(arguments.begin(), fmt::format("--user=root:{}", kPassword));
   return RunHoldfastctl(std::move(arguments));
 }
 
-CommandResult World::Run(const std::vector<std::string>& arguments) {
+CommandResult World::Run(const std::vector<std::string>& arguments) { return RunAt("", arguments); }
+
+CommandResult World::RunAt(const std::string& endpoints,
+                           const std::vector<std::string>& arguments) {
   std::vector<std::string> shown(arguments.size());
   std::ranges::transform(arguments, shown.begin(), AbbreviateValue);
   LogStory("$ holdfastctl {}", fmt::join(shown, " "));
-  CommandResult result = RunQuietly(arguments);
+  CommandResult result = RunQuietly(arguments, endpoints);
   const std::string text(
       absl::StripAsciiWhitespace(result.output.empty() ? result.errors : result.output));
   const std::string last_line = text.substr(text.rfind('\n') + 1, kOutputBytesLogged);
@@ -154,18 +188,14 @@ CommandResult World::Run(const std::vector<std::string>& arguments) {
   return result;
 }
 
-bool World::Await(std::string_view violation, const std::string& what,
-                  const std::function<bool()>& holds) {
+bool World::Await(const Case& check, const std::string& what, const std::function<bool()>& holds) {
   const Moment began = Now();
-  while (!holds()) {
-    if (Now() - began > kRecoveryTime && !faults.Overlap(Now() - kRecoveryTime, Now())) {
-      ReportViolation(violation, "waited in vain for {}, from {} to {}", what, SecondsText(began),
-                      SecondsText(Now()));
-      return false;
-    }
+  bool is_done = holds();
+  for (; !is_done; is_done = holds()) {
+    if (Now() - began > kRecoveryTime && !faults.Overlap(Now() - kRecoveryTime, Now())) break;
     Sleep(std::min(kAwaitPoll + (Now() - began) / 10, 5 * kAwaitPoll));
   }
-  return true;
+  return check.Expect(is_done, "waited in vain for {} since {}", what, SecondsText(began));
 }
 
 void World::Require(const std::string& what, const std::function<bool()>& holds) {
@@ -181,11 +211,13 @@ void World::Require(const std::string& what, const std::function<bool()>& holds)
     }
     return false;
   };
-  if (!Await("G13/recovery-stalls", what, with_space)) CheckAndExit(*this);
+  if (!Await(Judge<"G13/recovery-stalls">(), what, with_space)) CheckAndExit(*this);
 }
 
 void RunPlan(uint64_t seed, const Plan& plan) {
   RunSimulation(seed, [seed, &plan] {
+    base::invariants_are_fatal = true;
+    if (plan.settings.switches_at_locks) SwitchAtLocks();
     absl::SetMutexDeadlockDetectionMode(absl::OnDeadlockCycle::kIgnore);
     spdlog::set_default_logger(std::make_shared<spdlog::logger>("", std::make_shared<TraceSink>()));
     // gRPC would otherwise shut down and start again between two clients.
@@ -194,11 +226,11 @@ void RunPlan(uint64_t seed, const Plan& plan) {
     const auto timers = internal::SteadyTimers::Shared();
     const Process* const process = StartProcess(AddHost("operator"), "operator",
                                                 [seed, &plan] { return Operate(seed, plan); });
-    Sleep(kRunTimeMax);
-    ReportViolation("G13/operator-hangs",
-                    "a command has not returned; --trace shows the operator's stacks");
+    // Many short sleeps leave out the time that is skipped.
+    for (absl::Duration left = kRunTimeMax; left > absl::ZeroDuration(); left -= kAwaitPoll)
+      Sleep(kAwaitPoll);
     PrintStacksAndStop(process);
-    EndRun();
+    EndRun(/*hangs=*/true);
   });
 }
 

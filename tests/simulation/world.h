@@ -24,6 +24,7 @@
 #include "holdfast/options.h"
 #include "tests/simulation/callers.h"
 #include "tests/simulation/cluster.h"
+#include "tests/simulation/fleet.h"
 #include "tests/simulation/observations.h"
 #include "tests/simulation/plan.h"
 #include "tests/simulation/report.h"
@@ -48,33 +49,14 @@ inline constexpr absl::Duration kForgetTime = absl::Seconds(10);
 
 // A cluster counts as healthy from this long after a fault has ended.
 inline constexpr absl::Duration kHealingTime = absl::Seconds(20);
+// In a healthy cluster, the timeline has a change within this time of its acknowledgement.
+inline constexpr absl::Duration kWatchLag = absl::Seconds(1);
+// A reader that has served data for this long must have it on its disk (G16).
+inline constexpr absl::Duration kCachingTime = absl::Seconds(3);
 // In a healthy cluster, a revocation has to arrive within this time (G6).
 inline constexpr absl::Duration kRevocationTime = absl::Seconds(10);
 // Without faults, each step of a recovery has to succeed within this time (G13).
 inline constexpr absl::Duration kRecoveryTime = absl::Seconds(100);
-
-// A list of the periods in which a condition, such as a fault, was present.
-class Periods {
- public:
-  // Records a period that lasts as long as this object.
-  class Scope {
-   public:
-    explicit Scope(Periods& periods) : end_(&periods.all_.emplace_back(Now(), kNever).second) {}
-    ~Scope() { *end_ = Now(); }
-    Scope(const Scope&) = delete;
-    Scope& operator=(const Scope&) = delete;
-
-   private:
-    Moment* const end_;
-  };
-
-  // Returns whether any period touches [from, to]. One that has not ended lasts forever.
-  bool Overlap(Moment from, Moment to) const;
-  size_t count() const { return all_.size(); }
-
- private:
-  std::deque<std::pair<Moment, Moment>> all_;
-};
 
 // A scoped lock that lets only one simulated thread at a time do a kind of work, as a single
 // operator would. The constructor waits until `taken` is false.
@@ -115,8 +97,8 @@ struct Service {
   std::map<int64_t, std::vector<Moment>> crashes;
   // The data that its mirror served last, in this process or an earlier one.
   const ObservedRead* last_read = nullptr;
-  // For a gateway, the newest revision that any of its processes has served.
-  int64_t revision_served = 0;
+  // For a gateway, the newest read of any of its processes, by revision.
+  const ObservedRead* newest_read = nullptr;
 };
 
 // The agent's machine and process. `host` is null until a step starts the agent.
@@ -124,9 +106,21 @@ struct AgentMachine {
   Host* host = nullptr;
   Process* process = nullptr;
   bool asked_to_stop = false;
+  Moment started_at;  // When its latest process began.
   // If true, its guards for Workers KV are as the manual recommends. Otherwise they are the
   // defaults.
   bool guards_off = false;
+};
+
+// The service that checks accounts, and what the operator has done to them.
+struct Logins {
+  Host* host = nullptr;
+  Process* process = nullptr;
+  std::string api_key;  // That of the account which is never disabled.
+  std::string leaver_key;
+  // When the successful command that disabled the other account began and ended.
+  Moment disabling_at = kNever;
+  Moment disabled_at = kNever;
 };
 
 // What the operator has decided about the user `guest`.
@@ -160,6 +154,10 @@ struct World {
   Periods faults;
   Periods recoveries;
   Periods compactions;
+  Periods old_members;          // Members of a replaced store are running.
+  Periods skips;                // The clocks jump, so calls in progress time out.
+  Periods token_changes;        // A command is making root's tokens invalid.
+  Periods invalid_credentials;  // The gateways' validator may be rejecting the stored data.
   Periods overrides;
   // The periods in which the guards are rejecting an update of /config/.
   Periods guarded;
@@ -185,20 +183,29 @@ struct World {
 
   std::deque<Service> services;
   AgentMachine agent;
+  Logins logins;
+  Fleet fleet;
   std::vector<Host*> client_hosts;
   // The commits of the operator's repository for kAppConfig.
   std::vector<Values> repository;
   // Whether the rule that requires rollouts for kAppConfig has been set.
   bool is_staged = false;
   Guest guest;
-  // The operator has begun a command that makes root's tokens invalid.
-  bool ends_tokens = false;
+
   // The periods in which no client could have renewed a lease.
   std::vector<std::pair<Moment, Moment>> lease_outages;
   int values_made = 0;  // The number of calls of NewValue.
 
   // Returns true if no fault or recovery overlaps this period or the kHealingTime before it.
   bool IsHealthy(Moment from, Moment to) const;
+  // Returns the only store that can have responded in this period, or null if there is no such one.
+  const Store* StoreDuring(Moment from, Moment to) const;
+  // Returns the store whose data the read certainly shows, going by its proven age, or null.
+  const Store* StoreOf(const ObservedRead& read) const {
+    return StoreDuring(read.ended - read.age, read.ended);
+  }
+  // Lets much time pass at no cost, with all processes paused. This counts as a fault.
+  void Skip(absl::Duration length);
   // Returns a value that no other write has, such as "good-17".
   std::string NewValue(std::string_view label);
   std::string RootUser() const { return settings.auth ? "root" : ""; }
@@ -212,13 +219,13 @@ struct World {
 
   // Both run holdfastctl against the present members. Run also adds the command to the run's story
   // (its readable log).
-  CommandResult RunQuietly(std::vector<std::string> arguments);
+  CommandResult RunQuietly(std::vector<std::string> arguments, std::string endpoints = "");
   CommandResult Run(const std::vector<std::string>& arguments);
-  // Polls until `holds` returns true. If that takes kRecoveryTime without a fault, it reports
-  // `violation`, a name such as "G13/key-never-expires", and returns false. `what` names the
-  // condition in that report.
-  bool Await(std::string_view violation, const std::string& what,
-             const std::function<bool()>& holds);
+  // Like Run, but against `endpoints` unless that is empty.
+  CommandResult RunAt(const std::string& endpoints, const std::vector<std::string>& arguments);
+  // Polls until `holds` returns true. If that takes kRecoveryTime without a fault, it fails
+  // `check` and returns false. `what` names the condition in that report.
+  bool Await(const Case& check, const std::string& what, const std::function<bool()>& holds);
   // Like Await, but for a condition without which the run cannot continue. If it fails, the
   // checkers run and the process exits.
   void Require(const std::string& what, const std::function<bool()>& holds);
@@ -227,6 +234,11 @@ struct World {
 // Disconnects each of these members from all others for `length`, and returns when the network is
 // healed. REQUIRES: the caller holds the OperatorLock of `cutting`.
 void Isolate(World& world, const std::vector<Member*>& members, absl::Duration length);
+
+// Runs the last checkers and ends the run. A step calls this if the cluster is beyond repair.
+[[noreturn]] void CheckAndExit(const World& world);
+// Runs `body` in a new process on `host`, and waits until that has ended.
+void RunProcess(Host* host, const std::function<void()>& body);
 
 // Runs the plan in the calling real process, and exits.
 [[noreturn]] void RunPlan(uint64_t seed, const Plan& plan);

@@ -105,14 +105,12 @@ class SessionClient {
     used_at_ = began;
     const std::string response =
         fmt::format("{} at revision {}", result.status.ToString(), result->header().revision());
-    if (rank != rank_)
-      ReportViolation("G1/session-outlives-its-store", "{} was answered: {}", request.put.value(),
-                      response);
+    Judge<"G1/session-outlives-its-store">().Expect(rank == rank_, "{} was answered: {}",
+                                                    request.put.value(), response);
     if (request.response.has_value()) {
-      if (deduplicated == "0" || request.response != response) {
-        ReportViolation("G1/response-changes", "{} got {}, and then {}", request.put.value(),
-                        *request.response, response);
-      }
+      Judge<"G1/response-changes">().Expect(deduplicated != "0" && request.response == response,
+                                            "{} got {}, and then {}", request.put.value(),
+                                            *request.response, response);
       if (!result.ok()) kRejectionRepeated.Reach();
       return;
     }
@@ -131,11 +129,11 @@ class SessionClient {
     if (mentions("SESSION_ACKNOWLEDGED")) kLateCopyRejected.Reach();
     const bool is_alive = !is_closed_ && store_ == world_.cluster.store().number &&
                           Now() < used_at_ + kSessionLifeMin;
-    if (status.ok() || mentions("SESSION_FORKED") || (mentions("SESSION_EXPIRED") && is_alive) ||
-        (mentions("SESSION_ACKNOWLEDGED") && request.sequence >= lowest_)) {
-      ReportViolation("G1/response-is-lost", "{} got {} at {}", request.put.value(),
-                      status.ToString(), SecondsText(Now()));
-    }
+    const bool is_lost = status.ok() || mentions("SESSION_FORKED") ||
+                         (mentions("SESSION_EXPIRED") && is_alive) ||
+                         (mentions("SESSION_ACKNOWLEDGED") && request.sequence >= lowest_);
+    Judge<"G1/response-is-lost">().Expect(!is_lost, "{} got {}", request.put.value(),
+                                          status.ToString());
   }
 
   // Sends a different write with the same sequence number, and acknowledges all earlier ones, as a
@@ -146,9 +144,9 @@ class SessionClient {
     const int store = world_.cluster.store().number;
     const absl::Status status = Call(clone).status;
     if (absl::IsAborted(status)) kCloneRejected.Reach();
-    if (status.ok() && store == world_.cluster.store().number)
-      ReportViolation("G1/write-is-lost", "{} got the response of another write",
-                      clone.put.value());
+    Judge<"G1/write-is-lost">()
+        .Unless(store != world_.cluster.store().number, kBetweenStores)
+        .Expect(!status.ok(), "{} got the response of another write", clone.put.value());
   }
 
   World& world_;

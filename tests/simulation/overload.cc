@@ -1,0 +1,175 @@
+// Steps in which one writer, one reader or one disk reaches a limit. That must not stop the others
+// or erase recent history, and a member must stay within its disk and its memory (G14, G19).
+#include <fstream>
+#include <utility>
+
+#include "tests/simulation/lone_member.h"
+#include "tests/simulation/steps.h"
+
+namespace holdfast::simulation {
+namespace {
+
+constexpr uint64_t kMebibyte = uint64_t{1} << 20;
+constexpr uint64_t kLoadValueBytes = uint64_t{256} << 10;
+constexpr uint64_t kSmallDiskBytes = 200 * kMebibyte;
+constexpr uint64_t kMemoryLimitBytes = 96 * kMebibyte;
+
+// Writes `bytes` to new keys of a prefix, or again and again to one key. Stops at the first error.
+absl::Status Load(const World& world, const Member& member, const std::string& range,
+                  uint64_t bytes, Dice& dice) {
+  LogStory("writes {} KiB to {}", bytes >> 10, range);
+  EtcdClient client(member.Address(), world.RootUser());
+  etcdserverpb::PutRequest put;
+  for (uint64_t number = 0; number < bytes / kLoadValueBytes; ++number) {
+    put.set_key(range.ends_with('/') ? range + std::to_string(number) : range);
+    put.set_value("load." + dice.Bytes(kLoadValueBytes));
+    if (absl::Status status = client.Put(put).status; !status.ok()) return status;
+    Sleep(absl::Milliseconds(50));
+  }
+  return absl::OkStatus();
+}
+
+void DropHistory(World& world) {
+  const Periods::Scope compaction(world.compactions);
+  world.Run({"put", "/heartbeat", world.NewValue("beat")});
+  world.Run({"compact", "--all"});
+}
+
+// Stores data that takes this share of the quota and has no history. Returns its size.
+uint64_t LoadOldData(World& world, const std::string& prefix, uint64_t percent, Dice& dice) {
+  world.may_lack_space = true;
+  const uint64_t bytes = kSmallQuotaBytes * percent / 100;
+  Load(world, *world.cluster.Members().front(), prefix, bytes, dice).IgnoreError();
+  DropHistory(world);
+  world.Run({"defrag"});
+  return bytes;
+}
+
+// Writes a small key once a second for a while, and returns the last result.
+CommandResult WriteHeartbeats(World& world) {
+  CommandResult result;
+  for (int i = 0; i < 8; ++i) {
+    Sleep(absl::Seconds(1));
+    result = world.RunQuietly({"put", "/heartbeat", world.NewValue("beat")});
+  }
+  return result;
+}
+
+// Checks that `revision`, which was the newest at `since`, can still be read.
+void CheckHistoryIsKept(World& world, int64_t revision, Moment since, std::string_view cause) {
+  auto request = RequestFor<etcdserverpb::RangeRequest>("/started");
+  request.set_revision(revision);
+  const absl::Status status =
+      EtcdClient(world.cluster.Members().front()->Address(), world.RootUser())
+          .Range(request)
+          .status;
+  Judge<"G19/recent-history-is-erased">()
+      .Unless(world.compactions.Overlap(since, Now()) || world.settings.compacts_by_time,
+              "the operator has asked for a compaction")
+      .When(true, cause)
+      .Expect(!absl::IsOutOfRange(status), "revision {} of {} is compacted", revision,
+              SecondsText(since));
+}
+
+}  // namespace
+
+void FloodStore(World& world, Dice dice) {
+  const OperatorLock lock(world.filling);
+  world.may_lack_space = true;
+  const Moment began = Now();
+  const int64_t revision = world.cluster.store().timeline.last();
+  Load(world, *dice.Pick(world.cluster.Members()), "/jobs/", 2 * kSmallQuotaBytes, dice)
+      .IgnoreError();
+  const CommandResult other = WriteHeartbeats(world);
+  Judge<"G19/one-writer-stops-all">()
+      .Unless(!world.IsHealthy(began, Now()), kDuringFault)
+      .Expect(other.ok(), "{}", other.errors);
+  CheckHistoryIsKept(world, revision, began, "by-one-writer");
+  DisableAccount(world, dice.Fork());
+  const Moment deleting_at = Now();
+  const CommandResult deletion = world.Run({"del", "--prefix", "/jobs/"});
+  Judge<"G19/full-store-refuses-deletion">()
+      .Unless(!world.IsHealthy(deleting_at, Now()), kDuringFault)
+      .Expect(deletion.ok(), "{}", deletion.errors);
+}
+
+void DeleteByMistake(World& world, Dice dice) {
+  const OperatorLock lock(world.filling);
+  LoadOldData(world, "/catalog/", dice.Pick({50, 60}), dice);
+  Sleep(kWatchLag);
+  const Moment began = Now();
+  const int64_t revision = world.cluster.store().timeline.last();
+  world.Run({"del", "--prefix", "/catalog/"});
+  WriteHeartbeats(world);
+  CheckHistoryIsKept(world, revision, began, "by-large-delete");
+}
+
+void ReplaceDataSet(World& world, Dice dice) {
+  const OperatorLock lock(world.filling);
+  const Moment began = Now();
+  const uint64_t bytes = LoadOldData(world, "/monday/", 60, dice);
+  world.Run({"del", "--prefix", "/monday/"});
+  DropHistory(world);
+  WriteHeartbeats(world);
+  const absl::Status status =
+      Load(world, *world.cluster.Members().front(), "/tuesday/", bytes, dice);
+  Judge<"G14/deleted-data-takes-quota">()
+      .Unless(!world.IsHealthy(began, Now()), kDuringFault)
+      .Expect(status.ok(), "{}", status.ToString());
+}
+
+void SqueezeOneDisk(World& world, Dice dice) {
+  const OperatorLock lock(world.filling);
+  const std::vector<Member*> members = world.cluster.Members();
+  if (members.size() < 3) return;
+  const Moment began = Now();
+  const int64_t revision = world.cluster.store().timeline.last();
+  Load(world, *members.front(), "/report", kSmallQuotaBytes / 5, dice).IgnoreError();
+  CheckHistoryIsKept(world, revision, began, "with-space-left");
+  Host* const host = members.back()->host;
+  LogStory("lets another program take most of the disk of {} for a few seconds", host->name);
+  world.may_lack_space = members.back()->may_fail = true;
+  const uint64_t before = std::exchange(host->free_bytes, kMebibyte);
+  Sleep(dice.Seconds(3, 6));
+  host->free_bytes = before;
+  const CommandResult write = WriteHeartbeats(world);
+  Judge<"G19/one-disk-stops-all">()
+      .Unless(!world.IsHealthy(began, Now()), kDuringFault)
+      .Expect(write.ok(), "{}", write.errors);
+  CheckHistoryIsKept(world, revision, began, "by-one-disk");
+}
+
+// The last two steps use a cluster of their own, so that their data is stored only once.
+void RewriteOnSmallDisk(World& world, Dice dice) {
+  LoneMember small(world);
+  small.member().host->disk_bytes = kSmallDiskBytes;
+  small.Start({"--log-bytes=1M", "--store-memory-bytes=16M"});
+  absl::Status status;
+  for (int part = 0; part < 10 && status.ok(); ++part) {
+    status = Load(world, small.member(), "/report", kSmallDiskBytes / 10, dice);
+    small.Run({"compact", "--all"});
+  }
+  Judge<"G19/member-outgrows-its-disk">().Expect(status.ok(), "with one key: {}",
+                                                 status.ToString());
+}
+
+void StrainMemory(World& world, Dice dice) {
+  LoneMember small(world);
+  std::ofstream(small.member().name() + "/memory.limit_in_bytes") << kMemoryLimitBytes;
+  small.Start();
+  const auto measure = [&](std::string_view what, const std::function<void()>& work) {
+    const uint64_t peak = PeakAllocation(small.member().process, work);
+    Judge<"G19/member-outgrows-its-memory">()
+        .When(true, what)
+        .Expect(peak <= kMemoryLimitBytes, "it allocated {} MiB under a limit of {} MiB",
+                peak / kMebibyte, kMemoryLimitBytes / kMebibyte);
+  };
+  measure("in-writes", [&] {
+    Load(world, small.member(), "/catalog/", kMemoryLimitBytes * 3 / 4, dice).IgnoreError();
+  });
+  EtcdClient client(small.member().Address(), world.RootUser());
+  measure("in-list", [&] { client.Range(RequestFor<etcdserverpb::RangeRequest>("/catalog/")); });
+  measure("in-delete", [&] { small.Run({"del", "--prefix", "/catalog/"}); });
+}
+
+}  // namespace holdfast::simulation
