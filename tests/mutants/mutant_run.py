@@ -1,6 +1,7 @@
 """Runs a test program or a simulation on a mutant and says who noticed what."""
 
 import os
+import pathlib
 import re
 import resource
 import shutil
@@ -17,6 +18,7 @@ OPTIONAL_MINUTES_MAX = 0.25
 STORE_REQUIRED_MINUTES_MAX = 10
 STORE_OPTIONAL_MINUTES_MAX = 1
 RULE_CHARS_MAX = 110
+STORE_SCENARIOS = pathlib.Path(__file__).resolve().parents[1] / "simulation" / "scenarios"
 
 
 @dataclass
@@ -145,7 +147,9 @@ class StoreSimulation:
         minutes = STORE_REQUIRED_MINUTES_MAX if required else STORE_OPTIONAL_MINUTES_MAX
         command = [binary, "--first", "1", "--count", str(seeds), "--minutes", str(minutes)]
         command += ["--until-failure", "--no-shrink", "--replay-every", "0"]
-        done = execute(command, scratch, wall_seconds=60 * minutes + WALL_SECONDS_MAX)
+        done = execute([binary, "--until-failure", "--scenario", STORE_SCENARIOS], scratch)
+        if done.code == 0:
+            done = execute(command, scratch, wall_seconds=60 * minutes + WALL_SECONDS_MAX)
         outcome = Outcome("store", done.code != 0, done.hung, seconds=done.seconds)
         if failed := re.search(r"^seed (\d+): (G\d+/\S+|crash):", done.output, re.M):
             outcome.seed = failed[1]
