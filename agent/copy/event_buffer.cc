@@ -10,6 +10,7 @@
 #include "base/invariant.h"
 #include "base/strings.h"
 #include "client/mirror/override_layer.h"
+#include "client/mirror/rollout_participant.h"
 
 namespace holdfast::agent {
 namespace {

@@ -232,7 +232,7 @@ void RunInThisProcess() {
   for (const int number : {SIGSEGV, SIGABRT, SIGBUS, SIGXCPU})
     std::signal(number, PrintStackAndDie);
   const absl::StatusOr<Scenario> scenario = ReadScenario(kPlanFile);
-  CHECK_OK(scenario.status());
+  CHECK_MSG(scenario.ok(), scenario.status().ToString());
   RunPlan(scenario->schedules.front(), scenario->plan);
 }
 
