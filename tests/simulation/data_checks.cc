@@ -335,9 +335,10 @@ void CheckWatchIsCurrent(const World& world, const ObservedWatch& watching) {
   const Version* const missed =
       store == nullptr ? nullptr
                        : store->timeline.NextChange(watching.range, watching.through_revision);
-  const Case check = watching.is_of_agent ? WithAgentHolds(world, Judge<"G17/agent-is-behind">(),
-                                                           watching.began, watching.expired_at)
-                                          : Judge<"G3/watch-is-silent">();
+  const Case check = watching.is_of_agent
+                         ? WithAgentHolds(world, Judge<"G17/agent-is-behind">(), watching.range,
+                                          watching.began, watching.expired_at)
+                         : Judge<"G3/watch-is-silent">();
   check.Unless(!world.IsHealthy(watching.began, watching.expired_at), kDuringFault)
       .Unless(store == nullptr, kBetweenStores)
       .Expect(missed == nullptr || missed->seen_at >= watching.expired_at - kDeliveryTime,

@@ -241,8 +241,11 @@ void StartOnAgentHost(World& world, std::string_view stem, Dice dice,
   });
 }
 
-Case WithAgentHolds(const World& world, const Case& check, Moment from, Moment to) {
-  return check.When(world.guarded.Overlap(from - kDeliveryTime, to), "behind-guard")
+Case WithAgentHolds(const World& world, const Case& check, const std::string& range, Moment from,
+                    Moment to) {
+  return check
+      .When(InRange(range, kConfig) && world.guarded.Overlap(from - kDeliveryTime, to),
+            "behind-guard")
       .When(world.StoreDuring(-kNever, to) == nullptr, "after-replacement");
 }
 
@@ -311,7 +314,7 @@ absl::Status ReadAndRecord(World& world, const Endpoint& endpoint, const std::st
     const Case current =
         Judge<"G17/agent-is-behind">().Unless(!world.IsHealthy(began, Now()), kDuringFault);
     reading.requirements.push_back(
-        {.check = WithAgentHolds(world, current, began, Now()), .time = began});
+        {.check = WithAgentHolds(world, current, range, began, Now()), .time = began});
   }
   if (rpc.trailers["holdfast-proof"] == "proven") {
     // The age was measured at some time during the call.

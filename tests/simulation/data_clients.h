@@ -40,7 +40,8 @@ void StartOnAgentHost(World& world, std::string_view stem, Dice dice,
                       const std::function<void(Dice)>& body);
 
 // Adds to `check` the reasons for which the agent may lack data between these times.
-Case WithAgentHolds(const World& world, const Case& check, Moment from, Moment to);
+Case WithAgentHolds(const World& world, const Case& check, const std::string& range, Moment from,
+                    Moment to);
 // Checks the outcome of a valid call that began at `began` and has just ended (G13).
 void CheckCallSucceeds(const World& world, Moment began, const absl::Status& status,
                        std::string_view excuse = {});

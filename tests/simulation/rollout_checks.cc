@@ -192,7 +192,7 @@ class RolloutChecker {
         fmt::format("rollout {} of {} harmed {} processes on trial and {} afterwards", rollout.id,
                     value, on_trial, afterwards);
     const bool is_hurried = HasCommand(rollout, {Command::Kind::kHurry});
-    const bool is_held = IsTakenForFix(rollout) || FollowsHarm(rollout, value) ||
+    const bool is_held = FollowsHarm(rollout, value) ||
                          world_.overrides.Overlap(rollout.proposed_at, rollout.ended_at) ||
                          world_.guarded.Overlap(rollout.proposed_at, rollout.ended_at);
     IfComplete(Judge<"G9/trial-harms-too-many">(), rollout)
@@ -207,7 +207,7 @@ class RolloutChecker {
         .Unless(rollout.committed_revision != 0 && !could_be_tried,
                 "no application ran, so a revert is enough")
         .When(MeetsFault(rollout), "during-fault")
-        .When(is_held, "mirror-holds-updates")
+        .When(is_held || IsTakenForFix(rollout), "mirror-holds-updates")
         .Expect(rollout.committed_revision == 0, "{}", what);
     const bool is_pushed = is_hurried && rollout.committed_revision == rollout.ended_revision;
     const bool stays = rollout.end == End::kCommitted &&
@@ -215,6 +215,7 @@ class RolloutChecker {
                          return timeline_.ValueAt(change.first, rollout.ended_revision) == value;
                        });
     const HarmKind harm = world_.settings.harm_kind;
+    const bool fails_silently = harm == HarmKind::kCrash || harm == HarmKind::kHang;
     CountRollout(IfComplete(Judge<"G9/harmful-change-stays">(), rollout)
                      .Unless(is_pushed || (stays && IsEndedByCommand(rollout)), kOperatorDecides)
                      .Unless(!HasService(rollout, Service::Kind::kApplication),
@@ -222,17 +223,22 @@ class RolloutChecker {
         .When(MeetsFault(rollout), "during-fault")
         .When(is_held, "mirror-holds-updates")
         .When(world_.compactions.Overlap(rollout.proposed_at, rollout.ended_at), "after-compaction")
-        .When(afterwards == 0 || harm == HarmKind::kCrash || harm == HarmKind::kHang,
+        .When(afterwards == 0 || (fails_silently && (is_hurried || IsTakenForFix(rollout))),
               "few-failures")
         .Expect(!stays, "{}", what);
   }
 
-  // Returns whether the rollout ended while a command ran that can end it.
+  // Returns whether the rollout ended while a command ran that can end it. `rollout next` can
+  // end a watch, but never stops a change.
   bool IsEndedByCommand(RolloutRecord rollout) const {
     using enum Command::Kind;
     // In a fault, a command can take effect or be seen long after it has returned.
     if (!MeetsFault(rollout)) rollout.proposed_at = rollout.ended_at - kDeliveryTime;
-    return HasCommand(rollout, {kWrite, kHalt, kRollback, kHurry});
+    return HasCommand(rollout, {kWrite, kHalt, kRollback}) ||
+           std::ranges::any_of(world_.seen.commands, [&](const Command& command) {
+             return command.kind == kHurry && (command.IsPush() || !rollout.WasStopped()) &&
+                    command.began <= rollout.ended_at && command.ended >= rollout.proposed_at;
+           });
   }
 
   // Checks that a failed change does not keep harming processes when it is proposed again. A

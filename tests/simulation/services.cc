@@ -245,15 +245,18 @@ class ServiceProcess {
       // MarkBad does not override the operator's rollback, so the mirror may return to the
       // rollback's data.
       const Version* const version = world_.cluster.store().timeline.Find(key, reading.revision);
-      const auto has_written_it = [version](const Command& command) {
-        return command.kind == Command::Kind::kRollback && version != nullptr &&
-               version->seen_at >= command.began &&
-               version->seen_at <= command.ended + kRequestInterval;
-      };
+      bool is_rolled_back = false;
+      bool is_pushed = false;
+      for (const Command& command : world_.seen.commands) {
+        if (version == nullptr || version->seen_at < command.began ||
+            version->seen_at > command.ended + kRequestInterval)
+          continue;
+        is_rolled_back = is_rolled_back || command.kind == Command::Kind::kRollback;
+        is_pushed = is_pushed || command.IsPush();
+      }
       Judge<"G5/mirror-returns-to-bad-data">()
-          .Unless(std::ranges::any_of(world_.seen.commands, has_written_it),
-                  "the operator has rolled back to it")
-          .When(std::ranges::any_of(world_.seen.commands, &Command::IsPush), "after-push")
+          .Unless(is_rolled_back, "the operator has rolled back to it")
+          .When(is_pushed, "after-push")
           .Expect(!marked_bad_.contains(value), "it went back to {}", value);
     }
   }
