@@ -120,17 +120,20 @@ TEST_F(ProbationTest, AnOrderlyEndIsNoCrash) {
   EXPECT_EQ(Run("1h", "new", "clean"), Lines{"new"});
 }
 
-TEST_F(ProbationTest, AnExitWithAnOpenClientIsACrashUnlessItsCodeIsZero) {
+TEST_F(ProbationTest, AnExitWithAnOpenClientIsNoCrashIfItsCodeIsZero) {
   store_.Put("/c/k", "good");
   EXPECT_EQ(Run("0s", "good", "clean"), Lines{"good"});
   store_.Put("/c/k", "new");
   EXPECT_EQ(Run("1h", "new", "exit0"), Lines{"new"});
   EXPECT_EQ(Run("1h", "new", "clean"), Lines{"new"});
-  // This ends the probation of "new", so that it is the one value to go back to.
-  EXPECT_EQ(Run("0s", "new", "clean"), Lines{"new"});
-  store_.Put("/c/k", "newer");
-  EXPECT_EQ(Run("1h", "newer", "exit1"), Lines{"newer"});
-  EXPECT_EQ(Run("1h", "new", "refused"), (Lines{"new", "superseded new"}));
+}
+
+TEST_F(ProbationTest, AnExitWithAnOpenClientIsACrashIfItsCodeIsNotZero) {
+  store_.Put("/c/k", "good");
+  EXPECT_EQ(Run("0s", "good", "clean"), Lines{"good"});
+  store_.Put("/c/k", "new");
+  EXPECT_EQ(Run("1h", "new", "exit1"), Lines{"new"});
+  EXPECT_EQ(Run("1h", "good", "refused"), (Lines{"good", "superseded good"}));
 }
 
 // A rollout: the process is told to end, and has no handler of its own for that.
