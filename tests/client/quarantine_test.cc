@@ -240,6 +240,18 @@ TEST_F(QuarantineTest, MarkBadGoesBackToADecisionAndNoFurther) {
   EXPECT_TRUE(ServesNewest());
 }
 
+TEST_F(QuarantineTest, ALateMarkDoesNotLeadFromTheFixBackToABadDecision) {
+  Start();
+  Commit({{"/a/k", "bad"}});
+  MarkBadFor(absl::Seconds(1));
+  CommitDecision({{"/a/k", "bad push"}});
+  MarkBadFor(absl::Seconds(2));
+  ASSERT_EQ(Value("/a/k"), "bad push");
+  Commit({{"/a/k", "fixed"}});
+  MarkBadFor(absl::Seconds(12));
+  EXPECT_EQ(Value("/a/k"), "fixed");
+}
+
 TEST_F(QuarantineTest, OneCrashDoesNotUndoADecision) {
   Start();
   for (const char* value : {"pushed", "pushed later"}) {

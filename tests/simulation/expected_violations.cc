@@ -7,8 +7,6 @@ namespace {
 const std::map<std::string_view, std::string_view> kExpectedViolations = {
     {"G3/watch-resumes-in-restored-store/second-restore",
      "Two restores of one backup use the same revisions."},
-    {"G5/mirror-returns-to-bad-data/after-push",
-     "A late MarkBad leads from the fix back to a harmful push."},
     {"G6/disabled-user-logs-in/read-only-cache",
      "A service starts from an outdated cache that it could not remove."},
     {"G9/harmful-change-is-committed/idle-parent",

@@ -246,17 +246,14 @@ class ServiceProcess {
       // rollback's data.
       const Version* const version = world_.cluster.store().timeline.Find(key, reading.revision);
       bool is_rolled_back = false;
-      bool is_pushed = false;
       for (const Command& command : world_.seen.commands) {
         if (version == nullptr || version->seen_at < command.began ||
             version->seen_at > command.ended + kRequestInterval)
           continue;
         is_rolled_back = is_rolled_back || command.kind == Command::Kind::kRollback;
-        is_pushed = is_pushed || command.IsPush();
       }
       Judge<"G5/mirror-returns-to-bad-data">()
           .Unless(is_rolled_back, "the operator has rolled back to it")
-          .When(is_pushed, "after-push")
           .Expect(!marked_bad_.contains(value), "it went back to {}", value);
     }
   }

@@ -220,6 +220,9 @@ void MirrorCore::MarkBad(std::string_view why) {
     if (!probation_.IsJustAfterWithdrawal(env_.now)) {
       ReportFailure();
       GoBackToGood(why);
+    } else if (probation_.IsDecision(served().records)) {
+      // A decision becomes the fallback without a probation, so even a doubtful mark must count.
+      probation_.DistrustBest(env_.now);
     }
   }
   Review();
