@@ -7,6 +7,7 @@
 
 #include <map>
 #include <optional>
+#include <set>
 
 #include "absl/time/time.h"
 #include "base/ids.h"
@@ -49,6 +50,13 @@ class PolledTime {
   // Bounds that differ by less than this count as equal when two results are compared.
   static constexpr absl::Duration kTolerance = absl::Milliseconds(500);
 
+  // Call this before Update. It drops a result of other voters, which must not settle a dispute
+  // between the present ones.
+  void SetVoters(const std::set<NodeId>& voters) {
+    if (voters == voters_) return;
+    *this = {};
+    voters_ = voters;
+  }
   // Takes the result of the poll that began at `uptime`, unless it only confirms the present one
   // with wider bounds, as it does if a member is down or a reply was slow.
   void Update(const ClusterTime& result, absl::Duration uptime);
@@ -59,6 +67,7 @@ class PolledTime {
   absl::Time DeletableAt(absl::Duration uptime) const;
 
  private:
+  std::set<NodeId> voters_;
   ClusterTime result_;
   absl::Duration polled_at_ = -absl::InfiniteDuration();
   absl::Time newest_earliest_;

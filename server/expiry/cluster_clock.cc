@@ -2,7 +2,6 @@
 
 #include <algorithm>
 #include <mutex>
-#include <set>
 #include <string>
 #include <utility>
 #include <vector>
@@ -34,7 +33,9 @@ struct ClusterClock::State {
     const absl::Duration uptime = UptimeNow();
     if (voters.voters.size() == 1 && voters.IsVoter(self) && voters.voters_outgoing.empty()) {
       const absl::Time wall = runtime->WallTime();
+      time.SetVoters(voters.voters);
       time.Update({wall, wall}, uptime);
+      boot_time_of_result = wall - uptime;
     }
     return time.At(uptime);
   }
@@ -64,10 +65,9 @@ struct ClusterClock::State {
   const NodeId self;
   std::mutex mutex;
   PolledTime time;
-  std::set<NodeId> voters_of_time;
   std::shared_ptr<const raft::Membership> membership;  // The membership at the last poll.
   absl::Duration polled_at = -absl::InfiniteDuration();
-  absl::Time boot_time_at_poll;
+  absl::Time boot_time_of_result;
   absl::Duration first_polled_at = absl::InfiniteDuration();
   std::vector<Done> waiting;
   bool stopped = false;
@@ -96,7 +96,7 @@ std::optional<ClusterTime> ClusterClock::Now() const {
 std::optional<absl::Time> ClusterClock::DeletableUntil() const {
   if (!Now().has_value()) return std::nullopt;
   const std::lock_guard lock(state_->mutex);
-  if (state_->HasClockJumped(state_->boot_time_at_poll)) return std::nullopt;
+  if (state_->HasClockJumped(state_->boot_time_of_result)) return std::nullopt;
   return state_->time.DeletableAt(state_->UptimeNow());
 }
 
@@ -134,7 +134,7 @@ void ClusterClock::Tick() {
   std::unique_lock lock(state_->mutex);
   const bool due = state_->membership == nullptr || *state_->membership != *membership ||
                    state_->UptimeNow() - state_->polled_at >= kPollInterval ||
-                   !state_->IsCertain() || state_->HasClockJumped(state_->boot_time_at_poll);
+                   !state_->IsCertain() || state_->HasClockJumped(state_->boot_time_of_result);
   lock.unlock();
   if (due) PollVoters();
   state_->NotifyIfSettled();
@@ -147,7 +147,6 @@ void ClusterClock::PollVoters() {
     const std::lock_guard lock(state_->mutex);
     state_->membership = membership;
     state_->polled_at = state_->UptimeNow();
-    state_->boot_time_at_poll = state_->BootTime();
     state_->first_polled_at = std::min(state_->first_polled_at, state_->polled_at);
   }
   const auto votes = std::make_shared<ClockVotes>();
@@ -168,10 +167,9 @@ void ClusterClock::PollVoters() {
                       now - asked_at + kReplyResolution);
         const std::optional<ClusterTime> result = votes->TimeAt(asked_at, *membership);
         if (!result.has_value()) return;
-        // What other voters have agreed on must not settle a dispute between the present ones.
-        if (std::exchange(state->voters_of_time, membership->voters) != membership->voters)
-          state->time = {};
+        state->time.SetVoters(membership->voters);
         state->time.Update(*result, asked_at);
+        state->boot_time_of_result = boot_time;
       }
       state->NotifyIfSettled();
     };

@@ -94,6 +94,16 @@ TEST(ClusterTimeTest, AStoppedMemberHelpsToDeleteNothing) {
   EXPECT_EQ(time.DeletableAt(absl::Seconds(12)), absl::FromUnixSeconds(kTrueTime + 12));
 }
 
+TEST(ClusterTimeTest, OnlyAResultOfThePresentVotersSettlesADispute) {
+  PolledTime time;
+  time.SetVoters(VotersOf({1, 2, 3}).voters);
+  ErrorsAfterPoll(time, 0, {{1, 0}, {3, 0}});
+  time.SetVoters(VotersOf({1, 2, 3}).voters);
+  EXPECT_EQ(ErrorsAfterPoll(time, 1, {{1, 0}, {2, kOneYear}}), ClockErrors(0, 0));
+  time.SetVoters(VotersOf({1, 2, 4}).voters);
+  EXPECT_EQ(ErrorsAfterPoll(time, 2, {{1, 0}, {2, kOneYear}}), ClockErrors(0, kOneYear));
+}
+
 TEST(ClusterTimeTest, ALateReplyToAnEarlierPollIsIgnored) {
   PolledTime time;
   ErrorsAfterPoll(time, 2, {{1, 0}, {2, 0}});
