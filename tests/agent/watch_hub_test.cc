@@ -51,6 +51,20 @@ TEST_F(Hub, AnEventIsDeliveredOnlyAfterItsUpdateIsAccepted) {
   EXPECT_EQ(wakes_, 2);
 }
 
+TEST_F(Hub, EventsOutOfOrderCancelTheWatchButDoNotStopTheAgent) {
+  FakePrefix a(&hub_);
+  Watch(a, 1, PrefixWatchRequest("/a/"));
+  a.Skip(-1);
+  a.Send("/a/x", "has the revision of the load");
+  a.Send("/a/y", "1");
+  a.Accept();
+  EXPECT_THAT(DrainResponses(stream_), ElementsAre("1@11 canceled 12"));
+  Watch(a, 2, PrefixWatchRequest("/a/"));
+  a.Send("/a/z", "2");
+  a.Accept();
+  EXPECT_THAT(DrainResponses(stream_), ElementsAre("2@12 /a/z=2"));
+}
+
 TEST_F(Hub, ARejectedValueIsNeverDeliveredNorFetchedFromAMember) {
   FakePrefix a(&hub_);
   Watch(a, 1, PrefixWatchRequest("/a/"));

@@ -115,6 +115,16 @@ TEST_F(StagedStore, NoPlainWriteReachesTheKeys) {
   }
 }
 
+TEST_F(StagedStore, ABrokenInvariantFailsThePlanButDoesNotStopTheMember) {
+  StartAChange();
+  const auto revert = [](const auto& planner) {
+    return planner.Revert("", ChangeFault::kFailed, {});
+  };
+  EXPECT_TRUE(absl::IsInternal(Plan(revert).status())) << "nothing is committed yet";
+  EXPECT_TRUE(Write(PlanCommit().value()));
+  EXPECT_EQ(Stored(), after_);
+}
+
 TEST_F(StagedStore, ClientsCannotWriteTheRecords) {
   for (const char* write : {"put { key: 'holdfast/rules/b/' }", "put { key: 'holdfast/sets/9/k' }",
                             "delete_range { key: 'holdfast/rules/a/' holdfast_push: 'now' }",
