@@ -81,6 +81,11 @@ bool Probation::DistrustBest(absl::Duration now) {
   return !follows_withdrawal;
 }
 
+void Probation::ProlongDistrust(absl::Duration now) {
+  if (now < distrusted_until_)
+    distrusted_until_ = std::max(distrusted_until_, now + kErrorsLingerFor);
+}
+
 void Probation::NoteServed(const Version& served) {
   // The mirror must never return to the values of an override or a trial, so a decision is recorded
   // only after they end.

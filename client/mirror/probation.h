@@ -54,6 +54,9 @@ class Probation {
   // not return to it. Returns false if the mark is assumed to be about data that has just been
   // withdrawn. The distrust lasts for up to an hour.
   bool DistrustBest(absl::Duration now);
+  // Call this for a MarkBad that continues a failure. A distrust must not end during that failure,
+  // even if its marks are taken to be about a trial.
+  void ProlongDistrust(absl::Duration now);
   // Returns true if `set` has the content of the decision that GoBack would return to.
   bool IsDecision(const MirrorSnapshot& set) const {
     return decided_.has_value() && SameContent(*decided_, set);

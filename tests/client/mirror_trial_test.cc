@@ -470,6 +470,25 @@ TEST_F(MirrorTrial, MarkBadOfCommittedDataGoesBackToTheGoodVersionWithItsAge) {
   EXPECT_TRUE(ServesNewest());
 }
 
+TEST_F(MirrorTrial, AFailedTrialDoesNotRestoreTheTrustInABadDecision) {
+  const auto fail_for = [this](int seconds) {
+    for (; seconds > 0; --seconds) {
+      mirror().MarkBad("errors rose");
+      scheduler_->Advance(absl::Seconds(1));
+    }
+  };
+  Begin();
+  CommitDecision({{"/a/k", "bad push"}});
+  fail_for(5);
+  Offer({{"/a/other", "does not help"}});
+  fail_for(25);
+  EndRollout();
+  fail_for(40);
+  Commit({{"/a/k", "fixed"}});
+  fail_for(2);
+  EXPECT_EQ(Value("/a/k"), "fixed");
+}
+
 TEST_F(MirrorTrial, CredentialsAreNeverTriedAndNeverGoBack) {
   Begin(Policy::FailClosedAfter(absl::Minutes(5)));
   Offer({{"/a/k", "new"}});

@@ -215,6 +215,7 @@ bool MirrorCore::FailTrial(std::string_view why) {
 
 void MirrorCore::MarkBad(std::string_view why) {
   const bool is_new = health_.OnMarkBad(env_.now);
+  if (!is_new) probation_.ProlongDistrust(env_.now);
   if (!FailTrial(why) && has_records()) {
     if (is_new) health_.SetPendingFailure(why);
     if (!probation_.IsJustAfterWithdrawal(env_.now)) {
