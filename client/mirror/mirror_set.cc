@@ -321,10 +321,11 @@ void MirrorSet::Disconnect(const absl::Status& why) {
   UpdateLinks(scheduler_->Now(), why);
 }
 
-void MirrorSet::Break(const absl::Status& why) {
+void MirrorSet::Break(const absl::Status& why, bool by_choice) {
   if (uplink_ == nullptr) return;
   const absl::Duration now = scheduler_->Now();
-  const ReconnectSchedule::EndReason how = HowItEnded(why, now);
+  const ReconnectSchedule::EndReason how =
+      by_choice ? ReconnectSchedule::EndReason::kWasHealthy : HowItEnded(why, now);
   for (Feed& feed : feeds_) {
     if (feed.turned_away_on == connection_) continue;
     // Who answers anything, or could not judge a login, is there all the same.
@@ -749,8 +750,7 @@ void MirrorSet::Leave(absl::Duration now, const char* why) {
   next_leave_ = now + leave_wait_ / 2 + Jittered(leave_wait_ / 2);
   leave_wait_ = std::min(2 * leave_wait_, options_.timing.leave_max);
   ++moves_;
-  turns_.SkipNextPause();
-  Break(absl::UnavailableError(why));
+  Break(absl::UnavailableError(why), /*by_choice=*/true);
 }
 
 void MirrorSet::OnWatchEnd(uint64_t connection, const absl::Status& status) {

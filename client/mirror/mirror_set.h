@@ -184,7 +184,8 @@ class MirrorSet : public UplinkSink, public std::enable_shared_from_this<MirrorS
   absl::Status AwaitFirstData();
   void Attempt();
   ReconnectSchedule::EndReason HowItEnded(const absl::Status& why, absl::Duration now) const;
-  void Break(const absl::Status& why);
+  // `by_choice` says that the connection was working, so it is no reason to back off.
+  void Break(const absl::Status& why, bool by_choice = false);
   // The member's store was replaced.
   void Shun(const absl::Status& why);
   void Disconnect(const absl::Status& why);

@@ -234,6 +234,17 @@ TEST_F(MirrorSetTest, AMemberWhoseDataGrowsOldIsLeft) {
   EXPECT_LT(connects() - before, 60u);
 }
 
+TEST_F(MirrorSetTest, LookingForAQuorumCausesNoBackOff) {
+  Serve();
+  Open({{"/a/", Policy::FailStatic()}});
+  age_ = absl::Minutes(10);
+  for (int second = 0, disconnected = 0; second < 1800; ++second) {
+    scheduler_->Advance(absl::Seconds(1));
+    disconnected = line().open ? 0 : disconnected + 1;
+    ASSERT_LE(disconnected, 3) << "after " << second << " s";
+  }
+}
+
 TEST_F(MirrorSetTest, WhatAnOldConnectionSaysIsDropped) {
   Serve();
   Open({{"/a/", Policy::FailStatic()}});
