@@ -78,7 +78,9 @@ void RestartAgent(World& world, Dice dice) {
   const bool kills = dice.OneIn(2);
   LogStory("{} the agent", kills ? "kills" : "restarts");
   world.agent.asked_to_stop = true;
-  if (kills) Kill(world.agent.process);
+  if (!kills) return;
+  world.seen.incidents.push_back({Incident::Kind::kAccident, world.agent.host->name, Now()});
+  Kill(world.agent.process);
 }
 
 void SettleAgent(World& world) {

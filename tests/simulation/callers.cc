@@ -18,6 +18,7 @@
 #include "etcd/auth.grpc.pb.h"
 #include "etcd/rpc.grpc.pb.h"
 #include "holdfast/client.grpc.pb.h"
+#include "tests/simulation/kernel/kernel.h"
 
 namespace holdfast::simulation {
 namespace {
@@ -142,8 +143,10 @@ class EtcdClient::Impl {
   pb::Maintenance::Stub maintenance{channel};
   v1::Sessions::Stub sessions{channel};
   std::string token;
+  Moment logged_in_at;
 
   bool LogIn(const std::string& password) {
+    const Moment began = Now();
     pb::AuthenticateRequest request;
     request.set_name(user_);
     request.set_password(password);
@@ -152,6 +155,7 @@ class EtcdClient::Impl {
     context.set_deadline(absl::ToChronoTime(absl::Now() + kCallTimeout));
     if (!pb::Auth::Stub(channel).Authenticate(&context, request, &response).ok()) return false;
     token = response.token();
+    logged_in_at = began;
     return true;
   }
 
@@ -164,6 +168,7 @@ EtcdClient::EtcdClient(const std::string& address, std::string user)
 EtcdClient::~EtcdClient() = default;
 
 void EtcdClient::ForgetToken() { impl_->token.clear(); }
+absl::Duration EtcdClient::logged_in_at() const { return impl_->logged_in_at; }
 
 RpcResult<pb::RangeResponse> EtcdClient::Range(const pb::RangeRequest& request) {
   return impl_->Call(impl_->kv, &pb::KV::Stub::Range, request);

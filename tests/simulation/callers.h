@@ -76,6 +76,8 @@ class EtcdClient {
   bool LogIn(const std::string& password);
   // Drops the auth token, so that the next call logs in again.
   void ForgetToken();
+  // Returns when its last successful login began.
+  absl::Duration logged_in_at() const;
 
  private:
   class Impl;

@@ -184,6 +184,18 @@ void ChangeWell(World& world, Dice dice) {
             dice.Pick({ChangeMode::kWait, ChangeMode::kNoWait}), dice);
 }
 
+void DeliverChanges(World& world, Dice dice) {
+  for (uint64_t count = 3 + dice.Below(4); count > 0; --count) {
+    Sleep(dice.Seconds(1, 3));
+    const OperatorLock lock(world.configuring);
+    const bool is_bad = world.is_staged && dice.OneIn(3);
+    const std::string value =
+        world.NewValue(is_bad ? HarmfulLabel(world.settings.harm_kind) : "good");
+    ChangeKey(world, AppKey(dice.Below(kAppKeys)), value, ChangeMode::kWait, dice);
+    if (is_bad) world.repository.push_back(world.repository[world.repository.size() - 2]);
+  }
+}
+
 void ChangeBadly(World& world, Dice dice) {
   const OperatorLock lock(world.configuring);
   const int64_t revision_before = world.cluster.store().timeline.last();
@@ -257,8 +269,9 @@ void DeleteEverything(World& world, Dice dice) {
   const std::string revision = std::to_string(world.cluster.store().timeline.last());
   world.Run({"del", "--prefix", kConfig});
   Sleep(dice.Seconds(1, 15));
-  world.has_restored_deleted_keys = true;
-  if (world.Run({"rollback", kConfig, "--to", revision, "--yes"}).ok())
+  if (RunAndRecord(world, Command::Kind::kRollback,
+                   {"rollback", kConfig, "--to", revision, "--yes"})
+          .exit_code == 0)
     return kDeletionRolledBack.Reach();
   for (const auto& [key, value] : before) {
     world.Require("the repair of " + key, [&, key = key, value = value] {

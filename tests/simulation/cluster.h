@@ -63,6 +63,7 @@ struct Member {
   // The time since which it has been unable to reach any other member.
   Moment isolated_at = kNever;
   Moment started_at;     // When its latest process began.
+  Periods starts;        // When each of its processes began.
   Periods local_faults;  // It is paused, its disk is faulty, or its connections are being reset.
 
   const std::string& name() const { return host->name; }
@@ -86,6 +87,7 @@ class Cluster {
 
   // Returns all machines, including those that are not members at present.
   std::deque<Member>& machines() { return machines_; }
+  const std::deque<Member>& machines() const { return machines_; }
   // Returns the machines that are `in_cluster`.
   std::vector<Member*> Members();
   // Returns a machine that is not `in_cluster`, or null if there is none.

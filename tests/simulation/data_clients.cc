@@ -93,7 +93,10 @@ class LibraryUser {
     return reading;
   }
 
-  WriteOptions RandomDeadline() { return {.deadline = absl::Seconds(dice_.Pick({1, 5, 20}))}; }
+  // Over a long distance, connecting and logging in alone can take a second.
+  WriteOptions RandomDeadline() {
+    return {.deadline = absl::Seconds(dice_.Pick({world_.settings.distant ? 2 : 1, 5, 20}))};
+  }
 
   void Put(const std::string& key) {
     const std::string value = DataValue(world_, dice_);
@@ -195,6 +198,14 @@ void PutPlainly(World& world, const Endpoint& endpoint, Dice& dice) {
   PutAndRecord(world, endpoint, request);
 }
 
+// Unlike the library, a plain client fails one call before it replaces an ended token.
+void CheckPlainCall(const World& world, const Endpoint& endpoint, Moment began,
+                    const absl::Status& status) {
+  const bool has_old_token =
+      absl::IsUnauthenticated(status) && world.MayHaveEndedToken(endpoint.client->logged_in_at());
+  CheckCallSucceeds(world, began, status, has_old_token ? kTokenEnded : "");
+}
+
 void ReadPlainly(World& world, const Endpoint& endpoint, Dice& dice) {
   const std::string range =
       dice.Pick<std::string>({DataKey(dice), DataKey(dice), kData, kFreeConfig});
@@ -206,7 +217,7 @@ void ReadPlainly(World& world, const Endpoint& endpoint, Dice& dice) {
   const Moment began = Now();
   const absl::Status status = ReadAndRecord(world, endpoint, range, request);
   if (request.revision() == 0 && IsInService(world, endpoint))
-    CheckCallSucceeds(world, began, status);
+    CheckPlainCall(world, endpoint, began, status);
 }
 
 }  // namespace
@@ -251,12 +262,11 @@ Case WithAgentHolds(const World& world, const Case& check, const std::string& ra
 
 void CheckCallSucceeds(const World& world, Moment began, const absl::Status& status,
                        std::string_view excuse) {
-  const bool has_old_token = world.token_changes.count() > 0 || world.cluster.stores().size() > 1;
   Judge<"G13/healthy-cluster-fails-call">()
       .Unless(!world.IsHealthy(began, Now()), kDuringFault)
       .Unless(!excuse.empty(), excuse)
-      .Unless(absl::IsResourceExhausted(status) && world.may_lack_space, kOutOfSpace)
-      .Unless(absl::IsUnauthenticated(status) && has_old_token, "the operator has ended its token")
+      .Unless(absl::IsResourceExhausted(status) && world.MayLackSpace(began, Now()), kOutOfSpace)
+      .Unless(absl::IsUnauthenticated(status) && world.MayHaveEndedToken(began), kTokenEnded)
       .Expect(status.ok(), "{}", status.ToString());
 }
 
@@ -276,12 +286,11 @@ const ObservedWrite& PutAndRecord(World& world, const Endpoint& endpoint,
       absl::IsFailedPrecondition(rpc.status) || absl::IsPermissionDenied(rpc.status);
   if (world.settings.auth) {
     Judge<"G13/valid-token-is-refused">()
-        .Unless(world.token_changes.count() > 0 || world.cluster.stores().size() > 1,
-                "the operator may have ended it")
+        .Unless(world.MayHaveEndedToken(endpoint.client->logged_in_at()), kTokenEnded)
         .Expect(!absl::IsUnauthenticated(rpc.status), "by {}", endpoint.name);
   }
   if (InRange(request.key(), kData) && IsInService(world, endpoint))
-    CheckCallSucceeds(world, writing.began, rpc.status);
+    CheckPlainCall(world, endpoint, writing.began, rpc.status);
   if (rejected) writing.outcome = ObservedWrite::Outcome::kRejected;
   if (!rpc.ok()) return writing;
   writing.outcome = ObservedWrite::Outcome::kDone;

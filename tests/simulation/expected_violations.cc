@@ -3,14 +3,21 @@
 namespace holdfast::simulation {
 namespace {
 
+constexpr std::string_view kRevertedLater =
+    "The same fault as under G9/harmful-change-stays, even if a revert follows.";
+
 // Remove an entry together with its fault, and update docs/reference/guarantees.md.
 const std::map<std::string_view, std::string_view> kExpectedViolations = {
     {"G3/watch-resumes-in-restored-store/second-restore",
      "Two restores of one backup use the same revisions."},
     {"G6/disabled-user-logs-in/read-only-cache",
      "A service starts from an outdated cache that it could not remove."},
+    {"G9/harmful-change-is-committed/deleted-live-key", kRevertedLater},
+    {"G9/harmful-change-is-committed/exit-with-error", kRevertedLater},
     {"G9/harmful-change-is-committed/idle-parent",
      "A live value counts as a use, even in a process that serves nothing."},
+    {"G9/harmful-change-is-committed/mirror-holds-updates", kRevertedLater},
+    {"G9/harmful-change-is-committed/read-at-start", kRevertedLater},
     {"G9/harmful-change-is-committed/recycled-workers", "Young processes are left out of a trial."},
     {"G9/harmful-change-stays/deleted-live-key",
      "A trial passes although no process could start with its data."},
@@ -25,12 +32,15 @@ const std::map<std::string_view, std::string_view> kExpectedViolations = {
     {"G9/harmful-change-stays/recycled-workers", "The failures of young processes do not count."},
     {"G9/trial-harms-too-many/exit-with-error",
      "The exits of restarted processes are not counted."},
+    {"G9/trial-harms-too-many/member-restarts",
+     "A member that restarts forgets the failures of a trial."},
     {"G9/trial-harms-too-many/names-without-digits",
      "Each name counts as a service, and all try the change at once."},
     {"G10/harmless-change-fails/adds-forgotten-file",
      "A change is refused because a part of it has failed alone."},
     {"G10/harmless-change-fails/after-broken-check",
      "A rejection is remembered, although it has harmed nobody."},
+    {"G10/harmless-change-fails/failing-job", "A job's own failures count against a change."},
     {"G10/harmless-change-fails/machine-lost-in-trial",
      "The silence of a service's only machine counts against the change."},
     {"G10/harmless-change-fails/machine-lost-in-watch",
@@ -39,7 +49,7 @@ const std::map<std::string_view, std::string_view> kExpectedViolations = {
     {"G10/harmless-change-fails/recycled-workers", "No process lives for a whole step."},
     {"G10/harmless-change-fails/slow-check", "One timeout of a validator counts as a rejection."},
     {"G10/harmless-change-fails/stored-data-harms",
-     "A service that is already failing cannot pass a change."},
+     "A service that is already failing cannot pass a change, even its fix."},
     {"G11/halted-change-returns", "A person's halt is not remembered."},
     {"G14/deleted-data-takes-quota", "Deleted records count until their files are rewritten."},
     {"G17/agent-is-behind/behind-guard", "A default guard holds back all later changes."},

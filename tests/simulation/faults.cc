@@ -52,6 +52,24 @@ void CutPowerOf(World& world, std::vector<Member*> victims, absl::Duration inter
   }
 }
 
+void TakeDiskSpace(World& world, Dice& dice) {
+  const Periods::Scope fault(world.faults);
+  Member* const member = dice.Pick(world.cluster.Members());
+  const Periods::Scope local(member->local_faults);
+  const uint64_t left = dice.Pick<uint64_t>({0, uint64_t{100} << 20});
+  const absl::Duration length = FaultLength(dice);
+  LogStory("leaves {} bytes free on the disk of {} for {}", left, member->name(),
+           SecondsText(length));
+  if (left == 0) kDiskFull.Reach();
+  member->may_fail = member->may_fail || left == 0;
+  const uint64_t before = std::exchange(member->host->free_bytes, left);
+  Sleep(length);
+  member->host->free_bytes = before;
+  // The member may still have to get its alarm committed.
+  Sleep(absl::Seconds(2));
+  world.Run({"alarm", "disarm"});
+}
+
 }  // namespace
 
 void KillMember(World& world, Dice dice) {
@@ -187,22 +205,11 @@ void StallDisk(World& world, Dice dice) {
 
 void FillDisk(World& world, Dice dice) {
   const OperatorLock lock(world.filling);
-  const Periods::Scope fault(world.faults);
-  Member* const member = dice.Pick(world.cluster.Members());
-  const Periods::Scope local(member->local_faults);
-  const uint64_t left = dice.Pick<uint64_t>({0, uint64_t{100} << 20});
-  const absl::Duration length = FaultLength(dice);
-  LogStory("leaves {} bytes free on the disk of {} for {}", left, member->name(),
-           SecondsText(length));
-  if (left == 0) kDiskFull.Reach();
-  member->may_fail = member->may_fail || left == 0;
-  world.may_lack_space = true;
-  const uint64_t before = std::exchange(member->host->free_bytes, left);
-  Sleep(length);
-  member->host->free_bytes = before;
-  // The member may still have to get its alarm committed.
-  Sleep(absl::Seconds(2));
-  world.Run({"alarm", "disarm"});
+  const Periods::Scope period(world.full_disks);
+  TakeDiskSpace(world, dice);
+  // Another fault may have delayed the alarm, or the command that disarms it.
+  while (world.faults.Overlap(Now() - 2 * kWatchLag, Now())) Sleep(kWatchLag);
+  world.Require("the end of the alarm", [&] { return world.RunQuietly({"alarm", "disarm"}).ok(); });
 }
 
 // The store must tolerate one wrong clock, so this does not count as a fault.

@@ -1,5 +1,7 @@
 // Steps that change the fleet's configuration as a CI job does, with `apply`. Each knows whether
 // its change is harmful, and judges the rollout by that (G9, G10, G11).
+#include <fmt/ranges.h>
+
 #include <filesystem>
 #include <fstream>
 
@@ -30,7 +32,8 @@ class FleetChange {
         fleet_.accidents, [&](Moment at) { return at > rollout.proposed_at - kRecoveryTime; });
     CountRollout(Judge<"G10/harmless-change-fails">()
                      .Unless(accidents > 1, "there was more than one accident")
-                     .Unless(rollout.committed_revision == 0 && world_.may_lack_space, kOutOfSpace))
+                     .Unless(rollout.committed_revision == 0 && world_.MayLackSpace(began_, Now()),
+                             kOutOfSpace))
         .When(!cause.empty(), cause)
         .When(!AnyReader([](const FleetService& service) { return service.reads != "at-start"; }),
               "no-reader")
@@ -208,7 +211,7 @@ void SetUpFleet(World& world) {
 
 void StageFleet(World& world, Dice /*dice*/, const StepOptions& options) {
   const OperatorLock lock(world.fleet.changing);
-  world.Require("the fleet's rule", [&] {
+  world.Require(fmt::format("`rule set` to accept {}", options.texts), [&] {
     return world
         .Run({"rule", "set", kFleet, "--staged", "--steps=" + options.Text("steps"),
               "--step-time=" + options.Text("step_time"),

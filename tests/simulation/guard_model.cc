@@ -6,9 +6,7 @@
 namespace holdfast::simulation {
 namespace {
 
-constexpr double kDeletedShareMax = 0.3;
 constexpr size_t kGuardedKeysMin = 10;
-constexpr double kGrowthMax = 2;
 constexpr double kGrowthFromUnprovenMax = 1.25;
 constexpr size_t kGuardedBytesMin = 4096;
 // A mirror remembers more snapshots than this if they differ enough from each other.
@@ -16,27 +14,29 @@ constexpr size_t kSnapshotsRemembered = 3;
 
 constexpr GuardVerdict kUndecidedVerdict = {.may_pass = true, .must_pass = false};
 
-bool KeepsKeys(const Values& before, const Values& after) {
+bool KeepsKeys(const GuardModel& model, const Values& before, const Values& after) {
   const auto deleted = std::ranges::count_if(
       before, [&](const auto& entry) { return !after.contains(entry.first); });
-  return static_cast<double>(deleted) <= kDeletedShareMax * static_cast<double>(before.size());
+  return static_cast<double>(deleted) <=
+         model.deleted_share_max * static_cast<double>(before.size());
 }
 
 GuardVerdict Compare(const GuardModel& model, const Values& before, const Values& after) {
   const auto bytes = [&](const Values& values) {
     return static_cast<double>(model.BytesOf(values));
   };
-  double limit = std::max({double{kGuardedBytesMin}, kGrowthMax * bytes(before),
-                           kGrowthMax * bytes(model.served.back().values)});
-  bool keeps_keys = KeepsKeys(before, after);
+  double limit = std::max({double{kGuardedBytesMin}, model.growth_max * bytes(before),
+                           model.growth_max * bytes(model.served.back().values)});
+  bool keeps_keys = KeepsKeys(model, before, after);
   bool must_pass = keeps_keys && bytes(after) <= limit;
   keeps_keys = keeps_keys || (before.size() < kGuardedKeysMin && !after.empty());
   for (size_t i = 0; i < model.served.size(); ++i) {
     const ServedSnapshot& earlier = model.served[i];
-    limit = std::max(limit, (earlier.may_be_past_probation ? kGrowthMax : kGrowthFromUnprovenMax) *
-                                bytes(earlier.values));
-    keeps_keys =
-        keeps_keys || (KeepsKeys(earlier.values, after) && KeepsKeys(after, earlier.values));
+    limit = std::max(limit,
+                     (earlier.may_be_past_probation ? model.growth_max : kGrowthFromUnprovenMax) *
+                         bytes(earlier.values));
+    keeps_keys = keeps_keys || (KeepsKeys(model, earlier.values, after) &&
+                                KeepsKeys(model, after, earlier.values));
     const bool is_recent = i + kSnapshotsRemembered >= model.served.size();
     must_pass =
         must_pass || (is_recent && !after.empty() && earlier.values == after &&

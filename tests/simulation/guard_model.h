@@ -1,7 +1,7 @@
 // A simple model of a mirror's deletion guard and growth guard, against which the simulation checks
 // real mirrors. The guards reject an update that deletes too many keys of a prefix or grows it too
-// much, until an operator approves it. The model has the default limits, from "Bad updates" in
-// docs/use/mirrors.md.
+// much, until an operator approves it. The reader chooses both limits. The exceptions for small
+// prefixes and for repairs are those of "Bad updates" in docs/use/mirrors.md.
 //
 // A mirror is a client's local copy of a prefix. In a full sync it loads the whole prefix again
 // instead of single changes. A snapshot has passed its probation once the process has served it for
@@ -50,6 +50,9 @@ struct GuardModel {
   std::map<std::string, size_t> sizes = {};
   std::vector<ServedSnapshot> served = {};  // The newest is last.
   std::vector<Approval> approvals = {};
+  // What the reader passes to HoldIfDeletes and HoldIfGrows.
+  double deleted_share_max = 0;
+  double growth_max = 0;
 
   // Returns the full size of the keys and values. REQUIRES: `sizes` has each value.
   size_t BytesOf(const Values& values) const;

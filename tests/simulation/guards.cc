@@ -62,6 +62,8 @@ class TableReader {
     ClientOptions options = world_.LibraryOptions();
     options.prefixes = {{kTable, Policy::FailStatic()
                                      .Probation(probation_)
+                                     .HoldIfDeletes(table_.model.deleted_share_max)
+                                     .HoldIfGrows(table_.model.growth_max)
                                      .Validate(std::bind_front(&TableReader::Validate, this))}};
     has_parser_ = false;
     ++starts_;
@@ -390,6 +392,8 @@ class TableEditor {
 void EditTable(World& world, Dice dice) {
   // This is static because the reader outlives the step. A plan has this step only once.
   static Table table;
+  table.model.deleted_share_max = dice.Pick({0.2, 0.3, 0.5});
+  table.model.growth_max = dice.Pick({1.5, 2.0, 3.0});
   TableEditor(world, table, dice).Run();
 }
 

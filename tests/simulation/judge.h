@@ -21,6 +21,7 @@ inline constexpr std::string_view kDuringFault = "a fault or a recovery extends 
 inline constexpr std::string_view kBetweenStores = "it may belong to either of two stores";
 inline constexpr std::string_view kHistoryUnknown = "no watch has delivered those revisions";
 inline constexpr std::string_view kOutOfSpace = "the run has filled a disk or the quota";
+inline constexpr std::string_view kTokenEnded = "the operator may have ended its token";
 
 // All texts must be string literals.
 class [[nodiscard]] Case {
@@ -34,6 +35,7 @@ class [[nodiscard]] Case {
   // of the same check. The first circumstance that applies is used.
   Case When(bool applies, std::string_view circumstance) const;
   bool excused() const { return !excuse_.empty(); }
+  std::string_view excuse() const { return excuse_; }
 
   // Counts the case, and reports a violation unless it holds or is excused. Only the first
   // violation with each name is reported, and the run continues. Returns `holds`.

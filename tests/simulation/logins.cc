@@ -122,7 +122,7 @@ void DisableAccount(World& world, Dice /*dice*/) {
   if (result.ok()) world.logins.disabled_at = Now();
   Judge<"G19/revocation-is-refused">()
       .Unless(!world.IsHealthy(began, Now()), kDuringFault)
-      .When(world.may_lack_space, "store-is-full")
+      .When(world.MayLackSpace(Now() - kHealingTime, Now()), "store-is-full")
       .Expect(result.ok(), "{}", result.errors);
 }
 

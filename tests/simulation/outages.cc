@@ -43,8 +43,7 @@ void ProbeMember(World& world, const Member& member, bool& has_served) {
   request.set_serializable(true);
   const absl::Status status = ReadAndRecord(world, endpoint, request.key(), request);
   excuse(Judge<"G16/member-fails-stale-read">())
-      .Unless(absl::IsUnauthenticated(status) && world.token_changes.count() > 0,
-              "the operator has ended its token")
+      .Unless(absl::IsUnauthenticated(status) && world.MayHaveEndedToken(began), kTokenEnded)
       .Expect(status.ok(), "at {}: {}", member.name(), status.ToString());
   has_served = has_served || status.ok();
   if (status.ok() && member.isolated_at + kProcessStartTime < began) kServesWithoutQuorum.Reach();

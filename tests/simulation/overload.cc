@@ -37,7 +37,7 @@ void DropHistory(World& world) {
 
 // Stores data that takes this share of the quota and has no history. Returns its size.
 uint64_t LoadOldData(World& world, const std::string& prefix, uint64_t percent, Dice& dice) {
-  world.may_lack_space = true;
+  world.quota_may_be_full = true;
   const uint64_t bytes = kSmallQuotaBytes * percent / 100;
   Load(world, *world.cluster.Members().front(), prefix, bytes, dice).IgnoreError();
   DropHistory(world);
@@ -75,7 +75,7 @@ void CheckHistoryIsKept(World& world, int64_t revision, Moment since, std::strin
 
 void FloodStore(World& world, Dice dice) {
   const OperatorLock lock(world.filling);
-  world.may_lack_space = true;
+  world.quota_may_be_full = true;
   const Moment began = Now();
   const int64_t revision = world.cluster.store().timeline.last();
   Load(world, *dice.Pick(world.cluster.Members()), "/jobs/", 2 * kSmallQuotaBytes, dice)
@@ -128,7 +128,8 @@ void SqueezeOneDisk(World& world, Dice dice) {
   CheckHistoryIsKept(world, revision, began, "with-space-left");
   Host* const host = members.back()->host;
   LogStory("lets another program take most of the disk of {} for a few seconds", host->name);
-  world.may_lack_space = members.back()->may_fail = true;
+  const Periods::Scope period(world.full_disks);
+  members.back()->may_fail = true;
   const uint64_t before = std::exchange(host->free_bytes, kMebibyte);
   Sleep(dice.Seconds(3, 6));
   host->free_bytes = before;
@@ -137,6 +138,7 @@ void SqueezeOneDisk(World& world, Dice dice) {
       .Unless(!world.IsHealthy(began, Now()), kDuringFault)
       .Expect(write.ok(), "{}", write.errors);
   CheckHistoryIsKept(world, revision, began, "by-one-disk");
+  world.Require("a write", [&] { return world.RunQuietly({"put", "/heartbeat", "again"}).ok(); });
 }
 
 // The last two steps use a cluster of their own, so that their data is stored only once.

@@ -95,7 +95,7 @@ class Planner {
 
   void AddMixture() {
     AddFaults();
-    if (Wants(Theme::kData, 2)) AddDataClients();
+    if (Wants(Theme::kData, settings_.theme == Theme::kRollouts ? 6 : 2)) AddDataClients();
     if (settings_.theme == Theme::kRecovery) AddRecoveries();
     if (settings_.staged || Wants(Theme::kMirrors, settings_.theme == Theme::kRecovery ? 2 : 6)) {
       AddServices();
@@ -164,8 +164,7 @@ class Planner {
   // Most kinds of fault are disabled in a run, so that the remaining ones happen often.
   void AddFaults() {
     const bool needs_calm = settings_.theme != Theme::kData && settings_.theme != Theme::kLifetimes;
-    if (needs_calm ? !dice_.OneIn(settings_.theme == Theme::kRollouts ? 4 : 2) : dice_.OneIn(4))
-      return;
+    if (dice_.OneIn(needs_calm ? 2 : 4)) return;
     for (int kinds = Count(1, 3); kinds > 0; --kinds) {
       const std::string kind = dice_.Pick(
           {"KillMember", "RestartMember", "PauseMember", "CutMemberPower", "IsolateMember",
@@ -207,9 +206,11 @@ class Planner {
     Start("StartApplication", Count(1, 4));
     if (dice_.OneIn(4)) Start("StartIdleService", Count(1, 2));
     if (dice_.OneIn(6)) Start("StartFailingJob");
-    if (dice_.OneIn(6)) Add("StartGateway");
+    // A gateway rightly halts all later rollouts, so they test little.
+    if (dice_.OneIn(12)) Add("StartGateway");
     if (dice_.OneIn(2)) Start("StartWatcher");
     Add("ChangeWell", Count(1, 4));
+    if (settings_.theme == Theme::kRollouts) Add("DeliverChanges");
     if (dice_.OneIn(2)) Add("ChangeBadly", Count(1, 2));
     if (dice_.OneIn(2)) Add("ChangeUnstagedKey", Count(1, 12));
     if (dice_.OneIn(3)) Add("ResetServiceConnections", Count(2, 10));

@@ -90,7 +90,7 @@ void AwaitAllVoters(World& world) {
   });
   for (Member* member : members) {
     member->initial_cluster = world.cluster.MemberList();
-    member->may_fail = member->may_fail && world.may_lack_space;
+    member->may_fail = member->may_fail && world.full_disks.Overlap(Now(), Now());
   }
 }
 
@@ -518,9 +518,9 @@ void SettleCluster(World& world) {
   AwaitAllVoters(world);
   const CommandResult alarms = world.RunQuietly({"alarm", "list"});
   if (!Judge<"G13/alarm-without-cause">()
-           .Unless(world.may_lack_space, kOutOfSpace)
+           .Unless(world.quota_may_be_full, kOutOfSpace)
            .Expect(alarms.output.find("NOSPACE") == std::string::npos, "{}", alarms.output)) {
-    world.may_lack_space = true;
+    world.quota_may_be_full = true;
   }
   world.Require("a write", [&] { return world.RunQuietly({"put", "/settled", "yes"}).ok(); });
 }

@@ -44,6 +44,10 @@ class RolloutChecker {
         Count("proposals that never became a rollout");
         continue;
       }
+      if (rollout.changes.contains(fmt::format("{}large", kAppConfig))) {
+        CheckGuarded(rollout);
+        continue;
+      }
       const std::string harmful = HarmfulValueOf(rollout);
       harmful.empty() ? CheckHarmless(rollout) : CheckHarmful(rollout, harmful);
     }
@@ -59,6 +63,12 @@ class RolloutChecker {
 
   bool MeetsFault(const RolloutRecord& rollout) const {
     return !world_.IsHealthy(rollout.proposed_at, rollout.ended_at);
+  }
+
+  bool MeetsMemberRestart(const RolloutRecord& rollout) const {
+    return std::ranges::any_of(world_.cluster.machines(), [&](const Member& member) {
+      return member.starts.Overlap(rollout.started_at, rollout.ended_at);
+    });
   }
 
   bool HasService(const RolloutRecord& rollout, Service::Kind kind) const {
@@ -119,11 +129,19 @@ class RolloutChecker {
     return HarmedBy(value, true, from, rollout.ended_at);
   }
 
+  bool FailsSilently() const {
+    const HarmKind harm = world_.settings.harm_kind;
+    return harm == HarmKind::kCrash || harm == HarmKind::kHang;
+  }
+
   // Returns whether another bad value may have left the applications crashed, hanging or rejecting
   // updates.
   bool FollowsHarm(const RolloutRecord& rollout, const std::string& own) const {
+    const Moment recent =
+        rollout.proposed_at - (FailsSilently() ? 2 * kEarlierEventWindow : kHealingTime);
     return std::ranges::any_of(world_.seen.harms, [&](const Harm& harm) {
-      return harm.at <= rollout.ended_at && (harm.value != own || harm.at < rollout.proposed_at);
+      return (!harm.on_trial || harm.at > recent) && harm.at <= rollout.ended_at &&
+             (harm.value != own || harm.at < rollout.proposed_at);
     });
   }
 
@@ -141,9 +159,11 @@ class RolloutChecker {
     });
   }
 
-  Moment SteadyReadAfter(Moment time) const {
-    const auto read = world_.seen.steady_reads.lower_bound(time);
-    return read != world_.seen.steady_reads.end() ? *read : kNever;
+  // Returns whether an application was in steady use during the trial.
+  bool CouldBeTried(const RolloutRecord& rollout) const {
+    const auto read = world_.seen.steady_reads.lower_bound(rollout.started_at + kDeliveryTime);
+    return read != world_.seen.steady_reads.end() &&
+           timeline_.RevisionAt(*read) < rollout.committed_revision;
   }
 
   void CheckRecord(const RolloutRecord& rollout) const {
@@ -196,36 +216,46 @@ class RolloutChecker {
                          world_.overrides.Overlap(rollout.proposed_at, rollout.ended_at) ||
                          world_.guarded.Overlap(rollout.proposed_at, rollout.ended_at);
     IfComplete(Judge<"G9/trial-harms-too-many">(), rollout)
+        .When(MeetsMemberRestart(rollout), "member-restarts")
         .When(MeetsFault(rollout), "during-fault")
         .Unless(is_hurried, kOperatorDecides)
         .Expect(on_trial <= kHarmedOnTrialMax, "{}", what);
-    const bool could_be_tried =
-        on_trial > 0 ||
-        timeline_.RevisionAt(SteadyReadAfter(rollout.proposed_at)) < rollout.committed_revision;
+    const bool could_be_tried = on_trial > 0 || CouldBeTried(rollout);
     IfComplete(Judge<"G9/harmful-change-is-committed">(), rollout)
         .Unless(is_hurried, kOperatorDecides)
         .Unless(rollout.committed_revision != 0 && !could_be_tried,
                 "no application ran, so a revert is enough")
-        .When(MeetsFault(rollout), "during-fault")
         .When(is_held || IsTakenForFix(rollout), "mirror-holds-updates")
+        .When(MeetsFault(rollout), "during-fault")
         .Expect(rollout.committed_revision == 0, "{}", what);
     const bool is_pushed = is_hurried && rollout.committed_revision == rollout.ended_revision;
     const bool stays = rollout.end == End::kCommitted &&
                        std::ranges::any_of(rollout.changes, [&](const auto& change) {
                          return timeline_.ValueAt(change.first, rollout.ended_revision) == value;
                        });
-    const HarmKind harm = world_.settings.harm_kind;
-    const bool fails_silently = harm == HarmKind::kCrash || harm == HarmKind::kHang;
+
     CountRollout(IfComplete(Judge<"G9/harmful-change-stays">(), rollout)
                      .Unless(is_pushed || (stays && IsEndedByCommand(rollout)), kOperatorDecides)
                      .Unless(!HasService(rollout, Service::Kind::kApplication),
                              "the run has no service that it harms"))
-        .When(MeetsFault(rollout), "during-fault")
         .When(is_held, "mirror-holds-updates")
-        .When(world_.compactions.Overlap(rollout.proposed_at, rollout.ended_at), "after-compaction")
-        .When(afterwards == 0 || (fails_silently && (is_hurried || IsTakenForFix(rollout))),
+        .When(afterwards == 0 || (FailsSilently() && (is_hurried || IsTakenForFix(rollout))),
               "few-failures")
+        .When(world_.compactions.Overlap(rollout.proposed_at, rollout.ended_at), "after-compaction")
+        .When(MeetsFault(rollout), "during-fault")
         .Expect(!stays, "{}", what);
+  }
+
+  // The applications' growth guard rejects this change, so it would leave them all behind.
+  void CheckGuarded(const RolloutRecord& rollout) const {
+    CountRollout(IfComplete(Judge<"G9/harmful-change-stays">(), rollout)
+                     .Unless(HasCommand(rollout, {Command::Kind::kHurry}), kOperatorDecides)
+                     .Unless(rollout.committed_revision != 0 && !CouldBeTried(rollout),
+                             "no application ran"))
+        .When(FollowsHarm(rollout, "") ||
+                  world_.overrides.Overlap(rollout.proposed_at, rollout.ended_at),
+              "mirror-holds-updates")
+        .Expect(rollout.end != End::kCommitted, "rollout {}", rollout.id);
   }
 
   // Returns whether the rollout ended while a command ran that can end it. `rollout next` can
@@ -233,12 +263,19 @@ class RolloutChecker {
   bool IsEndedByCommand(RolloutRecord rollout) const {
     using enum Command::Kind;
     // In a fault, a command can take effect or be seen long after it has returned.
-    if (!MeetsFault(rollout)) rollout.proposed_at = rollout.ended_at - kDeliveryTime;
-    return HasCommand(rollout, {kWrite, kHalt, kRollback}) ||
-           std::ranges::any_of(world_.seen.commands, [&](const Command& command) {
-             return command.kind == kHurry && (command.IsPush() || !rollout.WasStopped()) &&
-                    command.began <= rollout.ended_at && command.ended >= rollout.proposed_at;
-           });
+    const bool meets_fault = MeetsFault(rollout);
+    if (!meets_fault) rollout.proposed_at = rollout.ended_at - kDeliveryTime;
+    return std::ranges::any_of(world_.seen.commands, [&](const Command& command) {
+      const bool names_its_key = std::ranges::any_of(command.desired, [&](const auto& entry) {
+        return rollout.changes.contains(entry.first);
+      });
+      const bool can_end_it =
+          command.kind == kHalt || command.kind == kRollback ||
+          (command.kind == kWrite && names_its_key) ||
+          (command.kind == kHurry && (command.IsPush() || !rollout.WasStopped()));
+      return can_end_it && (command.exit_code == 0 || meets_fault) &&
+             command.began <= rollout.ended_at && command.ended >= rollout.proposed_at;
+    });
   }
 
   // Checks that a failed change does not keep harming processes when it is proposed again. A
@@ -267,10 +304,26 @@ class RolloutChecker {
     for (const auto& [id, later] : rollouts_) {
       if (id <= rollout.id || later.proposed_at > rollout.ended_at) continue;
       for (const auto& [key, value] : later.changes) {
-        if (rollout.changes.contains(key) && value == timeline_.ValueAt(key, id)) return true;
+        if (rollout.changes.contains(key) && value != rollout.changes.at(key) &&
+            value == timeline_.ValueAt(key, id))
+          return true;
       }
     }
     return false;
+  }
+
+  // Returns whether it has all changes of an earlier rollout that was stopped.
+  bool RepeatsStoppedChange(const RolloutRecord& rollout) const {
+    return std::ranges::any_of(rollouts_, [&](const auto& entry) {
+      const RolloutRecord& earlier = entry.second;
+      return earlier.id < rollout.id && earlier.WasStopped() && !earlier.changes.empty() &&
+             std::ranges::includes(rollout.changes, earlier.changes);
+    });
+  }
+
+  bool IsHeldFailClosed(const RolloutRecord& rollout) const {
+    const std::set<int64_t>& served = world_.seen.served_fail_closed;
+    return !served.empty() && *served.begin() <= timeline_.RevisionAt(rollout.ended_at + kWatchLag);
   }
 
   void CheckHarmless(const RolloutRecord& rollout) const {
@@ -279,26 +332,28 @@ class RolloutChecker {
     const Moment earlier = rollout.proposed_at - kEarlierEventWindow;
     const bool repeats_harm = std::ranges::any_of(
         rollout.changes, [](const auto& change) { return IsHarmful(change.second.value_or("")); });
-    const bool leaves_harm = std::ranges::any_of(
-        timeline_.ValuesAt(kAppConfig, rollout.ended_revision), [&](const auto& entry) {
-          return IsHarmful(entry.second) && !rollout.changes.contains(entry.first);
-        });
+    const bool is_harm_stored =
+        std::ranges::any_of(timeline_.ValuesAt(kAppConfig, rollout.ended_revision),
+                            [](const auto& entry) { return IsHarmful(entry.second); });
     const bool is_stopped = rollout.WasStopped();
-    CountRollout(
-        IfComplete(Judge<"G10/harmless-change-fails">(), rollout)
-            .Unless(
-                is_stopped && (IsEndedByCommand(rollout) || IsCancelledByLaterProposal(rollout)),
-                kOperatorDecides)
-            .Unless(repeats_harm, "it repeats a harmful value that was stored")
-            .Unless(rollout.end == End::kHalted && HasService(rollout, Service::Kind::kGateway),
-                    "a fail-closed mirror holds its keys (G6)")
-            .Unless(rollout.end == End::kHalted && world_.may_lack_space, kOutOfSpace)
-            .Unless(world_.guarded.Overlap(rollout.proposed_at, rollout.ended_at),
-                    "a guard rejects the data")
-            .Unless(CountIncidents(rollout, Incident::Kind::kAccident) > 1,
-                    "there was more than one accident"))
+    CountRollout(IfComplete(Judge<"G10/harmless-change-fails">(), rollout)
+                     .Unless(is_stopped &&
+                                 (IsEndedByCommand(rollout) || IsCancelledByLaterProposal(rollout)),
+                             kOperatorDecides)
+                     .Unless(repeats_harm, "it repeats a harmful value that was stored")
+                     .Unless(rollout.end == End::kHalted && IsHeldFailClosed(rollout),
+                             "a fail-closed mirror holds its keys (G6)")
+                     .Unless(rollout.end == End::kHalted &&
+                                 world_.MayLackSpace(rollout.proposed_at, rollout.ended_at),
+                             kOutOfSpace)
+
+                     .Unless(CountIncidents(rollout, Incident::Kind::kAccident) > 1,
+                             "there was more than one accident"))
         .When(!HasService(rollout, Service::Kind::kApplication), "no-reader")
-        .When(leaves_harm, "stored-data-harms")
+        .When(is_harm_stored, "stored-data-harms")
+        .When(CountIncidents(rollout, Incident::Kind::kFailedJob) > 1, "failing-job")
+        .When(RepeatsStoppedChange(rollout), "repeats-stopped-change")
+        .When(world_.guarded.Overlap(rollout.proposed_at, rollout.ended_at), "behind-guard")
         .When(world_.settings.harm_kind == HarmKind::kHang && FollowsHarm(rollout, ""),
               "after-hang")
         .When(world_.overrides.Overlap(earlier, rollout.ended_at), "beside-override")

@@ -51,6 +51,8 @@ void AddStates(Records& records, const std::vector<Version>& versions) {
     before = nullptr;
     if (rollout.id() == 0) continue;
     RolloutRecord& record = *(before = &RecordOf(records, rollout.id(), version.seen_at));
+    if (rollout.state() == v1::Rollout::TRYING)
+      record.started_at = std::min(record.started_at, version.seen_at);
     record.end = EndOf(rollout.state());
     record.ended_at = record.end == RolloutRecord::End::kNone ? kNever : version.seen_at;
     record.ended_revision = version.revision;
@@ -67,7 +69,7 @@ void AddStates(Records& records, const std::vector<Version>& versions) {
 }  // namespace
 
 Case CountRollout(const Case& check) {
-  Count(check.excused() ? "rollouts whose outcome was excused"
+  Count(check.excused() ? fmt::format("rollouts whose outcome was excused: {}", check.excuse())
                         : "rollouts whose outcome was judged");
   return check;
 }

@@ -24,6 +24,7 @@ struct RolloutRecord {
   // These are the times at which a client first saw the proposal and its end.
   Moment proposed_at;
   Moment ended_at = kNever;
+  Moment started_at = kNever;  // When it stopped waiting, and its trial began.
   End end = End::kNone;
   std::string outcome;  // The cluster's own description of the outcome.
   int64_t committed_revision = 0;

@@ -33,6 +33,9 @@ std::string UnmetNeedOf(const Step& step, const Plan& plan) {
           {"StartAgent", "StartLoginService", "EditTable", "GrowAndApprove", "SetClockWrong"}) &&
       count(step.name.c_str()) > 1)
     return "to be the only such step";
+  if (step.options.contains("command") &&
+      std::ranges::count(step.options.at("command"), '\'') % 2 != 0)
+    return "a closing quote in its command";
   if (is_one_of({"RestartAgent", "StartWorker"}) && count("StartAgent") == 0) return "StartAgent";
   if (is_one_of({"MoveWrongClock"}) && count("SetClockWrong") == 0) return "SetClockWrong";
   if (is_one_of({"MakeLoginCacheReadOnly"}) && count("StartLoginService") == 0)
@@ -90,6 +93,10 @@ absl::StatusOr<std::map<std::string, Scenario>> ReadScenarios(
       const std::string need = UnmetNeedOf(step, scenario->plan);
       if (!need.empty())
         return absl::InvalidArgumentError(fmt::format("{}: {} needs {}", file, step.name, need));
+    }
+    if (scenario->judges.empty() && scenario->reaches.empty() && scenario->violates.empty() &&
+        std::ranges::count(scenario->plan.steps, "RunCommand", &Step::name) == 0) {
+      return absl::InvalidArgumentError(file + ": it expects nothing; name a check under 'judges'");
     }
     scenarios[file] = *std::move(scenario);
   }

@@ -32,10 +32,11 @@ constexpr absl::Duration kGatewayAgeMax = absl::Seconds(15);
 // while another client is open.
 constexpr absl::Duration kFarewellTime = absl::Milliseconds(250);
 
+// The number of cache files that the services ask for.
 constexpr int kCacheFiles = 3;
-// A quarantined value is tried again after a minute, and also when a change that arrived with it
-// has been removed.
-constexpr absl::Duration kRetryAfter = absl::Seconds(55);
+// An operator would call it a crash loop if a value crashes a service again within this time, or
+// more than kRetriesMax more times in all.
+constexpr absl::Duration kCrashLoopTime = absl::Seconds(45);
 constexpr int kRetriesMax = 3;
 constexpr int kCrashed = 134;
 constexpr char kOverriddenKey[] = "/config/free/k0";
@@ -96,7 +97,9 @@ class ServiceProcess {
       if (world_.is_staged) options.prefixes.push_back({kAppConfig, closed});
       return options;
     }
-    Policy policy = Policy::FailStatic().Probation(world_.settings.probation);
+    Policy policy = Policy::FailStatic()
+                        .Probation(world_.settings.probation)
+                        .Disk(options.disk_dir, kCacheFiles);
     if (service_.kind == Service::Kind::kApplication)
       policy.Validate(std::bind_front(&ServiceProcess::Validate, this));
     if (!service_.takes_trials) policy.NoTrials();
@@ -316,13 +319,12 @@ class ServiceProcess {
     std::vector<Moment>& crashes = service_.crashes[version->revision];
     crashes.push_back(Now());
     const auto recent =
-        std::ranges::count_if(crashes, [](Moment at) { return Now() - at < kRetryAfter; });
+        std::ranges::count_if(crashes, [](Moment at) { return Now() - at < kCrashLoopTime; });
     // The first crash on a push, a revert or a rollback does not count.
-    const bool may_be_decided = world_.has_restored_deleted_keys ||
-                                std::ranges::any_of(world_.seen.commands, [](const Command& one) {
-                                  return one.IsPush() || one.kind == Command::Kind::kRollback ||
-                                         one.kind == Command::Kind::kHurry;
-                                });
+    const bool may_be_decided = std::ranges::any_of(world_.seen.commands, [](const Command& one) {
+      return one.IsPush() || one.kind == Command::Kind::kRollback ||
+             one.kind == Command::Kind::kHurry;
+    });
     const int at_once = (service_.has_good_data ? 1 : kCacheFiles + 1) + (may_be_decided ? 1 : 0);
     Judge<"G9/service-crashes-again">()
         .Unless(!service_.has_data, "it has never had valid data")

@@ -48,7 +48,8 @@ void RewriteLargeValue(World& world, Dice dice) {
   world.rewrote_large_value = true;
   // Only the default compaction takes the size of the history into account.
   const bool grows = !compacts && world.settings.compacts_by_time;
-  world.may_lack_space = world.may_lack_space || (grows && world.settings.small_quota);
+  const auto may_fill_quota = [&world] { world.quota_may_be_full = world.settings.small_quota; };
+  if (grows) may_fill_quota();
   const std::vector<Endpoint> endpoints = OpenEndpoints(world, world.RootUser());
   etcdserverpb::PutRequest put;
   put.set_key("/large");
@@ -59,9 +60,9 @@ void RewriteLargeValue(World& world, Dice dice) {
     }
     Sleep(dice.Seconds(0, 0.5));
     // A member that is down or behind frees its space late, and may rightly reach the quota.
-    if (world.faults.Overlap(Now() - kHealingTime, Now())) world.may_lack_space = true;
+    if (world.faults.Overlap(Now() - kHealingTime, Now())) may_fill_quota();
     if (!compacts || i % kRewritesPerCompaction != 0) continue;
-    if (!Compact(world, "--all")) world.may_lack_space = true;
+    if (!Compact(world, "--all")) may_fill_quota();
     Sleep(absl::Seconds(3));
   }
   world.compacted_large_value = compacts;

@@ -62,6 +62,7 @@ const std::map<std::string_view, StepKind> kStepKinds = {
     {"DamageDisk", {.plain = DamageDisk}},
     {"DeleteByMistake", {.plain = DeleteByMistake, .needs = "small_quota"}},
     {"DeleteEverything", {.plain = DeleteEverything}},
+    {"DeliverChanges", {.plain = DeliverChanges}},
     {"DeployService",
      {.with_options = DeployService,
       .options = "service=web machines=1 workers=1 key=a|b reads=always|live|at-start|never "

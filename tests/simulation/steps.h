@@ -125,6 +125,8 @@ void OverrideValue(World& world, Dice dice);
 // changes.cc: the operator changes the configuration. ChangeWell writes a harmless value, and
 // ChangeBadly a harmful one.
 void ChangeWell(World& world, Dice dice);
+// Makes several changes as an unattended CI job does, and some of them are harmful.
+void DeliverChanges(World& world, Dice dice);
 void ChangeBadly(World& world, Dice dice);
 // Kills a service just after a change, and makes another change during the minute in which the
 // restarted mirror rejects the first one.

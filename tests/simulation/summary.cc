@@ -94,6 +94,8 @@ void PrintAsScenario(const RunResult& result, const std::string& name) {
     scenario.judges = {check};
   } else if (!result.violations.contains(name)) {
     scenario.reaches = {name};
+  } else {
+    scenario.judges = {"G13/operator-hangs"};  // It is judged when a run reaches its end.
   }
   fmt::print(
       "\n# Save the rest of this output in tests/simulation/scenarios/ to keep it as a test.\n{}",

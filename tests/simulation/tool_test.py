@@ -40,6 +40,7 @@ class Tool(unittest.TestCase):
         state = "a harmless rollout is committed"
 
         path = self.scenario("""
+            judges = ["G10/harmless-change-fails"]
             settings = { members = 1, staged = true }
             steps = [{ at = "0s", do = "StartHealthProbe" }, { at = "0s", do = "StartApplication" },
                      { at = "15s", do = "ChangeWell", seed = 1 }]""")
@@ -89,6 +90,14 @@ class Tool(unittest.TestCase):
                     f'steps = [{{ at = "0s", do = "{step}" }}]\n[settings]\nmembers = 1\nfleet = true'))
                 self.assertEqual(done.returncode, 2)
                 self.assertIn(f"{step} needs {need}", done.stderr)
+
+    def test_a_scenario_that_could_pass_by_mistake_is_refused(self):
+        for step, message in (('"KillMember"', "it expects nothing"),
+                              ('"RunCommand", command = "put /a \'b"', "a closing quote")):
+            with self.subTest(step):
+                done = simulate("--scenario", self.scenario(f'steps = [{{ at = "0s", do = {step} }}]'))
+                self.assertEqual(done.returncode, 2)
+                self.assertIn(message, done.stderr)
 
     def test_cases_are_counted_and_a_check_without_any_fails_the_batch(self):
         done = simulate("--theme", "outage", "--first", 1, "--count", 1, "--require-coverage")

@@ -123,6 +123,12 @@ const Store* World::StoreDuring(Moment from, Moment to) const {
              : nullptr;
 }
 
+bool World::MayHaveEndedToken(Moment login) const {
+  // During a fault, a member may issue a token without knowing of an earlier command.
+  const Moment known_until = IsHealthy(login, login) ? login - kWatchLag : -kNever;
+  return token_changes.Overlap(known_until, Now()) || StoreDuring(login, Now()) == nullptr;
+}
+
 void World::Skip(absl::Duration length) {
   const Periods::Scope fault(faults);
   const Periods::Scope skip(skips);
@@ -201,7 +207,7 @@ bool World::Await(const Case& check, const std::string& what, const std::functio
 void World::Require(const std::string& what, const std::function<bool()>& holds) {
   const auto with_space = [&] {
     if (holds()) return true;
-    if (may_lack_space &&
+    if (MayLackSpace(Now(), Now()) &&
         RunQuietly({"alarm", "list"}).output.find("NOSPACE") != std::string::npos) {
       // These are the steps of "Recover from NOSPACE" in docs/run/maintain.md.
       const Periods::Scope compaction(compactions);

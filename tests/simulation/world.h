@@ -159,15 +159,17 @@ struct World {
   Periods token_changes;        // A command is making root's tokens invalid.
   Periods invalid_credentials;  // The gateways' validator may be rejecting the stored data.
   Periods overrides;
+  // From when a disk fills until the operator has disarmed the alarm.
+  Periods full_disks;
   // The periods in which the guards are rejecting an update of /config/.
   Periods guarded;
   // When the operator began to approve the value that trips the growth guard.
   Moment growth_approved_at = kNever;
   // These record what has happened so far in the run, so that the checkers can allow for it.
   bool has_wrong_clock = false;
-  bool may_lack_space = false;
+  // A step has filled the small quota, which the operator repairs only when the steps are over.
+  bool quota_may_be_full = false;
   bool has_approved = false;  // The operator has run `holdfastctl accept`.
-  bool has_restored_deleted_keys = false;
   bool rewrote_large_value = false;
   bool compacted_large_value = false;
   // True once the steps are over. Clients then stop writing.
@@ -198,6 +200,12 @@ struct World {
 
   // Returns true if no fault or recovery overlaps this period or the kHealingTime before it.
   bool IsHealthy(Moment from, Moment to) const;
+  // Returns whether a member may rightly refuse writes for lack of space in this period.
+  bool MayLackSpace(Moment from, Moment to) const {
+    return quota_may_be_full || full_disks.Overlap(from, to);
+  }
+  // Returns whether a token from a login that began at this time may have become invalid.
+  bool MayHaveEndedToken(Moment login) const;
   // Returns the only store that can have responded in this period, or null if there is no such one.
   const Store* StoreDuring(Moment from, Moment to) const;
   // Returns the store whose data the read certainly shows, going by its proven age, or null.
