@@ -63,6 +63,9 @@ class LoginService {
         .Unless(!is_healthy && Now() < first_login_at_ + kCachingTime, "it has never had the data")
         .Unless(!is_healthy && Now() > current_at_ + kLoginAgeMax - kLoginAgeMargin,
                 "its data is older than its policy allows")
+        .Unless(!is_healthy && absl::IsFailedPrecondition(status) &&
+                    world_.StoreDuring(current_at_, Now()) == nullptr,
+                "its store was replaced, and the new one may not have proven an age yet")
         .Unless(!is_healthy && world_.logins.host->read_only,
                 "it could not keep its disk cache current")
         .Expect(status.ok(), "{}", status.ToString());

@@ -210,7 +210,7 @@ bool ParseSteps(const std::string& text, RunRequest& request) {
   return true;
 }
 
-int RunAndPrint(RunRequest request, const Options& options) {
+int RunAndPrint(RunRequest request, const Options& options, const Scenario& scenario = {}) {
   if (options.steps.has_value() && !ParseSteps(*options.steps, request)) return kExitUsage;
   RunResult result = RunOnce(request);
   if (result.Shows(options.violation)) {
@@ -219,11 +219,15 @@ int RunAndPrint(RunRequest request, const Options& options) {
     fmt::print(stderr, "this run does not end in {}\n", options.violation);
     return kExitUsage;
   }
+  // The expectations are about the whole scenario, and not about some of its steps.
+  const std::vector<std::string> unmet =
+      UnmetExpectations(result.request.steps.has_value() ? Scenario() : scenario, result);
   PrintRun(result, options.trace);
+  for (const std::string& problem : unmet) fmt::print("FAILED: {}\n", problem);
   fmt::print("{:.0f} virtual seconds in {:.2f} CPU seconds; trace {:016x}\n",
              result.virtual_seconds, result.cpu_seconds, result.digest);
   if (!options.violation.empty()) PrintAsScenario(result, options.violation);
-  return result.violations.empty() ? 0 : kExitViolation;
+  return result.violations.empty() && unmet.empty() ? 0 : kExitViolation;
 }
 
 int RunScenarios(const Options& options) {
@@ -237,7 +241,7 @@ int RunScenarios(const Options& options) {
   bool passed = true;
   for (const auto& [path, scenario] : *scenarios) {
     if (options.seed.has_value())
-      return RunAndPrint({*options.seed, scenario.plan, "--scenario=" + path}, options);
+      return RunAndPrint({*options.seed, scenario.plan, "--scenario=" + path}, options, scenario);
     passed = RunScenario(path, scenario, options.jobs) && passed;
     if (!passed && options.until_failure) break;
   }

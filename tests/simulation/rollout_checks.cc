@@ -102,10 +102,9 @@ class RolloutChecker {
     });
   }
 
-  size_t CountIncidents(const RolloutRecord& rollout, Incident::Kind kind) const {
+  size_t CountIncidents(const std::set<Incident::Kind>& kinds, Moment from, Moment to) const {
     return std::ranges::count_if(world_.seen.incidents, [&](const Incident& incident) {
-      return incident.kind == kind && incident.at >= rollout.proposed_at - kEarlierEventWindow &&
-             incident.at <= rollout.ended_at;
+      return kinds.contains(incident.kind) && incident.at >= from && incident.at <= to;
     });
   }
 
@@ -129,6 +128,11 @@ class RolloutChecker {
     return HarmedBy(value, true, from, rollout.ended_at);
   }
 
+  bool IsHarmStored(int64_t revision) const {
+    return std::ranges::any_of(timeline_.ValuesAt(kAppConfig, revision),
+                               [](const auto& entry) { return IsHarmful(entry.second); });
+  }
+
   bool FailsSilently() const {
     const HarmKind harm = world_.settings.harm_kind;
     return harm == HarmKind::kCrash || harm == HarmKind::kHang;
@@ -137,6 +141,7 @@ class RolloutChecker {
   // Returns whether another bad value may have left the applications crashed, hanging or rejecting
   // updates.
   bool FollowsHarm(const RolloutRecord& rollout, const std::string& own) const {
+    if (IsHarmStored(rollout.id)) return true;
     const Moment recent =
         rollout.proposed_at - (FailsSilently() ? 2 * kEarlierEventWindow : kHealingTime);
     return std::ranges::any_of(world_.seen.harms, [&](const Harm& harm) {
@@ -332,10 +337,10 @@ class RolloutChecker {
     const Moment earlier = rollout.proposed_at - kEarlierEventWindow;
     const bool repeats_harm = std::ranges::any_of(
         rollout.changes, [](const auto& change) { return IsHarmful(change.second.value_or("")); });
-    const bool is_harm_stored =
-        std::ranges::any_of(timeline_.ValuesAt(kAppConfig, rollout.ended_revision),
-                            [](const auto& entry) { return IsHarmful(entry.second); });
     const bool is_stopped = rollout.WasStopped();
+    using enum Incident::Kind;
+    const Moment began =
+        (rollout.started_at != kNever ? rollout.started_at : rollout.proposed_at) - kHealingTime;
     CountRollout(IfComplete(Judge<"G10/harmless-change-fails">(), rollout)
                      .Unless(is_stopped &&
                                  (IsEndedByCommand(rollout) || IsCancelledByLaterProposal(rollout)),
@@ -347,12 +352,15 @@ class RolloutChecker {
                                  world_.MayLackSpace(rollout.proposed_at, rollout.ended_at),
                              kOutOfSpace)
 
-                     .Unless(CountIncidents(rollout, Incident::Kind::kAccident) > 1,
+                     .Unless(CountIncidents({kAccident}, began, rollout.ended_at) > 1,
                              "there was more than one accident"))
         .When(!HasService(rollout, Service::Kind::kApplication), "no-reader")
-        .When(is_harm_stored, "stored-data-harms")
-        .When(CountIncidents(rollout, Incident::Kind::kFailedJob) > 1, "failing-job")
+        .When(IsHarmStored(rollout.ended_revision), "stored-data-harms")
+        .When(CountIncidents({kFailedJob, kAccident}, began, rollout.ended_at) > 1, "failing-job")
+        .When(CountIncidents({kRestart, kExitWithoutClose}, began, rollout.ended_at) > 1,
+              "repeated-restarts")
         .When(RepeatsStoppedChange(rollout), "repeats-stopped-change")
+        .When(CountIncidents({kAccident}, -kNever, rollout.ended_at) > 1, "after-two-kills")
         .When(world_.guarded.Overlap(rollout.proposed_at, rollout.ended_at), "behind-guard")
         .When(world_.settings.harm_kind == HarmKind::kHang && FollowsHarm(rollout, ""),
               "after-hang")

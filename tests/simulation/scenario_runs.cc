@@ -59,7 +59,9 @@ std::string UnmetNeedOf(const Step& step, const Plan& plan) {
   return "";
 }
 
-std::vector<std::string> ProblemsOf(const Scenario& scenario, const RunResult& result) {
+}  // namespace
+
+std::vector<std::string> UnmetExpectations(const Scenario& scenario, const RunResult& result) {
   std::vector<std::string> problems;
   for (const std::string& state : scenario.reaches) {
     if (!result.Shows(state)) problems.push_back(fmt::format("'{}' was not reached", state));
@@ -67,12 +69,8 @@ std::vector<std::string> ProblemsOf(const Scenario& scenario, const RunResult& r
   for (const std::string& check : scenario.judges) {
     if (!result.cases.contains({check, ""})) problems.push_back(check + " has judged nothing");
   }
-  for (const auto& [name, text] : result.violations)
-    problems.push_back(fmt::format("{}: {}", name, text));
   return problems;
 }
-
-}  // namespace
 
 absl::StatusOr<std::map<std::string, Scenario>> ReadScenarios(
     const std::vector<std::string>& paths) {
@@ -118,7 +116,9 @@ bool RunScenario(const std::string& path, const Scenario& scenario, size_t jobs)
     ExitIfInterrupted();
     cpu_seconds += result.cpu_seconds;
     for (const auto& [name, text] : result.expected) unseen.erase(name);
-    const std::vector<std::string> problems = ProblemsOf(scenario, result);
+    std::vector<std::string> problems = UnmetExpectations(scenario, result);
+    for (const auto& [name, text] : result.violations)
+      problems.push_back(fmt::format("{}: {}", name, text));
     if (problems.empty()) continue;
     passed = false;
     for (const std::string& problem : problems)

@@ -6,6 +6,7 @@
 #include <string>
 #include <vector>
 
+#include "tests/simulation/runner.h"
 #include "tests/simulation/scenario.h"
 
 namespace holdfast::simulation {
@@ -13,6 +14,8 @@ namespace holdfast::simulation {
 // Returns the scenarios by path. A directory stands for all files in it.
 absl::StatusOr<std::map<std::string, Scenario>> ReadScenarios(
     const std::vector<std::string>& paths);
+// Returns a message for each of `reaches` and `judges` that the run does not meet.
+std::vector<std::string> UnmetExpectations(const Scenario& scenario, const RunResult& result);
 // Runs each schedule, `jobs` at a time, and prints the outcome. Returns whether it has passed.
 bool RunScenario(const std::string& path, const Scenario& scenario, size_t jobs);
 // Prints the settings, steps, states, checks and expected violations that a scenario can name.

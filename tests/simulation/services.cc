@@ -338,7 +338,11 @@ class ServiceProcess {
   void CheckGatewayServes(const absl::Status& status) const {
     const Moment proven_at = previous_ != nullptr ? previous_->ended - previous_->age : -kNever;
     const bool is_too_old = Now() - proven_at > kGatewayAgeMax - kRequestInterval;
-    Judge<"G16/fail-closed-mirror-fails-read">()
+    const Case check =
+        is_too_old ? Judge<"G17/fail-closed-mirror-fails-read">().When(
+                         proven_at < began_ && Now() < began_ + kFreshWithin, "start-from-cache")
+                   : Judge<"G16/fail-closed-mirror-fails-read">();
+    check
         .Unless(world_.invalid_credentials.Overlap(proven_at - kRevocationTime, Now()),
                 "its validator may reject the stored data")
         .Unless(world_.StoreDuring(proven_at, Now()) == nullptr, kBetweenStores)

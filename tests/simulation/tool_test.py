@@ -66,6 +66,11 @@ class Tool(unittest.TestCase):
                 self.assertEqual(done.returncode, 1)
                 self.assertIn(message, done.stdout)
 
+    def test_the_replay_of_a_schedule_names_its_unmet_expectation(self):
+        done = simulate("--scenario", self.scenario('steps = []\njudges = ["G16/login-fails"]'), "--seed", 1)
+        self.assertEqual(done.returncode, 1)
+        self.assertIn("G16/login-fails has judged nothing", done.stdout)
+
     def test_a_mistake_in_a_scenario_is_named_with_its_line(self):
         for line, message in (
                 ('steps = [{ at = "1s", do = "Kill" }]', "no step 'Kill'"),
