@@ -125,6 +125,15 @@ class FleetChange {
     });
   }
 
+  // Returns whether every machine that reads the key was stopped or suspended in this period.
+  bool WereReadersAway(Moment from, Moment to) const {
+    return !AnyReader([&](const FleetService& service) {
+      return std::ranges::any_of(service.machines, [&](const FleetMachine& machine) {
+        return !machine.away.Overlap(from, from) || !machine.away.Overlap(to, to);
+      });
+    });
+  }
+
   // Returns whether a rollout has begun.
   bool Apply() {
     const std::string directory = "operator/" + world_.NewValue("checkout");
@@ -177,9 +186,15 @@ class FleetChange {
           .When(fleet_.bad_data.count() > 1, "mirror-holds-updates");
     };
     const bool stays = rollout.end == RolloutRecord::End::kCommitted;
-    CountRollout(name(Judge<"G9/harmful-change-stays">())).Expect(!stays, "rollout {}", rollout.id);
+    const Moment offered_at = rollout.started_at + kFreshWithin;
+    CountRollout(name(Judge<"G9/harmful-change-stays">())
+                     .Unless(stays && WereReadersAway(offered_at, rollout.ended_at - kFreshWithin),
+                             "no application ran"))
+        .Expect(!stays, "rollout {}", rollout.id);
     if (!stays)
       name(Judge<"G9/harmful-change-is-committed">())
+          .Unless(WereReadersAway(offered_at, offered_at),
+                  "no application ran, so a revert is enough")
           .Expect(rollout.committed_revision == 0, "rollout {}", rollout.id);
     for (FleetService& service : fleet_.services) {
       const size_t harmed = service.harmed_on_trial[value].size();
