@@ -12,8 +12,6 @@ const std::map<std::string_view, std::string_view> kExpectedViolations = {
      "Two restores of one backup use the same revisions."},
     {"G6/disabled-user-logs-in/read-only-cache",
      "A service starts from an outdated cache that it could not remove."},
-    {"G9/harmful-change-is-committed/deleted-live-key", kRevertedLater},
-    {"G9/harmful-change-is-committed/exit-with-error", kRevertedLater},
     {"G9/harmful-change-is-committed/idle-parent",
      "A live value counts as a use, even in a process that serves nothing."},
     {"G9/harmful-change-is-committed/mirror-holds-updates", kRevertedLater},

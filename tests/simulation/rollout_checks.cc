@@ -166,7 +166,12 @@ class RolloutChecker {
 
   // Returns whether an application was in steady use during the trial.
   bool CouldBeTried(const RolloutRecord& rollout) const {
-    const auto read = world_.seen.steady_reads.lower_bound(rollout.started_at + kDeliveryTime);
+    // A trial that was skipped or cut short must not excuse itself.
+    const bool is_short =
+        rollout.started_at == kNever ||
+        timeline_.RevisionAt(rollout.started_at + kStepTime) >= rollout.committed_revision;
+    const auto read = world_.seen.steady_reads.lower_bound(
+        is_short ? rollout.proposed_at - kDeliveryTime : rollout.started_at + kDeliveryTime);
     return read != world_.seen.steady_reads.end() &&
            timeline_.RevisionAt(*read) < rollout.committed_revision;
   }
@@ -351,13 +356,12 @@ class RolloutChecker {
                      .Unless(rollout.end == End::kHalted &&
                                  world_.MayLackSpace(rollout.proposed_at, rollout.ended_at),
                              kOutOfSpace)
-
                      .Unless(CountIncidents({kAccident}, began, rollout.ended_at) > 1,
                              "there was more than one accident"))
         .When(!HasService(rollout, Service::Kind::kApplication), "no-reader")
         .When(IsHarmStored(rollout.ended_revision), "stored-data-harms")
         .When(CountIncidents({kFailedJob, kAccident}, began, rollout.ended_at) > 1, "failing-job")
-        .When(CountIncidents({kRestart, kExitWithoutClose}, began, rollout.ended_at) > 1,
+        .When(CountIncidents({kRestart, kExitWithoutClose}, began, rollout.ended_at) > 2,
               "repeated-restarts")
         .When(RepeatsStoppedChange(rollout), "repeats-stopped-change")
         .When(CountIncidents({kAccident}, -kNever, rollout.ended_at) > 1, "after-two-kills")

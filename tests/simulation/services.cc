@@ -36,7 +36,7 @@ constexpr absl::Duration kFarewellTime = absl::Milliseconds(250);
 constexpr int kCacheFiles = 3;
 // An operator would call it a crash loop if a value crashes a service again within this time, or
 // more than kRetriesMax more times in all.
-constexpr absl::Duration kCrashLoopTime = absl::Seconds(45);
+constexpr absl::Duration kCrashLoopTime = absl::Seconds(55);
 constexpr int kRetriesMax = 3;
 constexpr int kCrashed = 134;
 constexpr char kOverriddenKey[] = "/config/free/k0";
