@@ -46,6 +46,7 @@ absl::StatusOr<Policy> ParseRule(Fields& fields) {
   }
   if (with_proof && !closed) fields.Fail("at_least", "applies only to the policy \"fail-closed\"");
   if (closed) return Policy::FailClosedAfter(max_age, proof);
+  if (rule == "latest") return Policy::Latest();
   if (rule == "never-stale") return Policy::NeverStale();
   if (open) {
     std::vector<Entry> defaults;
@@ -55,8 +56,9 @@ absl::StatusOr<Policy> ParseRule(Fields& fields) {
     return Policy::FailOpenAfter(max_age, std::move(defaults));
   }
   if (rule != "fail-static") {
-    fields.Fail("policy",
-                "must be \"fail-static\", \"fail-closed\", \"fail-open\" or \"never-stale\"");
+    fields.Fail(
+        "policy",
+        "must be \"latest\", \"fail-static\", \"fail-closed\", \"fail-open\" or \"never-stale\"");
   }
   return Policy::FailStatic();
 }
@@ -91,6 +93,7 @@ void ParseModifiers(Fields& fields, Policy& policy) {
   if (fields.Duration("probation", &duration)) policy.Probation(duration);
   if (fields.Bool("quarantine_at_once", &flag) && flag) policy.QuarantineAtOnce();
   if (fields.Duration("startup_wait", &duration)) policy.StartupWait(duration);
+  if (fields.Duration("cluster_wait", &duration)) policy.ClusterWait(duration);
   if (fields.Duration("forget_when_denied", &duration)) policy.ForgetWhenDenied(duration);
   if (fields.Text("class", &text)) policy.Class(text);
   if (policy.rule() == Policy::Rule::kFailOpen) return;  // has its defaults

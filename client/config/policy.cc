@@ -1,9 +1,19 @@
 #include "holdfast/policy.h"
 
+#include <algorithm>
 #include <limits>
 #include <utility>
 
 namespace holdfast {
+
+Policy Policy::Latest() {
+  Policy policy;
+  policy.always_guards_deletes_ = false;
+  policy.hold_if_grows_ = std::numeric_limits<double>::infinity();
+  policy.probation_ = absl::ZeroDuration();
+  policy.quarantines_ = false;
+  return policy;
+}
 
 Policy Policy::FailStatic() { return Policy(); }
 
@@ -94,12 +104,22 @@ Policy& Policy::QuarantineAtOnce() {
 
 Policy& Policy::Probation(absl::Duration duration) {
   probation_ = duration;
+  if (duration > absl::ZeroDuration()) quarantines_ = true;
   return *this;
 }
 
 Policy& Policy::StartupWait(absl::Duration wait) {
   startup_wait_ = wait;
   return *this;
+}
+
+Policy& Policy::ClusterWait(absl::Duration wait) {
+  cluster_wait_ = wait;
+  return *this;
+}
+
+absl::Duration Policy::cluster_wait() const {
+  return cluster_wait_.value_or(std::min(kDefaultClusterWait, startup_wait_));
 }
 
 Policy& Policy::Defaults(std::vector<Entry> entries) {
@@ -152,6 +172,7 @@ absl::Status Policy::Check() const {
   if (!(hold_if_grows_ >= 1)) return invalid("hold_if_grows must be a factor of at least 1");
   if (probation_ < absl::ZeroDuration()) return invalid("probation must not be negative");
   if (startup_wait_ < absl::ZeroDuration()) return invalid("startup_wait must not be negative");
+  if (cluster_wait() < absl::ZeroDuration()) return invalid("cluster_wait must not be negative");
   if (forget_when_denied_.has_value() && *forget_when_denied_ <= absl::ZeroDuration()) {
     return invalid("forget_when_denied must be positive");
   }

@@ -260,28 +260,6 @@ void MirrorImpl::FillCheckIn(v1::MirrorCheckIn* out) {
   out->set_is_idle(!callbacks_.IsListening() && now - read_at_ > kIdleAfter);
 }
 
-void MirrorImpl::FillReport(v1::PrefixReport* report) const {
-  const MirrorStatus now = status();
-  report->set_prefix(prefix());
-  report->set_link(std::string(ToString(now.link)));
-  // The member returns the approvals after this revision. One of another history would hide them.
-  const bool foreign = awaits_acceptance() && !core_.served().SameHistory(core_.head());
-  report->set_revision(foreign ? 0 : now.fresh.revision());
-  report->set_refused_revision(now.refused_revision);
-  if (now.refused_revision != 0) {
-    // In front, because a member keeps only the beginning. The other reasons say what ends them.
-    const RejectionCause& hold = core_.rejection().cause();
-    const std::string end = hold.until == absl::InfiniteDuration()
-                                ? ""
-                                : hold.DescribeEnd(options_.scheduler->Now()) + ": ";
-    report->set_refused_why(end + std::string(base::Message(now.refused_why)));
-  }
-  report->set_source(std::string(ToString(now.fresh.source())));
-  report->set_records(now.records);
-  report->set_bytes(now.bytes);
-  report->set_revocations(core_.KeepsRevocations());
-}
-
 // --- events of the service ---
 
 void MirrorImpl::OnChange(Mirror::Changed changed) {

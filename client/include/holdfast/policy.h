@@ -1,7 +1,7 @@
 // What a service wants done with one prefix of the store: what is served while the store cannot be
 // reached, and which data is refused.
 //
-//   {"/config/edge/", Policy::FailStatic().Validate(CheckRoutes)}
+//   {"/config/edge/", Policy::Latest().Validate(CheckRoutes)}
 //   {"/auth/", Policy::FailClosedAfter(absl::Hours(4)).ReducedAfter(absl::Minutes(5))}
 //
 // A policy is applied at each read, to the age that the data has at that moment; never by a timer.
@@ -24,7 +24,7 @@ namespace holdfast {
 // Says whether a set of records may be served in the place of another: OK, or why not.
 // `before` is what is served now (empty at first), `after` the whole new set.
 // Threads: runs on a thread of the prefix's own, one call at a time; reads go on meanwhile.
-// One that crashes takes the process down, and the next start begins without what it crashed on.
+// One that crashes takes the process down.
 using Validator =
     std::function<absl::Status(const MirrorSnapshot& before, const MirrorSnapshot& after)>;
 
@@ -33,7 +33,11 @@ class Policy {
   enum class Rule { kFailStatic, kFailClosed, kFailOpen, kNeverStale };
 
   // --- the rule: exactly one ---
-  // Serves the last good data for ever, with its age. For configuration.
+  // Serves the newest data that passes the service's validators and parsers, at any age. Use it for
+  // configuration. It rejects nothing else, except data beyond MaxBytes and a replaced store that
+  // lacks many of the keys. Its rule() is kFailStatic.
+  static Policy Latest();
+  // Like Latest, but with HoldIfDeletes, HoldIfGrows and Probation turned on.
   static Policy FailStatic();
   // Serves data of at most this age, proven at least so well; then reads are FAILED_PRECONDITION.
   // For authentication. The duration is two things at once: how long a revoked user may keep access
@@ -84,8 +88,11 @@ class Policy {
   // After one crash in probation, the changes are held back for a minute, and for an hour only if
   // a process crashes on them again. With this, each later process holds them back for an hour.
   Policy& QuarantineAtOnce();
-  // How long Client::Open waits for the store if there is nothing usable on disk (default 5 s).
+  // How long Client::Open waits for the store's data (default 5 s).
   Policy& StartupWait(absl::Duration wait);
+  // Client::Open uses the disk cache once the cluster has been silent for this long (default
+  // kDefaultClusterWait, or StartupWait if that is shorter). With zero, it does not wait.
+  Policy& ClusterWait(absl::Duration wait);
   // What is served as long as there is neither data of the store that was accepted nor a copy on
   // disk (of Source::kDefault, whatever the rule says of ages). Key and value are read.
   Policy& Defaults(std::vector<Entry> entries);
@@ -101,6 +108,7 @@ class Policy {
 
   static constexpr size_t kDeleteGuardFloor = 10;               // keys
   static constexpr size_t kGrowthGuardFloor = size_t{4} << 10;  // bytes
+  static constexpr absl::Duration kDefaultClusterWait = absl::Milliseconds(900);
 
   struct ValidatorTerms {
     Validator validator;
@@ -124,7 +132,10 @@ class Policy {
   bool no_trials() const { return no_trials_; }
   absl::Duration probation() const { return probation_; }
   bool quarantine_at_once() const { return quarantine_at_once_; }
+  // False if the mirror ignores the crashes that other processes have recorded in its disk cache.
+  bool quarantines() const { return quarantines_; }
   absl::Duration startup_wait() const { return startup_wait_; }
+  absl::Duration cluster_wait() const;
   const std::vector<Entry>& defaults() const { return defaults_; }
   const std::string& class_name() const { return class_name_; }
   std::optional<absl::Duration> forget_when_denied() const { return forget_when_denied_; }
@@ -144,6 +155,7 @@ class Policy {
   bool no_trials_ = false;
   bool always_guards_deletes_ = true;
   bool quarantine_at_once_ = false;
+  bool quarantines_ = true;
   std::vector<ValidatorTerms> validators_;
   std::optional<absl::Duration> validator_timeout_;
   double hold_if_deletes_ = 0.3;
@@ -153,6 +165,7 @@ class Policy {
   std::vector<Entry> defaults_;
   std::string class_name_ = "config";
   std::optional<absl::Duration> forget_when_denied_;
+  std::optional<absl::Duration> cluster_wait_;
 };
 
 struct PrefixOptions {
