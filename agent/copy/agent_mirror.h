@@ -106,6 +106,7 @@ class AgentMirror final : public internal::MirrorTap {
   void OnEvents(const etcdserverpb::WatchResponse& response) override;
   void OnInitialEvents(uint64_t revision, const etcdserverpb::WatchResponse& events) override;
   void OnRollouts(int64_t announced) override { hub_.OnRollouts(topic_, announced); }
+  void OnReportRequest(uint64_t revision) override { topic_->report_revision = revision; }
   // Receives `records`, the whole prefix as readers get it from now on. `info` has its revision and
   // freshness, and any override or uncommitted change that it includes. This updates the watches
   // and the files, and releases the requests that have waited for them.

@@ -309,6 +309,9 @@ void WatchHub::Stream::ServeNext() {
     bookmark->set_incarnation(buffer.origin().store.incarnation);
     bookmark->set_override_id(buffer.override_id());
     bookmark->set_rollouts(watch.topic->rollouts_);
+    v1::BookmarkExtension extension;
+    extension.set_report_revision(watch.topic->report_revision);
+    bookmark->MergeFromString(extension.SerializeAsString());
     if (watch.behind || fresh.proof() == Proof::kUnknown) continue;
     const int64_t age_us =
         absl::ToInt64Microseconds(absl::Ceil(fresh.MaxAge(), absl::Microseconds(1)));

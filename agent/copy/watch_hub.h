@@ -11,6 +11,7 @@
 // This class is thread-safe. It has one mutex, which is never held while a stream is woken.
 #pragma once
 
+#include <atomic>
 #include <cstddef>
 #include <cstdint>
 #include <deque>
@@ -51,6 +52,7 @@ class WatchHub {
   class Topic {
    public:
     Topic(bool checked, size_t buffer_bytes) : buffer_(checked, buffer_bytes) {}
+    std::atomic<uint64_t> report_revision = 0;  // Passed on in each BookmarkExtension.
 
    private:
     friend class WatchHub;

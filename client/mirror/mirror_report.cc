@@ -1,6 +1,7 @@
 // The part of MirrorSet that reports the state of its mirrors to a member, and receives approvals
 // in the response.
 #include <algorithm>
+#include <cmath>
 
 #include "base/strings.h"
 #include "client/mirror/mirror_set.h"
@@ -27,11 +28,26 @@ void MirrorImpl::FillReport(v1::PrefixReport* report) const {
                                 ? ""
                                 : hold.DescribeEnd(options_.scheduler->Now()) + ": ";
     report->set_refused_why(end + std::string(base::Message(now.refused_why)));
+    report->set_hold(std::string(hold.ReasonName()));
+    report->set_awaits_accept(awaits_acceptance());
   }
   report->set_source(std::string(ToString(now.fresh.source())));
   report->set_records(now.records);
   report->set_bytes(now.bytes);
   report->set_revocations(core_.KeepsRevocations());
+  report->set_overlaid(now.overridden || now.trial != 0);
+  report->set_disk_failing(disk_failing());
+  v1::PrefixReport::Limits& limits = *report->mutable_limits();
+  limits.set_deletes(policy().always_guards_deletes() ? policy().hold_if_deletes() : 1);
+  if (std::isfinite(policy().hold_if_grows())) limits.set_growth(policy().hold_if_grows());
+  limits.set_max_bytes(policy().max_bytes());
+}
+
+void MirrorSet::NoteReportRequest(Feed& feed, const etcdserverpb::WatchBookmark& bookmark) {
+  v1::BookmarkExtension extension;
+  if (!extension.ParseFromString(bookmark.SerializeAsString())) return;
+  feed.report_revision = extension.report_revision();
+  if (MirrorTap* const tap = feed.mirror->tap()) tap->OnReportRequest(feed.report_revision);
 }
 
 void MirrorSet::ReportIfDue(absl::Duration now) {
@@ -43,7 +59,7 @@ void MirrorSet::ReportIfDue(absl::Duration now) {
     has_news =
         has_news || (feed.live && feed.mirror->keeps_revocations() && !feed.revocations_reported);
     // Polls for an approval only while a member feeds the mirror, so that an outage adds no calls.
-    if (feed.live && feed.mirror->awaits_acceptance())
+    if (feed.live && (feed.mirror->awaits_acceptance() || feed.report_revision > feed.reported))
       next_report_ = std::min(next_report_, next_ask_);
   }
   if (has_news) next_report_ = std::min(next_report_, now + kReportSoon);
@@ -62,6 +78,8 @@ void MirrorSet::Report() {
   if (options_.hosting.callers != nullptr) report.set_callers(options_.hosting.callers());
   for (Feed& feed : feeds_) {
     feed.mirror->FillReport(report.add_prefixes());
+    const v1::PrefixReport& sent = *report.prefixes().rbegin();
+    feed.reported = feed.mirror->link() == Link::kLive && !sent.overlaid() ? sent.revision() : 0;
     feed.problem_reported = feed.mirror->problem();
     report.mutable_prefixes()->rbegin()->set_problem(feed.problem_reported);
     feed.refusals_reported = feed.mirror->refusals_seen();

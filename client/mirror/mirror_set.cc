@@ -300,6 +300,7 @@ void MirrorSet::Feed::Idle() {
   unproven.clear();
   unproven_bytes = 0;
   live = false;
+  reported = 0;
   old_since.reset();
 }
 
@@ -723,6 +724,7 @@ void MirrorSet::OnBookmark(Feed& feed, const etcdserverpb::WatchBookmark& bookma
   feed.live = true;
   feed.told_through = std::max(feed.told_through, feed.mirror->position().revision);
   NoteRollouts(feed, bookmark.rollouts());
+  NoteReportRequest(feed, bookmark);
   MarkAgainIfWanted(feed);
   UpdateLinks(now, absl::OkStatus());
   const absl::Duration age =

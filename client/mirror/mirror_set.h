@@ -167,6 +167,8 @@ class MirrorSet : public UplinkSink, public std::enable_shared_from_this<MirrorS
     bool live = false;     // one has come
     std::optional<absl::Duration> old_since;
     uint64_t refusals_reported = 0;
+    uint64_t report_revision = 0;  // as in the last BookmarkExtension
+    uint64_t reported = 0;         // the revision that this connection has reported as served
     std::string problem_reported;
     bool revocations_reported = false;
     uint64_t turned_away_on = 0;           // the connection whose last word on it was about rights
@@ -221,6 +223,7 @@ class MirrorSet : public UplinkSink, public std::enable_shared_from_this<MirrorS
   void MoveIfNearer(absl::Duration now);
 
   // --- reports: mirror_report.cc ---
+  static void NoteReportRequest(Feed& feed, const etcdserverpb::WatchBookmark& bookmark);
   void ReportIfDue(absl::Duration now);
   void Report();
 

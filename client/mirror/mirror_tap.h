@@ -43,6 +43,8 @@ class MirrorTap {
   // Called when a staged rollout of the mirrored keys begins, advances or ends. The argument, from
   // WatchBookmark.rollouts, differs after each step, and is 0 if no rollout is in progress.
   virtual void OnRollouts(int64_t /*announced*/) {}
+  // Called with BookmarkExtension.report_revision, for the mirrors that this one feeds.
+  virtual void OnReportRequest(uint64_t /*revision*/) {}
   // Called with the records that readers get from now on. They include every event up to
   // `info.revision`, and no later one. `info` also has their store, their proof of freshness, and
   // the keys that must not be served. Copy either argument to keep it after the call.
