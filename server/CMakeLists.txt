@@ -36,6 +36,7 @@ add_library(holdfast_server STATIC
   peers/peer_snapshot_assembler.cc peers/peer_snapshot_partials.cc peers/peer_snapshot_receiver.cc
   peers/peer_snapshot_sender.cc peers/peer_stream.cc peers/peer_transport.cc
   request/admission.cc request/response_helpers.cc request/background_task.cc request/write_metadata.cc request/request_pipeline.cc
+  request/client_table.cc
   request/responders.cc
   features/features.cc features/format_raiser.cc
   metrics/measured_storage.cc metrics/metrics.cc metrics/process_metrics.cc metrics/rpc_metrics.cc
@@ -51,7 +52,7 @@ add_library(holdfast_server STATIC
   lease/lease_clock.cc lease/lease_router.cc lease/lease_service.cc lease/lease_stream.cc
   lease/lease_table.cc lease/leases.cc lease/lessor.cc lease/lessor_core.cc
   lease/peer_lease_service.cc
-  mirror/approvals.cc mirror/client_table.cc mirror/load_stream.cc mirror/mirror_service.cc
+  mirror/approvals.cc mirror/load_stream.cc mirror/mirror_service.cc
   mirror/prefix_summaries.cc
   members/cluster_service.cc
   members/member_answer.cc members/member_changer.cc members/member_rules.cc
@@ -81,6 +82,7 @@ add_library(holdfast_server STATIC
   tls/auto_tls.cc tls/browser_rules.cc tls/exposure.cc tls/member_tls.cc
   http/client_port.cc http/descriptor_plan.cc http/health.cc
   ui/client_census.cc ui/overview_service.cc ui/page_files.cc ui/shared_rounds.cc
+  ui/write_status.cc
   start/backup_reader.cc start/fatal.cc start/first_identity.cc start/force_new_cluster.cc
   start/identity.cc start/join.cc start/repair.cc start/restore_import.cc start/thread_policy.cc
   peer_metrics.cc replica.cc server.cc ${page_bytes})

@@ -280,17 +280,19 @@ void ServerImpl::MakeContext() {
 void ServerImpl::MakeComponents(const absl::StatusOr<std::string>& root_hash) {
   const auto own_store = [this] { return replica_->store(); };
   auto* const board = Add<RolloutCache>();
-  Add<Watching>(
-      WatchHub::Options{.max_request_bytes = config_.max_request_bytes,
-                        .progress_interval = config_.watch_progress_interval,
-                        .election_timeout = config_.election_timeout,
-                        .fence = [this] { return member_.admission->CheckTrust(); },
-                        .seed = runtime_->Random(),
-                        .admission = member_.admission,
-                        .rollouts = std::bind_front(&RolloutCache::BookmarkValue, board)});
+  const ClientTable::Options clients;
+  Add<Watching>(WatchHub::Options{.max_request_bytes = config_.max_request_bytes,
+                                  .progress_interval = config_.watch_progress_interval,
+                                  .election_timeout = config_.election_timeout,
+                                  .fence = [this] { return member_.admission->CheckTrust(); },
+                                  .seed = runtime_->Random(),
+                                  .admission = member_.admission,
+                                  .rollouts = std::bind_front(&RolloutCache::BookmarkValue, board),
+                                  .mirrors = clients.watches});
   MirrorService* const mirrors = Add(MirrorService::Create(
       member_, {.limits = {.snapshots = static_cast<int>(config_.mirror_loads),
                            .bytes_per_second = config_.mirror_rate_bytes},
+                .clients = clients,
                 .resume_from = [this] { return maintenance_->history_horizon(); },
                 .seed = runtime_->Random()}));
   maintenance_ = Add<Maintenance>(Maintenance::Options{
@@ -334,7 +336,8 @@ void ServerImpl::MakeComponents(const absl::StatusOr<std::string>& root_hash) {
   Add<OverviewService>(OverviewService::Options{
       .data_dir = config_.data_dir,
       .clients = std::bind_front(&ClientTable::Visit, mirrors->client_table()),
-      .topology = [this] { return replica_->topology(); }});
+      .topology = [this] { return replica_->topology(); },
+      .client_table = mirrors->client_table()});
   Add<Coordination>(kStopGrace);
   succession_ = Add<StoreReplacement>(
       StoreReplacement::Options{.data_dir = config_.data_dir,

@@ -102,6 +102,14 @@ void MirrorServiceImpl::RegisterMetrics(MetricsRegistry* registry) {
         }
         return samples;
       });
+  registry->AddGauge(
+      "holdfast_mirrors_holding", "Connected mirrors that hold an update back.", [this] {
+        double holding = 0;
+        clients_.VisitConnected([&](const auto&, const auto& mirror, const auto&...) {
+          if (mirror.refused_revision() != 0) ++holding;
+        });
+        return holding;
+      });
   registry->AddCounterOf("holdfast_client_refusals_total",
                          "Revisions that clients reported as rejected, counted once per client.",
                          [this, number] { return number(clients_.refusals()); });

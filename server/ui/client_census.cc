@@ -19,15 +19,6 @@ using raft::v1::ClientCensus;
 // The size of an entry's tag and length, or of the `cut` flag.
 constexpr size_t kEntryHeadBytes = 4;
 
-// Unlike Abseil's hash, this gives the same result in every process.
-uint64_t Fnv1a(std::string_view text) {
-  constexpr uint64_t kBasis = 0xcbf29ce484222325;
-  constexpr uint64_t kPrime = 0x100000001b3;
-  uint64_t hash = kBasis;
-  for (const char c : text) hash = (hash ^ static_cast<unsigned char>(c)) * kPrime;
-  return hash;
-}
-
 bool HasRejectedUpdate(const v1::ReportRequest& report) {
   return std::ranges::any_of(report.prefixes(), [](const v1::PrefixReport& mirror) {
     return mirror.refused_revision() != 0;
@@ -66,14 +57,19 @@ class CensusWriter {
     uint32_t index = 0;
     int reporters = 0;
   };
-  // The name, prefix, connection state, source and rejected revision. The reason is not part of the
-  // key, because its details may differ for each client and a group shows only one.
-  using Key =
-      std::tuple<std::string_view, std::string_view, std::string_view, std::string_view, uint64_t>;
+  // The name, prefix, connection state, source, rejected revision and disk state. The reason is not
+  // part of the key, because its details may differ for each client and a group shows only one.
+  using Key = std::tuple<std::string_view, std::string_view, std::string_view, std::string_view,
+                         uint64_t, bool>;
 
   template <class Mirror>
   static Key KeyOf(std::string_view name, const Mirror& mirror) {
-    return {name, mirror.prefix(), mirror.link(), mirror.source(), mirror.refused_revision()};
+    return {name,
+            mirror.prefix(),
+            mirror.link(),
+            mirror.source(),
+            mirror.refused_revision(),
+            mirror.disk_failing()};
   }
 
   InternedState& Intern(const std::string& name, const v1::PrefixReport& mirror) {
@@ -85,6 +81,7 @@ class CensusWriter {
     mirror_state.set_prefix(mirror.prefix());
     mirror_state.set_link(mirror.link());
     mirror_state.set_source(mirror.source());
+    mirror_state.set_disk_failing(mirror.disk_failing());
     mirror_state.set_refused_revision(mirror.refused_revision());
     if (mirror.refused_revision() != 0) mirror_state.set_refused_why(mirror.refused_why());
     bytes_ += kEntryHeadBytes + mirror_state.ByteSizeLong();
@@ -115,6 +112,7 @@ void AddToGroup(const ClientCensus::Client& client, const ClientCensus::Saying& 
     group->set_heard_ms_ago(client.heard_ms_ago());
   }
   group->set_count(group->count() + 1);
+  if (mirror_state.disk_failing()) group->set_disk_failing(group->disk_failing() + 1);
   group->set_lowest_revision(std::min(group->lowest_revision(), revision));
   group->set_highest_revision(std::max(group->highest_revision(), revision));
   group->set_heard_ms_ago(std::min(group->heard_ms_ago(), client.heard_ms_ago()));
@@ -141,6 +139,14 @@ absl::flat_hash_map<uint64_t, const ClientCensus::Client*> NewestReports(
 }
 
 }  // namespace
+
+uint64_t Fnv1a(std::string_view text) {
+  constexpr uint64_t kBasis = 0xcbf29ce484222325;
+  constexpr uint64_t kPrime = 0x100000001b3;
+  uint64_t hash = kBasis;
+  for (const char c : text) hash = (hash ^ static_cast<unsigned char>(c)) * kPrime;
+  return hash;
+}
 
 ClientCensus TakeCensus(const ClientSource& source, size_t bytes_max) {
   CensusWriter writer(bytes_max);

@@ -32,6 +32,9 @@ using ClientVisitor = std::function<void(const v1::ReportRequest& report, std::s
 // Calls the visitor for each client of this member, starting with the most recent report.
 using ClientSource = std::function<void(const ClientVisitor&)>;
 
+// Unlike Abseil's hash, this gives the same result in every process.
+uint64_t Fnv1a(std::string_view text);
+
 // Encodes the clients of `source`, and omits those that do not fit. Clients that have rejected an
 // update are the last to be omitted. It calls `source` twice.
 raft::v1::ClientCensus TakeCensus(const ClientSource& source, size_t bytes_max = kCensusBytesMax);

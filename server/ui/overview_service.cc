@@ -11,6 +11,7 @@
 #include "base/strings.h"
 #include "server/config/version.h"
 #include "server/peers/peers.h"
+#include "server/ui/write_status.h"
 #include "wire/etcd/etcd_errors.h"
 #include "wire/grpc/grpc_status.h"
 
@@ -50,6 +51,7 @@ void OverviewService::Stop() {
   with_clients_.Stop();
   without_clients_.Stop();
   peer_query_pool_.Stop();
+  write_query_pool_.Stop();
 }
 
 UnaryReactor* OverviewService::Get(CallContext* context, const v1::OverviewRequest* request,
@@ -57,6 +59,15 @@ UnaryReactor* OverviewService::Get(CallContext* context, const v1::OverviewReque
   if (absl::Status status = member_.admission->Admit(*context, Admission::Call::kLocal);
       !status.ok()) {
     return FinishWith(context, ToGrpc(status));
+  }
+  if (request->has_write()) {
+    UnaryReactor* const reactor = context->DefaultReactor();
+    const absl::Status posted = write_query_pool_.Post([=, this, caller = context->caller()] {
+      reactor->Finish(
+          ToGrpc(CollectWriteStatus(caller, request->write(), response->mutable_served())));
+    });
+    if (!posted.ok()) reactor->Finish(ToGrpc(posted));
+    return reactor;
   }
   // Requires root, as Mirror.Clients does. Client reports name prefixes, and the reason for a
   // rejected update may quote a value.
@@ -73,6 +84,37 @@ UnaryReactor* OverviewService::Get(CallContext* context, const v1::OverviewReque
     reactor->Finish(ToGrpc(overview.status()));
   });
   return reactor;
+}
+
+absl::Status OverviewService::CollectWriteStatus(const Caller& caller, const v1::WriteQuery& query,
+                                                 v1::WriteStatus* result) {
+  if (query.ranges_size() > kWriteRangesMax || query.revision() > INT64_MAX)
+    return absl::InvalidArgumentError("holdfast: too many ranges, or the revision is too large");
+  const CallerPermissions permissions = member_.admission->RightsOf(caller, *member_.machine);
+  for (const v1::WriteQuery::Range& range : query.ranges()) {
+    const auto keys = storage::KeySpan::Of(range.key(), range.range_end());
+    if (keys.empty()) return absl::InvalidArgumentError("holdfast: a range is empty");
+    if (permissions.CheckKeys(AccessMode::kWrite, keys).ok()) continue;
+    if (absl::Status read = permissions.CheckKeys(AccessMode::kRead, keys); !read.ok()) return read;
+  }
+  raft::v1::GlanceRequest request;
+  request.set_write(query.SerializeAsString());
+  v1::WriteStatus all;
+  const auto replies =
+      waits_.Await<absl::StatusOr<Peers::Replies<raft::v1::GlanceReply>>>([&](auto on_replies) {
+        member_.peers->AskAll(kAskOverview, request,
+                              query.prompt() ? kQueryTimeout : kQuickQueryTimeout, on_replies);
+        all = LocalWriteStatus(member_, *options_.client_table, query);
+      });
+  if (!replies.ok()) return replies.status();
+  for (const auto& [id, reply] : *replies) {
+    if (reply.ok() && reply->has_served() && all.MergeFromString(reply->served())) continue;
+    const std::optional<MemberAttributes> member = member_.machine->member(id.value);
+    all.add_unknown(fmt::format("{}: {}", member ? member->name : fmt::format("{:x}", id.value),
+                                reply.ok() ? "it runs an older release" : "it did not respond"));
+  }
+  *result = MergeWriteStatus(member_, permissions, query, std::move(all));
+  return absl::OkStatus();
 }
 
 SharedRounds::Result OverviewService::CollectOverview(bool with_clients) {
@@ -134,10 +176,15 @@ void OverviewService::HandlePeerQuery(const PeerCallRef& call,
         fmt::format("its address now belongs to member {:x} of cluster {:x}",
                     member_.ids.self.value, member_.ids.cluster_id)));
   }
-  const absl::Status posted =
-      peer_query_pool_.Post([this, call, with_clients = request.with_clients()] {
-        if (!call->ended()) kAskOverview.Respond(call, LocalStatus(with_clients));
-      });
+  const absl::Status posted = peer_query_pool_.Post([this, call, request] {
+    if (call->ended()) return;
+    v1::WriteQuery query;
+    if (!request.has_write() || !query.ParseFromString(request.write()))
+      return kAskOverview.Respond(call, LocalStatus(request.with_clients()));
+    raft::v1::GlanceReply reply;
+    reply.set_served(LocalWriteStatus(member_, *options_.client_table, query).SerializeAsString());
+    kAskOverview.Respond(call, reply);
+  });
   if (!posted.ok()) call->Finish(posted);
 }
 

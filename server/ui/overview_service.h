@@ -21,6 +21,7 @@
 #include "server/peers/sites.h"
 #include "server/request/admission.h"
 #include "server/request/background_task.h"
+#include "server/request/client_table.h"
 #include "server/request/response_helpers.h"
 #include "server/request/scan_pool.h"
 #include "server/rpc/component.h"
@@ -42,6 +43,11 @@ class OverviewService : public Component, public RpcService {
   static constexpr absl::Duration kRoundSpacing = absl::Milliseconds(100);
   // Each other member has at most two queries in flight, plus those that it has abandoned.
   static constexpr size_t kWaitingQueriesMax = 256;
+  // Every write of holdfastctl waits this long for an unreachable member.
+  static constexpr absl::Duration kQuickQueryTimeout = absl::Milliseconds(200);
+  static constexpr int kWriteRangesMax = 128;
+  static constexpr int kWriteQueriesAtOnce = 16;
+  static constexpr size_t kWaitingWriteQueriesMax = 16;
 
   struct Options {
     std::string data_dir;  // The overview reports the size and free space of its file system.
@@ -50,6 +56,7 @@ class OverviewService : public Component, public RpcService {
     ClientSource clients;
     // Returns the sites (data centers) of the members, and the round trips and relays to them.
     std::function<Topology()> topology = [] { return Topology(); };
+    ClientTable* client_table = nullptr;  // Required for OverviewRequest.write.
   };
   OverviewService(const MemberContext& member, Options options);
   ~OverviewService() override { OverviewService::Stop(); }
@@ -60,7 +67,9 @@ class OverviewService : public Component, public RpcService {
  private:
   UnaryReactor* Get(CallContext* context, const v1::OverviewRequest* request,
                     v1::OverviewResponse* response);
-  // These two functions block.
+  // These three functions block.
+  absl::Status CollectWriteStatus(const Caller& caller, const v1::WriteQuery& query,
+                                  v1::WriteStatus* result);
   SharedRounds::Result CollectOverview(bool with_clients);
   raft::v1::GlanceReply LocalStatus(bool with_clients) const;
 
@@ -73,6 +82,7 @@ class OverviewService : public Component, public RpcService {
   BackgroundTask waits_;
   // Declared last, because their work uses the members above.
   ScanPool peer_query_pool_{member_.runtime, 1, kWaitingQueriesMax};
+  ScanPool write_query_pool_{member_.runtime, kWriteQueriesAtOnce, kWaitingWriteQueriesMax};
   SharedRounds without_clients_{member_.runtime, kRoundSpacing,
                                 [this] { return CollectOverview(false); }};
   SharedRounds with_clients_{member_.runtime, kRoundSpacing,

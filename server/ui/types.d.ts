@@ -37,7 +37,7 @@ type Line = [string, string];
 type Base64 = string;
 type Int64 = string;
 
-interface Reply { header: {member_id: Int64, revision: Int64} }
+interface Reply { header: {member_id: Int64, revision: Int64, holdfast_rollout?: Int64} }
 interface Scope { prefix: Base64, one_key?: boolean }
 
 interface KeyValue {
@@ -66,7 +66,11 @@ interface Member {
 interface ClientGroup {
   name?: string, prefix?: Base64, link?: string, source?: string, refused_why?: string,
   refused_revision?: Int64, count: Int64, lowest_revision?: Int64, highest_revision?: Int64,
-  peers?: string[], heard_ms_ago?: Int64,
+  peers?: string[], heard_ms_ago?: Int64, disk_failing?: Int64,
+}
+interface WriteGroup {
+  state?: string, count: Int64, hold?: string, awaits_accept?: boolean, prefix?: Base64,
+  why?: string,
 }
 interface Overview extends Reply {
   members?: Member[], alarms?: {memberID?: Int64, alarm?: string}[], clients?: ClientGroup[],

@@ -48,6 +48,8 @@
 
 namespace holdfast::server {
 
+class MirrorWatches;
+
 struct WatchLimits {
   // Beyond these a create is answered created and canceled, with a reason.
   size_t watches_per_stream = 100'000;
@@ -106,6 +108,8 @@ class WatchSink {
   virtual void OnReady() = 0;
   // The hub wants the stream to end with this status: the consumer stops and calls Close.
   virtual void OnEnd(const absl::Status& why) = 0;
+
+  std::string peer_address;  // Set before the stream is opened.
 };
 
 // A consumer's end of one stream. Threads: all methods from any thread.
@@ -142,6 +146,7 @@ class WatchHub : public ApplyListener {
     const Admission* admission = nullptr;
     // For WatchBookmark.rollouts. It does not block. Null: there are none.
     std::function<int64_t(const storage::KeySpan& keys)> rollouts = nullptr;
+    std::shared_ptr<MirrorWatches> mirrors = nullptr;  // Null: they are not tracked.
   };
   // etcd's least; smaller values are raised to it.
   static constexpr absl::Duration kProgressIntervalMin = absl::Milliseconds(100);

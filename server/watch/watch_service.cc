@@ -131,6 +131,7 @@ class Reactor : public BidiReactor<ByteBuffer, ByteBuffer>,
 
 void Reactor::Begin(WatchHub* hub) {
   self_ = shared_from_this();
+  peer_address = context_->peer();
   absl::Status status = admission_->Admit(*context_, Admission::Call::kRead);
   if (status.ok() && !open_->Add(self_)) status = ErrStopped();
   std::shared_ptr<WatchStream> stream;

@@ -54,6 +54,7 @@ struct Watch : WatchIndex::Entry {
   const WatchTerms terms;
   StreamState* const stream;  // of a watch that is kGone: perhaps gone too
   State state = State::kGone;
+  std::shared_ptr<void> mirror;  // Its entry in MirrorWatches, if it feeds a mirror.
   // kSynced: events below it are skipped. kLagging: everything below it is queued.
   // Invariant: kLagging <=> next <= dispatched, outside of StepDispatch.
   int64_t next = 0;

@@ -4,6 +4,7 @@
 
 #include "base/check.h"
 #include "base/strings.h"
+#include "server/request/client_table.h"
 #include "server/watch/watch_hub_impl.h"
 #include "wire/etcd/etcd_errors.h"
 
@@ -299,6 +300,17 @@ void WatchHubImpl::Mark(StreamState& stream, const etcdserverpb::WatchMark& mark
     bookmark->set_behind(behind);
     bookmark->set_since_epoch(since_epoch);
     if (options_.rollouts) bookmark->set_rollouts(options_.rollouts(it->second->range.span()));
+    // Only a mirror sets since_revision, and it does so in its first mark.
+    std::shared_ptr<void>& mirror = it->second->mirror;
+    if (options_.mirrors != nullptr && stream.sink != nullptr && (since > 0 || mirror != nullptr)) {
+      std::string prefix = it->second->range.begin.substr(0, ClientTable::kPrefixBytesMax);
+      if (prefix == storage::KeySpan::kZero) prefix.clear();
+      if (mirror == nullptr) mirror = options_.mirrors->Add(prefix, stream.sink->peer_address);
+      v1::BookmarkExtension extension;
+      extension.set_report_revision(
+          options_.mirrors->ReportRevision(prefix, member_.runtime->Now()));
+      bookmark->MergeFromString(extension.SerializeAsString());
+    }
     // Freshness F3: a claim of an index that is delivered. Evaluated now; what comes after, the
     // client counts itself.
     std::optional<raft::Claim> claim;

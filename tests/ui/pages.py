@@ -70,9 +70,9 @@ class UiMember(Member):
         return body
 
     def report(self, client: int, name: str, prefix: Text, revision: int, refused: int = 0, why: str = "",
-               link: str = "live", token: str = "") -> None:
+               link: str = "live", token: str = "", more: tuple = ()) -> None:
         """Sends a mirror's report with any contents. It uses gRPC, as the gateway lacks it."""
-        request = message(f"{client:016x}", name, "test", message(prefix, link, revision, refused, why, "mirror"))
+        request = message(f"{client:016x}", name, "test", message(prefix, link, revision, refused, why, "mirror", *more))
         self._grpc("Mirror/Report", request, token)
 
     def check_in(self, mirror: int, name: str, prefix: Text, unable: str = "") -> None:

@@ -297,6 +297,21 @@ class Writing(CheckedPages):
         tab.sees("meant", entry(refused + 1))
         self.assertEqual(tab.texts(entry(refused + 1) + " :is(.pill, button)"), ["accepted"])
 
+    def test_an_edit_that_mirrors_hold_back_and_a_missing_disk_cache_are_shown(self):
+        tab, member = self.tab, self.start()
+        served = member.write({"a b/k": "first"})
+        # The last four fields are hold, awaits_accept, overlaid and disk_failing.
+        member.report(1, "edge", "a b/", served, served + 1, "too large", more=(0, 0, 0, "", "", "guard", 1, 0, 1))
+        self.visit(key="a b/k")
+        tab.click("Edit")
+        tab.type("second")
+        tab.click("Review")
+        self.confirm("Save")
+        tab.sees("held back by 1 mirror: too large", "#said")
+        self.assertEqual(tab.text("#said code"), r"holdfastctl accept $'a\x20b/'")
+        tab.click("Cluster")
+        tab.sees("1 without a disk cache")
+
     def test_an_edit_that_loses_a_race_and_then_its_response(self):
         tab, member = self.tab, self.start()
         lease = member.call("lease/grant", TTL=600)["ID"]

@@ -25,6 +25,8 @@ const VALUE_BYTES = 65536;
 const KEY_BYTES = 512;
 const KEY_PARTS = 16;
 const WHY_BYTES = 256;
+// How long the page waits for mirrors to report what they do with a write.
+const VERDICT_POLLS = 10, VERDICT_POLL_MS = 400;
 const MARKED_ESCAPES = 500;
 const DIFF = {limit: 20, max_value_bytes: VALUE_BYTES};
 const DIFF_LINES = 300;
@@ -596,6 +598,43 @@ const writeButton = (label, onclick, props) => !leaderless() ? button(label, onc
   button(label, () => toast('warn', `“${label}” is unavailable while the cluster has no leader.`),
     {...props, 'aria-disabled': 'true', 'title': 'Requires a leader'});
 
+/**
+ * Adds a warning below the message about a write if mirrors hold that write back.
+ * @param {{key: Base64, range_end?: Base64}} range @param {Int64} revision
+ */
+async function warnOfHolds(range, revision) {
+  const write = {ranges: [range], revision, prompt: true};
+  /** @type {WriteGroup[]} */
+  let groups = [];
+  /** @type {ChildNode | null} */
+  let message = null;
+  for (let polls = 0; polls < VERDICT_POLLS; polls++) {
+    await new Promise(resolve => setTimeout(resolve, polls && VERDICT_POLL_MS));
+    message = message ?? $('said').firstChild;
+    groups = (await call('holdfast/overview', {write}).catch(() => ({}))).served?.groups ?? [];
+    if (groups.every(({state}) => state && state !== 'HELD_BEFORE')) break;
+  }
+  if (!message?.isConnected) return;
+  for (const group of groups.filter(({state}) => state?.startsWith('HELD'))) {
+    const {prefix, why, hold} = group;
+    $('said').append(notice('warn', [
+      `This change is held back by ${count(num(group.count), 'mirror')}: `, text(why ?? hold), '. ',
+      group.awaits_accept && (prefix === undefined ? 'An administrator can accept it.' :
+        ['If the data is right, run ', h('code', `holdfastctl accept ${shellWord(prefix)}`)])]));
+  }
+}
+
+/**
+ * Quotes a key as an argument for bash.
+ * @param {Base64} key
+ */
+function shellWord(key) {
+  const bytes = bytesOf(key);
+  const word = bytes.replace(/[^\w/.:-]/g,
+    c => `\\x${c.charCodeAt(0).toString(16).padStart(2, '0')}`);
+  return (bytes.startsWith('-') ? '-- ' : '') + (word && word === bytes ? word : `$'${word}'`);
+}
+
 class Dialog {
   /** @param {Child[]} title */
   constructor(...title) {
@@ -775,6 +814,10 @@ async function preview(dialog, verb, what, again, {intro, seen, consent} = {}) {
       });
       return null;
     }
+    if (last) {
+      const end = what.one_key ? '' : btoa(endOf(bytesOf(what.prefix)) || '\0');
+      warnOfHolds({key: what.prefix || btoa('\0'), range_end: end}, last);
+    }
     return last ? `Done: ${count(keys, 'key')} reverted, as of revision ${last}.` :
       'There was nothing left to revert.';
   });
@@ -915,6 +958,7 @@ function edit(base, original) {
     // A retry, which the browser may also send by itself, finds the value of the first attempt.
     if (succeeded || (now && (now.value ?? '') === value)) {
       draft = null;
+      if (!header.holdfast_rollout) warnOfHolds({key}, now?.mod_revision ?? header.revision);
       return `Saved in revision ${now?.mod_revision ?? header.revision}.`;
     }
     if (now) base = now;
@@ -1066,7 +1110,8 @@ function clientRow(group) {
       ` ×\u00a0${group.count}`)),
     h('p', prefixLink(prefix)),
     [h(`span.pill.${state === 'live' ? 'good' : 'warn'}`, text(state)),
-      source && source !== 'mirror' && h('small', ' from ', text(source))],
+      source && source !== 'mirror' && h('small', ' from ', text(source)),
+      group.disk_failing && h('p', h('small.warn', `${group.disk_failing} without a disk cache`))],
     low === high ? `${low}` : `${low} – ${high}`,
     refused && h('p', h('span.warn', `Revision ${refused}: `), text(group.refused_why)),
     refused && [undoButton(group), writeButton('Accept', () => accept(group)),

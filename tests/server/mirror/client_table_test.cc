@@ -1,5 +1,5 @@
 // What clients say of themselves: bounded, forgotten in time, counted.
-#include "server/mirror/client_table.h"
+#include "server/request/client_table.h"
 
 #include <string>
 #include <vector>

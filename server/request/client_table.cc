@@ -1,4 +1,4 @@
-#include "server/mirror/client_table.h"
+#include "server/request/client_table.h"
 
 #include <fmt/format.h>
 
@@ -62,10 +62,14 @@ absl::Status ClientTable::Take(v1::ReportRequest report, std::string_view peer) 
     Cut(prefix.mutable_prefix(), kPrefixBytesMax);
     CutText(prefix.mutable_link(), kLinkBytesMax);
     CutText(prefix.mutable_source(), kLinkBytesMax);
+    CutText(prefix.mutable_hold(), kLinkBytesMax);
     CutText(prefix.mutable_refused_why(), kTextBytesMax);
     CutText(prefix.mutable_problem(), kTextBytesMax);
   }
   report.DiscardUnknownFields();
+  std::bitset<kPrefixesMax> watched;
+  for (int i = 0; i < report.prefixes_size(); ++i)
+    watched[i] = watches().Has(report.prefixes(i).prefix(), std::string(peer));
 
   std::lock_guard lock(mutex_);
   Expire();
@@ -76,7 +80,7 @@ absl::Status ClientTable::Take(v1::ReportRequest report, std::string_view peer) 
   if (report.leaving()) return absl::OkStatus();
   const size_t bytes = report.ByteSizeLong() + peer.size() + kEntryBytes;
   clients_.push_front(std::make_shared<Client>(
-      Client{std::move(report), std::string(peer), bytes, clock_->Sample()}));
+      Client{std::move(report), std::string(peer), bytes, clock_->Sample(), watched}));
   lookup_[id] = clients_.begin();
   bytes_ += bytes;
   while (clients_.size() > options_.clients || bytes_ > options_.bytes) {
@@ -121,13 +125,26 @@ void ClientTable::Fill(v1::ClientsResponse* response) {
   });
 }
 
-void ClientTable::Visit(const Visitor& visit) {
-  std::vector<std::shared_ptr<const Client>> all;
-  {
-    std::lock_guard lock(mutex_);
-    Expire();
-    all.assign(clients_.begin(), clients_.end());
+std::vector<std::shared_ptr<const ClientTable::Client>> ClientTable::Current() {
+  std::lock_guard lock(mutex_);
+  Expire();
+  return {clients_.begin(), clients_.end()};
+}
+
+void ClientTable::VisitConnected(const MirrorVisitor& visit) {
+  const auto all = Current();
+  const base::ClockSample now = clock_->Sample();
+  for (const auto& client : all) {
+    for (int i = 0; i < client->report.prefixes_size(); ++i) {
+      const v1::PrefixReport& mirror = client->report.prefixes(i);
+      if (client->watched[i] && !watches().Has(mirror.prefix(), client->peer)) continue;
+      visit(client->report, mirror, client->peer, base::Elapsed(client->heard, now));
+    }
   }
+}
+
+void ClientTable::Visit(const Visitor& visit) {
+  const auto all = Current();
   const base::ClockSample now = clock_->Sample();
   for (const auto& client : all) {
     visit(client->report, client->peer, base::Elapsed(client->heard, now));

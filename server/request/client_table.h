@@ -8,6 +8,7 @@
 #pragma once
 
 #include <array>
+#include <bitset>
 #include <cstddef>
 #include <cstdint>
 #include <functional>
@@ -17,12 +18,15 @@
 #include <string>
 #include <string_view>
 #include <unordered_map>
+#include <utility>
+#include <vector>
 
 #include "absl/status/status.h"
 #include "absl/time/time.h"
 #include "base/clock.h"
 #include "holdfast/client.pb.h"
 #include "server/apply/credential_prefixes.h"
+#include "server/request/mirror_watches.h"
 
 namespace holdfast::server {
 
@@ -32,13 +36,15 @@ class ClientTable {
     size_t clients = 20'000;
     size_t bytes = size_t{32} << 20;  // of all reports, as encoded
     absl::Duration forget_after = absl::Minutes(2);
+    std::shared_ptr<MirrorWatches> watches = std::make_shared<MirrorWatches>();
   };
   static constexpr size_t kIdBytesMax = 64;
   static constexpr size_t kTextBytesMax = 256;  // name, version, why; a link has 32
   static constexpr size_t kPrefixBytesMax = 256;
   static constexpr size_t kPrefixesMax = 64;
 
-  ClientTable(const base::Clock* clock, Options options) : clock_(clock), options_(options) {}
+  ClientTable(const base::Clock* clock, Options options)
+      : clock_(clock), options_(std::move(options)) {}
 
   // InvalidArgument: no id, or one that is not printable; too many prefixes.
   absl::Status Take(v1::ReportRequest report, std::string_view peer);
@@ -49,6 +55,11 @@ class ClientTable {
   using Visitor = std::function<void(const v1::ReportRequest& report, std::string_view peer,
                                      absl::Duration heard_ago)>;
   void Visit(const Visitor& visit);
+  // Visits each mirror, except those whose watch on this member has ended since their report.
+  using MirrorVisitor = std::function<void(const v1::ReportRequest&, const v1::PrefixReport&,
+                                           const std::string& peer, absl::Duration heard_ago)>;
+  void VisitConnected(const MirrorVisitor& visit);
+  MirrorWatches& watches() const { return *options_.watches; }
 
   // The prefixes that clients mirror with a fail-closed policy, or as accounts.
   CredentialPrefixes FindRevocations();
@@ -68,10 +79,12 @@ class ClientTable {
     std::string peer;
     size_t bytes = 0;
     base::ClockSample heard = {};
+    std::bitset<kPrefixesMax> watched = {};  // Not set for a mirror that an agent feeds.
   };
   // The last heard first. Shared with those who visit.
   using Clients = std::list<std::shared_ptr<const Client>>;
 
+  std::vector<std::shared_ptr<const Client>> Current();
   void Remove(Clients::iterator client);
   void Expire();
   static uint64_t NewRefusals(const v1::ReportRequest* before, const v1::ReportRequest& now);

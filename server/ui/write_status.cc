@@ -1,0 +1,173 @@
+#include "server/ui/write_status.h"
+
+#include <algorithm>
+#include <map>
+#include <string>
+#include <tuple>
+#include <utility>
+
+#include "absl/container/flat_hash_map.h"
+#include "server/apply/state_machine.h"
+#include "server/ui/client_census.h"
+
+namespace holdfast::server {
+namespace {
+
+using MirrorGroup = v1::WriteStatus::Group;
+using MirrorGroups = std::map<std::tuple<int, std::string, std::string, bool, bool>, MirrorGroup>;
+
+// As in the client's Policy. They only decide whether mirrors are asked, and never the answer.
+constexpr double kAssumedDeletes = 0.3;
+constexpr double kAssumedGrowth = 2;
+constexpr double kGuardedKeysMin = 10;
+constexpr double kGuardedBytesMin = 4096;
+// Beyond this, asking the mirrors is cheaper than measuring their prefixes.
+constexpr int kMeasuredRecordsMax = 20'000;
+
+bool WritesUnder(const v1::WriteQuery& query, const std::string& prefix) {
+  return std::ranges::any_of(query.ranges(), [&](const auto& range) {
+    return range.key().starts_with(prefix) ||
+           (range.key() < prefix &&
+            (range.range_end() == storage::KeySpan::kZero || range.range_end() > prefix));
+  });
+}
+
+v1::WriteStatus::State StateOfWrite(const v1::PrefixReport& mirror, uint64_t revision) {
+  const uint64_t held = mirror.refused_revision();
+  // The revisions of a replaced store, or of a cache that is not checked yet, prove nothing.
+  if (mirror.hold() == "replaced_store" || (held != 0 && mirror.revision() < revision))
+    return held >= revision ? v1::WriteStatus::HELD : v1::WriteStatus::HELD_BEFORE;
+  if (mirror.revision() < revision || mirror.link() != "live") return v1::WriteStatus::UNCONFIRMED;
+  return mirror.overlaid() || !mirror.problem().empty() ? v1::WriteStatus::OVERLAID
+                                                        : v1::WriteStatus::SERVED;
+}
+
+MirrorGroup GroupOfOne(const v1::PrefixReport& mirror, const v1::WriteQuery& query) {
+  MirrorGroup one;
+  one.set_state(StateOfWrite(mirror, query.revision()));
+  one.set_prefix(mirror.prefix());
+  one.set_hold(mirror.hold());
+  one.set_awaits_accept(mirror.awaits_accept());
+  one.set_why(mirror.refused_revision() != 0 ? mirror.refused_why() : mirror.problem());
+  one.set_deletes(mirror.has_limits() ? mirror.limits().deletes() : kAssumedDeletes);
+  one.set_growth(mirror.has_limits() ? mirror.limits().growth() : kAssumedGrowth);
+  one.set_guarded(one.deletes() < 1 || one.growth() != 0 || mirror.revocations());
+  one.set_at_risk(mirror.has_limits() &&
+                  mirror.bytes() + query.written_bytes() > mirror.limits().max_bytes());
+  return one;
+}
+
+MirrorGroup& JoinGroup(const MirrorGroup& one, MirrorGroups& groups) {
+  const auto [it, is_new] = groups.try_emplace(
+      {one.state(), one.prefix(), one.hold(), one.awaits_accept(), one.guarded()}, one);
+  MirrorGroup& group = it->second;
+  if (is_new) return group;
+  group.set_count(group.count() + one.count());
+  group.set_at_risk(group.at_risk() || one.at_risk());
+  group.set_deletes(std::min(group.deletes(), one.deletes()));
+  if (group.growth() == 0 || (one.growth() != 0 && one.growth() < group.growth()))
+    group.set_growth(one.growth());
+  return group;
+}
+
+// Reads the prefix only until it is too large for this write to trip a guard, so the work grows
+// with the write and not with the prefix. The sizes in reports would be up to 45 s old.
+bool MayTripGuard(const storage::MvccStore::View& view, const MirrorGroup& group,
+                  const v1::WriteQuery& query, int& budget) {
+  const auto deleted = static_cast<double>(query.deleted_keys());
+  const auto written = static_cast<double>(query.written_bytes());
+  double keys = 0;
+  double bytes = 0;
+  const auto measure = [&](int64_t revision, const auto& goes_on) {
+    keys = bytes = 0;
+    const auto add = [&](const storage::KeyValueView& record) {
+      if (!record.key.starts_with(group.prefix())) return false;
+      ++keys;
+      bytes += static_cast<double>(record.key.size() + record.value.size());
+      return goes_on() && --budget > 0;
+    };
+    return view.ScanRecordsAt(revision, group.prefix(), add).ok() && budget > 0;
+  };
+  const auto shrinks = [&] { return group.deletes() < 1 && deleted > group.deletes() * keys; };
+  const auto grows = [&] {
+    return group.growth() != 0 && bytes + written > group.growth() * bytes;
+  };
+  const auto revision = static_cast<int64_t>(query.revision());
+  const int64_t before = std::clamp<int64_t>(revision - 1, 1, view.applied().revision);
+  if (!measure(before, [&] { return shrinks() || grows(); })) return true;
+  if (keys == 0) return false;
+  if (shrinks() && (keys >= kGuardedKeysMin || deleted >= keys)) return true;
+  if (!grows() || bytes + written <= kGuardedBytesMin) return false;
+  // The write may have replaced values of a similar size.
+  const double limit = std::max(kGuardedBytesMin, group.growth() * bytes);
+  return !measure(revision, [&] { return bytes <= limit; }) || bytes > limit;
+}
+
+}  // namespace
+
+v1::WriteStatus LocalWriteStatus(const MemberContext& member, ClientTable& clients,
+                                 const v1::WriteQuery& query) {
+  const auto matches = [&query](const std::string& prefix) { return WritesUnder(query, prefix); };
+  const auto applied = static_cast<uint64_t>(member.machine->applied_state().revision);
+  auto unreported = clients.watches().Select(
+      matches, query.prompt() ? std::min(query.revision(), applied) : 0, member.runtime->Now());
+  MirrorGroups groups;
+  clients.VisitConnected([&](const v1::ReportRequest& client, const v1::PrefixReport& mirror,
+                             const std::string& peer, absl::Duration ago) {
+    if (!matches(mirror.prefix())) return;
+    --unreported[mirror.prefix()][peer];
+    MirrorGroup& group = JoinGroup(GroupOfOne(mirror, query), groups);
+    if (group.example().empty())
+      group.set_example((client.name().empty() ? "unnamed" : client.name()) + " at " + peer);
+    group.add_ids(Fnv1a(client.client_id() + mirror.prefix()));
+    group.add_heard_ms_ago(static_cast<uint32_t>(absl::ToInt64Milliseconds(ago)));
+  });
+  for (const auto& [prefix, peers] : unreported) {
+    v1::PrefixReport mirror;
+    mirror.set_prefix(prefix);
+    MirrorGroup group = GroupOfOne(mirror, query);
+    for (const auto& [peer, count] : peers) group.set_count(group.count() + std::max(count, 0));
+    if (group.count() > 0) JoinGroup(group, groups);
+  }
+  v1::WriteStatus status;
+  for (auto& [key, group] : groups) *status.add_groups() = std::move(group);
+  return status;
+}
+
+v1::WriteStatus MergeWriteStatus(const MemberContext& member, const CallerPermissions& caller,
+                                 const v1::WriteQuery& query, v1::WriteStatus all) {
+  absl::flat_hash_map<uint64_t, std::pair<uint32_t, MirrorGroup*>> newest;
+  for (MirrorGroup& group : *all.mutable_groups()) {
+    for (int i = 0; i < std::min(group.ids_size(), group.heard_ms_ago_size()); ++i) {
+      auto& known = newest[group.ids(i)];
+      if (known.second == nullptr || group.heard_ms_ago(i) < known.first)
+        known = {group.heard_ms_ago(i), &group};
+    }
+    group.clear_ids();
+    group.clear_heard_ms_ago();
+  }
+  for (const auto& [id, report] : newest) report.second->set_count(report.second->count() + 1);
+  MirrorGroups groups;
+  for (const MirrorGroup& group : all.groups()) {
+    if (group.count() > 0) JoinGroup(group, groups);
+  }
+  all.clear_groups();
+  const std::shared_ptr<storage::MvccStore> store = member.machine->store();
+  int budget = kMeasuredRecordsMax;
+  for (auto& [key, group] : groups) {
+    const bool readable = caller.CheckReadPrefix(group.prefix()).ok();
+    group.set_at_risk(readable && group.state() == v1::WriteStatus::UNCONFIRMED &&
+                      (group.at_risk() ||
+                       (group.guarded() && MayTripGuard(*store->NewView(), group, query, budget))));
+    // A command with a truncated prefix would accept the changes of other keys too.
+    if (!readable || group.prefix().size() >= ClientTable::kPrefixBytesMax) group.clear_prefix();
+    if (!readable) group.clear_why();
+    if (!caller.CheckRoot().ok()) group.clear_example();
+    group.clear_deletes();
+    group.clear_growth();
+    *all.add_groups() = std::move(group);
+  }
+  return all;
+}
+
+}  // namespace holdfast::server
