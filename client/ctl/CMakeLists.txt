@@ -11,6 +11,7 @@ add_library(holdfast_ctl STATIC
   certs/member_settings.cc
   clients/cache_command.cc
   clients/clients_command.cc
+  clients/served.cc
   command_line.cc
   commands.cc
   remote/login.cc

@@ -28,7 +28,8 @@ constexpr char kFooter[] =
     "membership change had no effect\n"
     "  4  outcome unknown: the write or change was sent and may have taken effect, or a rollback "
     "is partly done\n"
-    "  5  rejected by the server, or another error";
+    "  5  rejected by the server, or another error\n"
+    "  6  --wait-served: the write succeeded, but not all mirrors are known to serve it";
 
 // The allowed range of `auth limit --max-age`, which limits the age of permissions.
 constexpr absl::Duration kPermissionAgeMin = absl::Seconds(1);

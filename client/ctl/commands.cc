@@ -15,6 +15,7 @@
 #include "base/strings.h"
 #include "base/user_text.h"
 #include "client/ctl/changes/changes_text.h"
+#include "client/ctl/clients/served.h"
 #include "client/ctl/keys/txn_script.h"
 #include "client/ctl/members/site_report.h"
 #include "client/ctl/output.h"
@@ -114,9 +115,16 @@ WriteOptions WriteOptionsOf(const Common& common) {
   return {.deadline = common.timeout, .why = common.why.empty() ? push : common.why, .push = push};
 }
 
-// Rollout S14: a push also speaks for the keys that it did not have to change.
-ExitCode AfterWrite(const Common& common, const std::vector<Op>& writes, uint64_t revision, Io io) {
-  return common.staging.push.empty() ? kOk : OverruleRollouts(common, writes, revision, io);
+template <class Written>
+ExitCode AfterWrite(const Common& common, const std::vector<Op>& writes, const Written& result,
+                    int64_t deleted, Io io) {
+  const uint64_t revision = result.token.revision;
+  // Rollout S14: a push also speaks for the keys that it did not have to change.
+  const ExitCode code =
+      common.staging.push.empty() ? kOk : OverruleRollouts(common, writes, revision, io);
+  if (code != kOk) return code;
+  return result.rollout != 0 ? TellOfUncommitted(common, io)
+                             : TellOfMirrors(common, writes, revision, deleted, io);
 }
 
 void TellOfProposal(const Common& common, uint64_t rollout, Io io) {
@@ -278,7 +286,7 @@ ExitCode Put(const Common& common, const std::string& key, std::optional<std::st
   if (!result.ok()) return Fail(result.status(), io);
   TellOfProposal(common, result->rollout, io);
   io.out << (common.json ? PutJson(*result) : "OK\n") << std::flush;
-  return AfterWrite(common, {Op::Put(key, "")}, result->token.revision, io);
+  return AfterWrite(common, {Op::Put(key, *value)}, *result, 0, io);
 }
 
 ExitCode Delete(const Common& common, const std::string& key, bool prefix, Io io) {
@@ -297,8 +305,8 @@ ExitCode Delete(const Common& common, const std::string& key, bool prefix, Io io
   TellOfProposal(common, result->rollout, io);
   io.out << (common.json ? DeleteJson(*result) : fmt::format("{}\n", result->deleted))
          << std::flush;
-  return AfterWrite(common, {prefix ? Op::DeletePrefix(key) : Op::Delete(key)},
-                    result->token.revision, io);
+  return AfterWrite(common, {prefix ? Op::DeletePrefix(key) : Op::Delete(key)}, *result,
+                    result->deleted, io);
 }
 
 ExitCode RunTxn(const Common& common, Io io) {
@@ -322,9 +330,11 @@ ExitCode RunTxn(const Common& common, Io io) {
   if (!result.ok()) return Fail(result.status(), io);
   TellOfProposal(common, result->rollout, io);
   io.out << (common.json ? TxnJson(*txn, *result) : TxnText(*txn, *result)) << std::flush;
+  int64_t deleted = 0;
+  for (const OpResult& one : result->results) deleted += one.deleted;
   const ExitCode code = AfterWrite(common, result->succeeded ? txn->then_ops() : txn->else_ops(),
-                                   result->token.revision, io);
-  return code == kOk && !result->succeeded ? kNotFound : code;
+                                   *result, deleted, io);
+  return (code == kOk || code == kNotServed) && !result->succeeded ? kNotFound : code;
 }
 
 ExitCode Status(const Common& common, Io io) {

@@ -45,6 +45,7 @@ struct Common {
     bool no_wait = false;
   };
   Staging staging = {};
+  std::optional<absl::Duration> wait_served = std::nullopt;
 };
 
 // Asks whoever sits at the terminal whether to go on.

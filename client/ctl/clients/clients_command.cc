@@ -63,6 +63,7 @@ std::vector<std::string> LinesOf(const Reporter& client) {
                                             base::EscapeForMessage(prefix.refused_why(), 256));
     if (!prefix.problem().empty())
       refused += fmt::format(" (its files: {})", base::EscapeForMessage(prefix.problem(), 256));
+    if (prefix.disk_failing()) refused += " (no disk cache)";
     lines.push_back(
         fmt::format("{}, {}, {}, {}, {}, {}, {}", who,
                     prefix.prefix().empty() ? "(all keys)" : base::Printable(prefix.prefix(), 256),
@@ -91,6 +92,7 @@ json ToJson(const Reporter& client) {
       one["refused_why"] = prefix.refused_why();
     }
     if (!prefix.problem().empty()) one["problem"] = prefix.problem();
+    if (prefix.disk_failing()) one["disk_failing"] = true;
     out["prefixes"].push_back(std::move(one));
   }
   return out;

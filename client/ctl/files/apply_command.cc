@@ -22,6 +22,7 @@
 #include "client/ctl/changes/changes_text.h"
 #include "client/ctl/changes/interrupt_message.h"
 #include "client/ctl/changes/secrets.h"
+#include "client/ctl/clients/served.h"
 #include "client/ctl/files/apply_plan.h"
 #include "client/ctl/files/directory_tree.h"
 #include "client/ctl/files/file_commands.h"
@@ -125,7 +126,9 @@ class ApplyCommand {
   ExitCode ReportCommitted();
   std::string RevertLine() const;
   ExitCode AcceptIfAsked();
+  ExitCode AcceptAndOverrule();
   ExitCode RunFollowUps();
+  std::vector<Op> Changes() const;
   std::vector<Op> WholeSource() const;
   bool FitsOneProposal() const;
   // Returns the part of the plan that is shown, as text or as JSON.
@@ -145,6 +148,7 @@ class ApplyCommand {
   int64_t read_at_ = 0;
   std::vector<int64_t> committed_;  // The revision of each batch.
   bool proposes_ = false;
+  bool passes_guards_ = false;  // It is accepted, or the connected mirrors have no guards.
   // Set if an earlier rollout is not committed yet, and may still change keys that match the
   // source.
   bool follows_rollout_ = false;
@@ -201,6 +205,10 @@ std::optional<ExitCode> ApplyCommand::Attempt() {
   absl::Status status = FindRule();
   if (status.ok()) status = Compare();
   if (!status.ok()) return Complain(status, io_.err);
+  passes_guards_ =
+      common_.staging.accept ||
+      (!DescribeGuardViolation(plan_).empty() &&
+       HasOnlyUnguardedMirrors(common_, args_.prefix, static_cast<uint64_t>(read_at_)));
   const bool asks = !args_.dry_run && !args_.yes && io_.terminal && args_.path != "-";
   if (asks || !common_.json) {
     ShowPlan(asks ? io_.err : io_.out);
@@ -231,7 +239,7 @@ std::optional<ExitCode> ApplyCommand::Attempt() {
 }
 
 std::string ApplyCommand::GuardWarning() const {
-  const std::string part = common_.staging.accept ? "" : DescribeGuardViolation(plan_);
+  const std::string part = passes_guards_ ? "" : DescribeGuardViolation(plan_);
   return part.empty() ? "" : fmt::format("Mirrors may reject {}, unless you add --accept.\n", part);
 }
 
@@ -242,7 +250,7 @@ std::string ApplyCommand::Obstacle() const {
         proposes_ ? "a rollout cannot be split, so apply the source in parts" : kUseBatches);
   }
   // A mirror's guard checks each batch separately, and could let most of a mass deletion pass.
-  if (txns_.size() > 1 && !common_.staging.accept && IsMassDeletion(plan_)) {
+  if (txns_.size() > 1 && !passes_guards_ && IsMassDeletion(plan_)) {
     return "batches would hide this mass deletion from the guards of mirrors; nothing was changed: "
            "add --accept if it is intended";
   }
@@ -329,16 +337,18 @@ ExitCode ApplyCommand::Finish(ExitCode code, std::string_view notice) const {
   return code;
 }
 
-ExitCode ApplyCommand::Propose() const {
+std::vector<Op> ApplyCommand::Changes() const {
   std::vector<Op> changes;
-  if (follows_rollout_ || (follows_revertible_rollout_ && FitsOneProposal())) {
-    changes = WholeSource();
-  } else {
-    for (const v1::Difference& one : plan_.differences) {
-      changes.push_back(one.has_after() ? Op::Put(one.key(), one.after().value())
-                                        : Op::Delete(one.key()));
-    }
+  for (const v1::Difference& one : plan_.differences) {
+    changes.push_back(one.has_after() ? Op::Put(one.key(), one.after().value())
+                                      : Op::Delete(one.key()));
   }
+  return changes;
+}
+
+ExitCode ApplyCommand::Propose() const {
+  const bool whole = follows_rollout_ || (follows_revertible_rollout_ && FitsOneProposal());
+  const std::vector<Op> changes = whole ? WholeSource() : Changes();
   return changes.empty() ? Finish(kOk, "") : ProposeChanges(common_, changes, io_);
 }
 
@@ -440,6 +450,15 @@ bool ApplyCommand::FitsOneProposal() const {
 }
 
 ExitCode ApplyCommand::RunFollowUps() {
+  if (const ExitCode code = AcceptAndOverrule(); code != kOk) return code;
+  // A second run has nothing to write, and still tells whether the mirrors have the source.
+  const bool wrote = !committed_.empty();
+  return TellOfMirrors(common_, wrote ? Changes() : std::vector{Op::DeletePrefix(args_.prefix)},
+                       static_cast<uint64_t>(wrote ? committed_.back() : read_at_),
+                       plan_.tally.removed(), io_);
+}
+
+ExitCode ApplyCommand::AcceptAndOverrule() {
   const ExitCode accepted = AcceptIfAsked();
   if (common_.staging.push.empty()) return accepted;
   const bool names_all = args_.prune || std::ssize(source_) > kAppliedKeysMax;

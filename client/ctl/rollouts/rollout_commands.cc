@@ -17,6 +17,7 @@
 #include "client/ctl/changes/changes_json.h"
 #include "client/ctl/changes/changes_remote.h"
 #include "client/ctl/changes/secrets.h"
+#include "client/ctl/clients/served.h"
 #include "client/ctl/output.h"
 #include "client/ctl/rollouts/rollout_text.h"
 #include "client/ctl/shell_line.h"
@@ -199,14 +200,18 @@ ExitCode ProposeChanges(const Common& common, const std::vector<Op>& changes, Io
                                                response->id(), FollowLine(common, response->id()));
     io.out << (common.json ? SafeJson({{"rollout", {{"id", response->id()}}}}) : text) << "\n"
            << std::flush;
-    return kOk;
+    return response->id() == 0 ? kOk : TellOfUncommitted(common, io);
   }
   io.err << fmt::format(
       "Proposed as rollout {}. It goes on if you interrupt this command. To stop it: {}\n",
       response->id(),
       ShellLine(common.program + " rollout halt", response->prefix(),
                 fmt::format("--id {}", response->id())));
-  return Follow(common, *remote, response->prefix(), response->id(), v1::Rollout::TRYING, io);
+  const ExitCode code =
+      Follow(common, *remote, response->prefix(), response->id(), v1::Rollout::TRYING, io);
+  if (code != kOk || !common.wait_served.has_value()) return code;
+  // The response that has shown the commit is at least as new as the commit.
+  return TellOfMirrors(common, changes, remote->fresh().revision(), 0, io);
 }
 
 ExitCode ShowRollouts(const Common& common, const RolloutArgs& args, Io io) {

@@ -39,6 +39,19 @@ void AddDuration(CLI::App& command, const char* name, const char* help,
   command.add_option_function<std::string>(name, parse, help)->type_name("DURATION");
 }
 
+// It is a flag, so that it never takes the key that follows it for its duration.
+void AddWaitServed(CLI::App& write, Common& common) {
+  write.add_flag("--wait-served{1m}")
+      ->description(
+          "Wait until all connected mirrors serve the write, or exit with 6; "
+          "--wait-served=DURATION sets the time limit")
+      ->each([&common](const std::string& text) {
+        absl::Duration& wait = common.wait_served.emplace();
+        if (!base::ParseDuration(text, &wait) || wait <= absl::ZeroDuration())
+          throw CLI::ValidationError("it needs a duration above zero, such as 30s");
+      });
+}
+
 void AddStagedPrefix(CLI::App& command, RolloutArgs& args, const char* help) {
   const auto check_not_empty = [](const std::string& text) {
     return text.empty() ? "it is empty" : "";
@@ -198,6 +211,8 @@ void DeclareRollouts(CLI::App& app, CommandLine& line) {
   for (const char* name : {"put", "del", "txn"}) {
     AddStagedWrite(*app.get_subcommand(name), line.common.staging);
   }
+  for (const char* name : {"put", "del", "txn", "apply"})
+    AddWaitServed(*app.get_subcommand(name), line.common);
   AddRule(app, line);
   AddRollout(app, line);
   AddCanary(app, line.rollouts);

@@ -1,0 +1,155 @@
+#!/usr/bin/env python3
+"""Tests what holdfastctl tells a writer about mirrors, with real members and services.
+
+served_test.py BUILD_DIR [TEST...]     (built: holdfastd, holdfastctl, holdfast-agent, holdfast_c)
+"""
+
+import json
+import signal
+import sys
+from pathlib import Path
+
+from ctl.changes_base import Changes, b64
+from ctl.shell import ANN, ROOT, USAGE, http, main, read_until
+from harness.waiting import eventually
+
+NOT_SERVED = 6
+LARGE = "x" * 5000
+SOURCE = Path(__file__).resolve().parents[2]
+LIBRARY = {"PYTHONPATH": f"{SOURCE}/client/python:{SOURCE}/tests",
+           "HOLDFAST_LIBRARY": str(Path(sys.argv[1]).resolve() / "client/libholdfast.so")}
+
+
+class Served(Changes):
+    def fill(self, prefix="/c/"):
+        for key in [f"old/{i}" for i in range(4)] + list("abcdefgh"):
+            revision = self.put(prefix + key, "on")
+        self.await_applied(revision, *self.members)
+
+    def service(self, prefix="/c/", client=None, **policy):
+        """Starts a process with a mirror, by default on the last member."""
+        options = dict(name="shop", endpoints=[self.members[-1].client], disk_dir="cache",
+                       prefixes=[dict(prefix=prefix, startup_wait="60s", **policy)]) | (client or {})
+        self.write("service.py", f"import holdfast\nclient = holdfast.Client(**{options!r})\n"
+                                 "from harness.waiting import eventually\n"
+                                 f"eventually(lambda: client.mirror({prefix!r}).status()['link'] == 'live')\n"
+                                 "print('ready', flush=True)\ninput()".encode())
+        process = self.spawn(f"{sys.executable} -B service.py", LIBRARY, stderr=None)
+        read_until(process.stdout.fileno(), "ready\n")
+        return process
+
+    def told(self, words, code=0):
+        self.ctl(words, code)
+        return self.said
+
+    def test_a_hold_on_another_member_is_told_with_the_command_that_ends_it(self):
+        self.serve(3)
+        self.fill("/c d/")
+        self.service("/c d/")
+        self.service("/c d/", {"disk_dir": "other"}, policy="latest")
+        self.endpoints = self.members[0].url
+        self.assertEqual(self.ctl("del '/c d/old/' --prefix"), "4\n")
+        self.assertRegex(self.said, r"1 mirror .*shop at .* held this change back \(guard\): it deletes 4 of 12")
+        self.assertEqual(self.ctl("put '/c d/a' off"), "OK\n")
+        accept = self.suggested("end the hold", self.said)
+        self.assertEqual(self.told("put /other 1"), "")
+        self.assertEqual(self.members[-1].metrics()["holdfast_mirrors_holding"], 1)
+        self.assertRegex(self.told("put --wait-served '/c d/b' off", NOT_SERVED), "(?s)served by 1 of 2.*is committed")
+        self.paste(accept)
+        self.assertIn("served by 2 of 2", self.told("del '/c d/b' --wait-served"))
+        self.assertEqual(self.members[-1].metrics()["holdfast_mirrors_holding"], 0)
+
+    def test_a_write_that_corrects_the_held_change_causes_no_warning(self):
+        self.serve()
+        self.fill()
+        self.service()
+        self.ctl(f"put /c/large {LARGE} --wait-served", NOT_SERVED)
+        self.assertEqual(self.told("del /c/large"), "")
+
+    def test_mirrors_without_guards_cause_no_warning(self):
+        self.serve()
+        self.fill()
+        self.write("c.json", b'{"a": "1"}')
+        self.assertIn("--accept", self.ctl("apply /c/ c.json --prune --dry-run"))
+        self.service(policy="latest")
+        self.assertNotIn("accept", self.ctl("apply /c/ c.json --prune --yes") + self.said)
+        self.assertEqual(self.told(f"put /c/large {LARGE}"), "")
+        self.assertIn("served by 1 of 1", self.told("apply /c/ c.json --yes --wait-served"))
+
+    def test_apply_tells_of_a_hold_and_waits_for_its_own_approval(self):
+        self.serve()
+        self.fill()
+        self.service()
+        self.write("c.json", json.dumps({f"k{i}": "x" * 50 for i in range(200)}).encode())
+        self.assertIn("it grows the data", self.told("apply /c/ c.json --yes"))
+        self.assertIn("served by 1 of 1", self.told("apply /c/ c.json --yes --accept --wait-served"))
+
+    def test_accept_is_not_advised_where_it_does_not_help(self):
+        self.serve()
+        self.fill()
+        self.service(ignore_accept=True)
+        self.service(client={"disk_dir": "other"}, policy="latest", max_bytes=1000)
+        self.ctl("put /c/a 1 --wait-served")
+        self.assertRegex(self.told(f"put /c/large {LARGE}"), r"(?s)\(guard\).*\(size\)")
+        self.assertNotIn("holdfastctl accept", self.said)
+
+    def test_silent_mirrors_and_members_are_not_taken_for_served(self):
+        self.serve(3)
+        self.fill()
+        service = self.service()
+        service.send_signal(signal.SIGSTOP)
+        self.assertIn("served by 0 of 1", self.told("put /c/a 1 --wait-served=1s", NOT_SERVED))
+        service.send_signal(signal.SIGCONT)
+        self.assertIn("served by 1 of 1", self.told("put /c/a 2 --wait-served"))
+        service.kill()
+        self.assertIn("served by 0 of 0", self.told("put /c/a 3 --wait-served"))
+        follower = next(one for one in self.members if one.status()["leader"] != one.status()["header"]["member_id"])
+        self.endpoints = ",".join(one.url for one in self.members if one is not follower)
+        follower.signal(signal.SIGSTOP)
+        self.assertEqual(self.told("put /c/a 4"), "")
+        self.assertIn(f"member {follower.name}: it did not respond", self.told("put /c/a 5 --wait-served=1s", NOT_SERVED))
+
+    def test_an_override_or_a_proposal_is_not_served(self):
+        self.serve()
+        self.fill()
+        (self.folder / "cache").mkdir()
+        self.ctl("cache override cache --prefix /c/ --put /c/a=mine --note test")
+        self.service()
+        self.assertIn("an override", self.told("put /c/a 1 --wait-served", NOT_SERVED))
+        self.ctl("rule set /s/ --staged")
+        self.assertIn("is proposed", self.told("put /s/a 1 --staged --no-wait --wait-served", NOT_SERVED))
+
+    def test_through_an_agent_and_without_a_disk_cache(self):
+        self.serve(3)
+        self.fill()
+        agent = self.address()
+        self.write("agent.json", json.dumps({"endpoints": self.endpoints.split(","), "listen": [{"address": agent}],
+                                             "disk_dir": "agent", "prefixes": [{"prefix": "/c/"}]}).encode())
+        self.spawn("holdfast-agent --config agent.json")
+        self.service(client={"endpoints": [agent], "disk_dir": "agent.json/cache"})
+        eventually(lambda: "(no disk cache)" in self.ctl("clients"), "the service's first report")
+        # The limit is below the time between two regular reports.
+        self.assertIn("served by 2 of 2", self.told(f"--endpoints {agent} put /c/a 1 --wait-served=12s"))
+        self.assertEqual([one["name"] for one in self.json("clients")["clients"] if one["prefixes"][0].get("disk_failing")], ["shop"])
+
+    def test_a_user_learns_nothing_of_keys_that_it_may_not_read(self):
+        self.serve(program="holdfastd --audit-log audit")
+        self.enable()
+        self.service("ap", {"credentials": {"user": "root", "password": "sesame-r"}})
+        self.assertIn("1 mirror held this change back (guard)\n", self.told(f"{ANN} put app/k {LARGE} --wait-served", NOT_SERVED))
+        self.ctl(f"{ROOT} role grant-permission app read ap --prefix")
+        self.assertRegex(self.told(f"{ANN} put app/j 1"), "1 mirror of ap held .* it grows")
+        token = self.ctl(f"{ANN} auth token").strip()
+        self.assertNotIn("denied", (self.folder / "audit").read_text().lower())
+        query = json.dumps({"write": {"ranges": [{"key": b64("other")}], "revision": 1}})
+        self.assertEqual(http(self.endpoints, "POST", "/v3/holdfast/overview", query, {"Authorization": token})[0], 403)
+
+    def test_etcd_and_wrong_usage(self):
+        self.serve(program="etcd")
+        self.assertEqual(self.told("put k v"), "")
+        self.assertIn("the write is committed", self.told("put k v --wait-served", NOT_SERVED))
+        self.ctl("put k v --wait-served=soon", USAGE)
+
+
+if __name__ == "__main__":
+    main()
