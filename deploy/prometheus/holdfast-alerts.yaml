@@ -189,7 +189,9 @@ groups:
 
       # No delay: a rejection right after a change is the first sign that the change is bad.
       - alert: HoldfastMirrorsRefuse
-        expr: sum by (job) (increase(holdfast_client_refusals_total{job=~".*holdfast.*"}[15m])) > 0
+        expr: |
+          sum by (job) (holdfast_mirrors_holding{job=~".*holdfast.*"}) > 0 or
+          sum by (job) (increase(holdfast_client_refusals_total{job=~".*holdfast.*"}[15m])) > 0
         labels: {severity: warning}
         annotations:
           summary: "clients of {{ $labels.job }} have rejected an update"

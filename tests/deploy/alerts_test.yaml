@@ -294,6 +294,20 @@ tests:
               runbook: docs/run/monitor.md#holdfastmirrorsrefuse
 
   - interval: 1m
+    input_series:
+      - {series: 'holdfast_client_refusals_total{job="holdfast", instance="a"}', values: '1x60'}
+      - {series: 'holdfast_mirrors_holding{job="holdfast", instance="a"}', values: '1x50 0x10'}
+    alert_rule_test:
+      - alertname: HoldfastMirrorsRefuse
+        eval_time: 45m
+        exp_alerts:
+          - exp_labels: {severity: warning, job: holdfast}
+            exp_annotations:
+              summary: "clients of holdfast have rejected an update"
+              runbook: docs/run/monitor.md#holdfastmirrorsrefuse
+      - {alertname: HoldfastMirrorsRefuse, eval_time: 55m}
+
+  - interval: 1m
     name: two rollouts of one prefix fail, and one member lags
     input_series:
       - {series: 'holdfast_rollout_last_failure_timestamp_seconds{job="holdfast", instance="a", prefix="/config/"}', values: '0x4 290x24 1790x10'}
