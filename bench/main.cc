@@ -36,6 +36,7 @@
 #include "bench/suites/sites.h"
 #include "bench/suites/watch.h"
 #include "bench/suites/write_path.h"
+#include "client/status/mirror_log.h"
 
 namespace holdfast::bench {
 namespace {
@@ -221,6 +222,7 @@ int Main(int argc, char** argv) {
 
 int main(int argc, char** argv) {
   holdfast::base::StandardOutput output("holdfast-bench");
+  holdfast::internal::SetLogDescriptor(-1);  // The drills cause outages on purpose.
   const int code = holdfast::bench::Main(argc, argv);
   return output.Finish() || code != 0 ? code : holdfast::bench::kFailure;
 }

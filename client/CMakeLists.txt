@@ -37,7 +37,7 @@ add_library(holdfast_client STATIC
   call/send_queue.cc call/server_check.cc call/session.cc call/steady_timers.cc call/try_table.cc call/wire.cc
   call/address_keeper.cc call/endpoint_monitor.cc reach/address_file.cc reach/probe_record.cc reach/seen_stores.cc
   disk/cache_directory.cc disk/disk_file.cc disk/disk_keeper.cc
-  disk/generation_file.cc disk/last_good.cc disk/last_good_snapshot.cc disk/override_file.cc
+  disk/generation_file.cc disk/last_good.cc disk/cache_reader.cc disk/override_file.cc
   disk/scheduler.cc disk/slot_file.cc disk/stored_claim.cc disk/surroundings.cc
   disk/termination.cc disk/trial_file.cc disk/journal.cc disk/record_log.cc
   mirror/reconnect_schedule.cc mirror/guards.cc mirror/snapshot_history.cc mirror/judge.cc mirror/live_keys.cc
@@ -49,7 +49,8 @@ add_library(holdfast_client STATIC
   mirror/core/change_guards.cc mirror/core/core_cache.cc mirror/core/core_trials.cc
   mirror/core/track_rejected.cc mirror/core/mirror_core.cc mirror/core/overrides.cc
   mirror/core/versions.cc mirror/core/withdrawal.cc
-  disk/decision_file.cc disk/orderly_exit.cc
+  disk/decision_file.cc disk/orderly_exit.cc mirror/core/core_start.cc mirror/mirror_open.cc
+  status/cache_listing.cc status/mirror_log.cc mirror/mirror_metrics.cc
   versions/store_records.cc
   versions/key_tree.cc versions/pins.cc versions/shard_table.cc versions/snapshot.cc
   versions/version_store.cc c/c_bridge.cc c/c_txn.cc c/c_watch.cc

@@ -5,12 +5,18 @@
 #include "base/rng.h"
 #include "client/common/process.h"
 #include "client/disk/machine_clock.h"
+#include "client/status/mirror_log.h"
 
 namespace holdfast::internal {
 
 absl::Status Engine::OpenMirrors(const ClientOptions& options, MirrorHosting hosting) {
   if (options.prefixes.empty()) return absl::OkStatus();
   scheduler_ = std::make_shared<ThreadScheduler>();
+  auto log = [logs = std::map<const MirrorImpl*, MirrorLog>(), scheduler = scheduler_,
+              has_observer = options.observer != nullptr](const MirrorImpl& mirror,
+                                                          std::string_view link_problem) mutable {
+    logs[&mirror].Update(mirror, has_observer, link_problem, scheduler->Now());
+  };
   mirrors_ = std::make_shared<MirrorSet>(
       MirrorSet::Options{
           .endpoints = dispatcher_.endpoints(),
@@ -33,7 +39,8 @@ absl::Status Engine::OpenMirrors(const ClientOptions& options, MirrorHosting hos
               },
           .hosting = std::move(hosting),
           .labels = options.labels,
-          .stores = &dispatcher_.stores()},
+          .stores = &dispatcher_.stores(),
+          .log = std::move(log)},
       scheduler_, MakeGrpcUplinks(scheduler_));
   return mirrors_->Open();
 }

@@ -22,6 +22,7 @@
 #include "client/disk/orderly_exit.h"
 #include "client/mirror/mirror_impl.h"
 #include "client/mirror/predecessors.h"
+#include "client/status/mirror_log.h"
 #include "holdfast/client.h"
 #include "holdfast/holdfast.h"
 
@@ -357,6 +358,8 @@ void hf_around_each_fork(const hf_fork_handlers* given) {
       },
       [] { finish(handlers.in_parent); }, [] { finish(handlers.in_child); });
 }
+
+void hf_set_log_fd(int fd) { hf::internal::SetLogDescriptor(fd); }
 
 void hf_prepare_exit(void) { hf::internal::PrepareOrderlyExit(); }
 

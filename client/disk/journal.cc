@@ -72,8 +72,11 @@ std::vector<JournalChange> PathFrom(const JournalPosition& cache_file,
     if (parent == by_digest.end()) continue;
     const auto follows = [&](size_t node) {
       const JournalPosition& at = nodes[node].change.after;
-      return change->after.store == at.store &&
-             std::max(change->after.revision, change->rejected_revision) > at.revision;
+      if (change->after.store != at.store) return false;
+      // A rejection may take back earlier changes, but none that the cache file has.
+      if (change->rejected_revision != 0 && change->after.digest != change->before)
+        return change->after.revision >= cache_file.revision;
+      return std::max(change->after.revision, change->rejected_revision) > at.revision;
     };
     // A digest can repeat, for an empty snapshot or for the same records in another store.
     const JournalPosition& from = nodes[parent->second].change.after;

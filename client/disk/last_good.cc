@@ -17,6 +17,7 @@
 #include "base/check.h"
 #include "base/strings.h"
 #include "client/disk/cache_directory.h"
+#include "client/disk/cache_reader.h"
 #include "client/disk/generation_file.h"
 #include "client/disk/slot_file.h"
 #include "client/disk/stored_claim.h"
@@ -29,53 +30,11 @@ constexpr absl::Duration kClaimEvery = absl::Seconds(1);
 // A writer that has had nothing to write for so long leaves its part to others: it may be cut off
 // from a store that they can reach.
 constexpr absl::Duration kWriterIdle = absl::Seconds(10);
-constexpr size_t kClaimSlotBytes = 1024;
-constexpr uint8_t kClaimFormat = 1;
-// Longer than the long quarantine, so that a crash right after that is a repeat.
-constexpr absl::Duration kCrashRememberedFor = absl::Hours(2);
+
 // A generation may be removed by the writer between listing and reading.
 constexpr int kListTries = 64;
 // While something is on trial: the newest, the one whose probation ends next, the newest good one.
 constexpr size_t kRoomOnTrial = 3;
-
-// The newest claim for a generation: the side record.
-struct SideRecord {
-  TrialGeneration generation = {};
-  StoredClaim claim = {};
-};
-
-std::string EncodeSide(const SideRecord& side) {
-  ByteEncoder out;
-  out.U8(kClaimFormat);
-  out.U64(side.generation.number);
-  out.Digest(side.generation.digest);
-  Encode(side.claim, out);
-  return out.Take();
-}
-
-std::string ClaimPath(const std::string& dir, std::string_view stem) {
-  return fmt::format("{}/{}.claim", dir, stem);
-}
-
-// nullopt: there is none that can be used. The generation then has its own claim, an older one.
-std::optional<SideRecord> ReadSide(const std::string& dir, std::string_view stem) {
-  const auto fd = OpenFile(ClaimPath(dir, stem), O_RDONLY | O_NONBLOCK);
-  if (!fd.ok()) return std::nullopt;
-  const auto record = ReadSlots(fd->get(), kClaimSlotBytes);
-  if (!record.has_value()) return std::nullopt;
-  ByteDecoder in(record->bytes);
-  if (in.U8() != kClaimFormat) return std::nullopt;
-  SideRecord side;
-  side.generation.number = in.U64();
-  side.generation.digest = in.Digest();
-  side.claim = DecodeStoredClaim(in);
-  if (!in.ok()) return std::nullopt;
-  return side;
-}
-
-TrialGeneration IdOf(const GenerationContent& content) {
-  return {.number = content.header.number, .digest = content.digest};
-}
 
 // Where one prefix's files are, and what the files say beside their records.
 struct Place {
@@ -83,136 +42,6 @@ struct Place {
   std::string stem;
   std::string PathOf(const GenerationName& name) const { return dir + "/" + FileNameOf(name); }
 };
-
-// Freshness 7: a wall clock earlier than any of these was set back.
-absl::Time LatestWall(const Place& place, const std::vector<GenerationName>& generations,
-                      const std::optional<SideRecord>& side) {
-  absl::Time latest = absl::InfinitePast();
-  if (side.has_value()) latest = std::max(latest, side->claim.wall.now);
-  for (const GenerationName& name : generations) {
-    const auto header = ReadGenerationHeader(place.PathOf(name));
-    if (header.ok()) latest = std::max(latest, header->claim.wall.now);
-  }
-  return latest;
-}
-
-// Returns a function, because the result depends on the state of the clocks.
-std::function<Claim()> ClaimOf(const GenerationHeader& header, const TrialGeneration& id,
-                               std::optional<SideRecord> side, const Surroundings& surroundings,
-                               double max_clock_slow, absl::Time latest_wall) {
-  if (side.has_value() && !(side->generation == id)) side.reset();
-  return [=, stored = header.claim, revision = header.revision] {
-    Claim claim = ClaimNow(stored, surroundings, max_clock_slow, latest_wall);
-    if (side.has_value()) {
-      const Claim newer = ClaimNow(side->claim, surroundings, max_clock_slow, latest_wall);
-      claim = Better(newer, claim, surroundings.clock->Sample(), max_clock_slow);
-    }
-    claim.revision = std::max(claim.revision, revision);
-    return claim;
-  };
-}
-
-GenerationInfo InfoNow(const GenerationHeader& header, const TrialGeneration& id,
-                       const std::optional<SideRecord>& side, const Surroundings& surroundings,
-                       double max_clock_slow, absl::Time latest_wall) {
-  GenerationInfo info{
-      .store = header.store, .revision = header.revision, .held_before = header.held_before};
-  const absl::Duration since = SinceWritten(header.claim, surroundings, max_clock_slow);
-  for (SnapshotSummary& set : info.held_before) set.ago += since;
-  info.claim = ClaimOf(header, id, side, surroundings, max_clock_slow, latest_wall)();
-  return info;
-}
-
-JournalPosition PositionOf(const protocol::RecordDigest& digest, const GenerationInfo& info) {
-  return {digest, info.store, info.revision};
-}
-
-// Brings `loaded`, a generation whose records have this digest, up to the journal's newest set.
-absl::Status Replay(Journal& journal, const protocol::RecordDigest& digest, Loaded* loaded) {
-  const auto changes = journal.ChangesAfter(PositionOf(digest, loaded->info));
-  if (!changes.ok() || changes->empty()) return changes.status();
-  ApplyChanges(*changes, &loaded->entries);
-  GenerationInfo& info = loaded->info;
-  for (const JournalChange& change : *changes) {
-    if (change.other_history) {
-      info.claim = {.source = Source::kDisk};
-      loaded->claim_now = nullptr;
-    }
-    if (change.other_history || change.after.revision >= loaded->withdrawn_until) {
-      loaded->withdrawn.clear();
-    }
-    loaded->withdrawn.insert(loaded->withdrawn.end(), change.withdrawn.begin(),
-                             change.withdrawn.end());
-    if (change.rejected_revision != 0) loaded->withdrawn_until = change.rejected_revision;
-    info.store = change.after.store;
-    info.revision = change.after.revision;
-  }
-  info.claim.revision = std::max(info.claim.revision, info.revision);
-  loaded->has_journal = true;
-  return absl::OkStatus();
-}
-
-// Whether records hold what a dead process had on trial. By key for the changes, so that a whole
-// generation is not hashed again for each.
-bool Holds(const GenerationContent& content, const Suspect& suspect) {
-  const auto at =
-      std::lower_bound(content.entries.begin(), content.entries.end(), suspect.key,
-                       [](const Entry& entry, const std::string& key) { return entry.key < key; });
-  if (at == content.entries.end() || at->key != suspect.key) {
-    return suspect.content == protocol::RecordDigest{};
-  }
-  return protocol::DigestOfContent(at->key, at->value) == suspect.content;
-}
-
-// A generation counts as what somebody died of if it was on trial as a whole and nobody proved it
-// good since, or if it holds a change that was. A later proof by another process does not lift the
-// second: it did not die of it, and this one might.
-bool Blames(const DeadTrial& dead, const GenerationContent& content, bool good) {
-  const Trial& trial = dead.trial;
-  if (!good && trial.generation == IdOf(content)) return true;
-  return trial.set == content.content ||
-         std::any_of(trial.changes.begin(), trial.changes.end(),
-                     [&](const Suspect& suspect) { return Holds(content, suspect); });
-}
-
-int CountCrashes(const std::vector<DeadTrial>& dead, const GenerationContent& content, bool good) {
-  return static_cast<int>(std::count_if(
-      dead.begin(), dead.end(), [&](const DeadTrial& one) { return Blames(one, content, good); }));
-}
-
-// Whether all that blames this generation is one accident, which was recorded before `time`.
-bool IsPastAccident(const std::vector<DeadTrial>& dead, const GenerationContent& content, bool good,
-                    absl::Time time) {
-  absl::Time first = absl::InfiniteFuture();
-  absl::Time last = absl::InfinitePast();
-  std::set<int64_t> rollouts;
-  for (const DeadTrial& one : dead) {
-    if (!Blames(one, content, good)) continue;
-    if (!one.noted_at.has_value() || *one.noted_at >= time) return false;
-    if (one.trial.rollout.rollout != 0) {
-      rollouts.insert(one.trial.rollout.rollout);
-      continue;
-    }
-    first = std::min(first, *one.noted_at);
-    last = std::max(last, *one.noted_at);
-  }
-  return last - first < kRepeatAfter && rollouts.size() < kRolloutsForRepeat;
-}
-
-// All that dead processes had on trial, without what is in `content`: that is served after all.
-std::vector<Crash> CrashesOf(const std::vector<DeadTrial>& dead, const GenerationContent& content,
-                             absl::Time now) {
-  std::vector<Crash> crashes;
-  for (const DeadTrial& one : dead) {
-    Blame blame = {one.trial.changes, one.trial.set};
-    std::erase_if(blame.changes, [&](const Suspect& suspect) { return Holds(content, suspect); });
-    if (blame.set == content.content) blame.set.reset();
-    if (blame.changes.empty() && !blame.set.has_value()) continue;
-    crashes.push_back({std::move(blame), now - one.noted_at.value_or(now),
-                       protocol::DigestOfContent(one.path, "").low | 1, one.trial.rollout.rollout});
-  }
-  return crashes;
-}
 
 class LastGoodImpl : public LastGood {
  public:
@@ -225,10 +54,9 @@ class LastGoodImpl : public LastGood {
     if (getpid() == pid_) FlushClaim();
   }
 
-  void Begin() {
+  absl::Status CheckWritable() override {
     absl::MutexLock lock(&trial_mutex_);
-    // Not possible in a directory that can only be read; NoteTrial tries again and says so.
-    EnsureTrialFile().IgnoreError();
+    return EnsureTrialFile();
   }
 
   absl::StatusOr<Loaded> Load(const Rejected& rejected) override;
@@ -244,18 +72,20 @@ class LastGoodImpl : public LastGood {
     trial.rollout = mark;
     return SetTrial(std::move(trial));
   }
-  std::vector<RolloutMark> CrashedRollouts() const override {
-    std::vector<RolloutMark> marks;
-    for (const DeadTrial& dead : ReadDeadTrials(place_.dir, place_.stem, /*tidy=*/false)) {
-      if (dead.trial.rollout.rollout != 0) marks.push_back(dead.trial.rollout);
-    }
-    return marks;
+  void NoteSeen(const Decision& seen) override {
+    absl::MutexLock lock(&trial_mutex_);
+    seen_ = seen;
   }
-  void ForgetCrashedRollouts() override {
-    for (DeadTrial& dead : ReadDeadTrials(place_.dir, place_.stem, /*tidy=*/false)) {
-      const bool marked = std::exchange(dead.trial.rollout, {}).rollout != 0;
-      if (marked && dead.trial.empty()) unlink(dead.path.c_str());
+  std::vector<DeadTrial> Crashes() override {
+    std::vector<DeadTrial> all = ReadDeadTrials(place_.dir, place_.stem, /*tidy=*/true);
+    absl::MutexLock lock(&trial_mutex_);
+    for (DeadTrial& dead : all) {
+      crashed_decisions_.insert(dead.trial.decision);
+      if (dead.found_at.has_value()) continue;
+      dead.found_at = options_.surroundings.wall().now;
+      NoteFound(dead);
     }
+    return all;
   }
   absl::Status NoteChange(const JournalChange& change) override {
     absl::Status status = journal_.Append(change);
@@ -284,29 +114,12 @@ class LastGoodImpl : public LastGood {
     TrialGeneration id;
     protocol::StoreId store = {};
     uint64_t revision = 0;
-    bool good = false;
   };
   enum class Health { kSound, kDamaged, kNotOurs };
 
-  // What one look at the directory found.
-  struct View {
-    std::vector<GenerationName> generations;
-    std::vector<DeadTrial> dead;
-    std::optional<SideRecord> side;
-    absl::Time latest_wall;
-    absl::Time accidents_count_from;
-    std::set<uint64_t> crashed_decisions;
-  };
-  absl::StatusOr<View> Look() const;
   // Of the prefix, whole, and sound. NotFound: it is gone.
   absl::StatusOr<GenerationContent> ReadOurs(const GenerationName& name) const;
-  // nullopt: none can be used; *gone: one of those listed was not there any more.
-  std::optional<Loaded> LoadOnce(const View& view, const Rejected& rejected,
-                                 std::vector<std::string>* passed_over, bool* gone);
-  Loaded Describe(const View& view, const GenerationName& name, GenerationContent content,
-                  int crashes) const;
-  absl::Status Take(const View& view, const GenerationName& name, GenerationContent content,
-                    int crashes, const Rejected& rejected, Loaded* loaded);
+  absl::Status Take(const Rejected& rejected, bool is_newest, Loaded* loaded);
 
   void FollowFork();
   absl::StatusOr<bool> BecomeWriter();  // false: another process is
@@ -315,8 +128,7 @@ class LastGoodImpl : public LastGood {
   Health HealthOf(const GenerationName& name);
   std::set<uint64_t> ChooseKept(const std::vector<GenerationName>& sound) const;
   void Prune();
-  void ForgetIdleTrials(const std::vector<GenerationName>& generations) const;
-  void RemoveBlamedGenerations(const std::vector<DeadTrial>& dead);
+
   absl::Status WriteClaim(const GenerationInfo& info);
   void FlushClaim();
   void LeaveIfIdle();
@@ -342,54 +154,22 @@ class LastGoodImpl : public LastGood {
   std::vector<Mine> unproven_;
   protocol::StoreId store_;  // of the data
   std::map<uint64_t, Health> health_;
-  // Of dead processes that had on trial what was loaded for want of anything else.
-  std::vector<std::string> held_against_;
 
   Fd claim_file_;
   uint64_t claim_sequence_ = 0;
   std::optional<base::ClockSample> claim_written_;
   std::optional<GenerationInfo> pending_claim_;
 
-  absl::Mutex trial_mutex_;  // held for a few microseconds, but for Begin()
+  absl::Mutex trial_mutex_;  // held for a few microseconds, except at the start
   std::unique_ptr<TrialFile> trial_file_ ABSL_GUARDED_BY(trial_mutex_);
   Trial trial_ ABSL_GUARDED_BY(trial_mutex_);
+  Decision seen_ ABSL_GUARDED_BY(trial_mutex_);
   const DecisionFile decision_file_{place_.dir, place_.stem};
   Decision decision_ ABSL_GUARDED_BY(trial_mutex_);  // In probation in this process.
   std::set<uint64_t> crashed_decisions_ ABSL_GUARDED_BY(trial_mutex_);
 };
 
 // ------------------------------------------------------------------------------------ reading
-
-absl::StatusOr<LastGoodImpl::View> LastGoodImpl::Look() const {
-  auto files = ListCacheFiles(place_.dir, place_.stem);
-  if (!files.ok()) return files.status();
-  View view;
-  view.generations = std::move(files->generations);
-  view.dead = ReadDeadTrials(place_.dir, place_.stem, /*tidy=*/true);
-  view.accidents_count_from = options_.surroundings.wall().now - options_.accident_blames_for;
-  std::erase_if(view.dead, [&view](const DeadTrial& dead) {
-    const bool is_old = dead.noted_at.has_value() &&
-                        *dead.noted_at < view.accidents_count_from - kCrashRememberedFor;
-    if (is_old) unlink(dead.path.c_str());
-    return is_old;
-  });
-  std::optional<absl::Time> last_counted;
-  for (const DeadTrial& dead : view.dead) {
-    view.crashed_decisions.insert(dead.trial.decision);
-    if (dead.trial.decision == 0) last_counted = std::max(last_counted, dead.noted_at);
-  }
-  // The first crash on a decision counts only once there is a later one.
-  std::erase_if(view.dead, [&](const DeadTrial& dead) {
-    return dead.trial.decision != 0 && dead.noted_at > last_counted;
-  });
-  view.side = ReadSide(place_.dir, place_.stem);
-  view.latest_wall = LatestWall(place_, view.generations, view.side);
-  if (options_.newest_only) {
-    view.generations.resize(std::min<size_t>(view.generations.size(), 1));
-    view.dead.clear();
-  }
-  return view;
-}
 
 absl::StatusOr<GenerationContent> LastGoodImpl::ReadOurs(const GenerationName& name) const {
   auto content = ReadGenerationContent(place_.PathOf(name), /*with_entries=*/true);
@@ -411,120 +191,57 @@ absl::StatusOr<GenerationContent> LastGoodImpl::ReadOurs(const GenerationName& n
   return content;
 }
 
-Loaded LastGoodImpl::Describe(const View& view, const GenerationName& name,
-                              GenerationContent content, int crashes) const {
-  Loaded loaded;
-  loaded.info = InfoNow(content.header, IdOf(content), view.side, options_.surroundings,
-                        options_.max_clock_slow, view.latest_wall);
-  loaded.claim_now = ClaimOf(content.header, IdOf(content), view.side, options_.surroundings,
-                             options_.max_clock_slow, view.latest_wall);
-  loaded.generation = name.number;
-  loaded.good = name.good;
-  loaded.crashes = crashes;
-  loaded.past_crashes = CrashesOf(view.dead, content, options_.surroundings.wall().now);
-  loaded.entries = std::move(content.entries);
-  return loaded;
-}
-
-absl::Status LastGoodImpl::Take(const View& view, const GenerationName& name,
-                                GenerationContent content, int crashes, const Rejected& rejected,
-                                Loaded* loaded) {
-  const TrialGeneration id = IdOf(content);
-  std::vector<std::string> held_against;
-  for (const DeadTrial& dead : view.dead) {
-    if (Blames(dead, content, name.good)) held_against.push_back(dead.path);
-  }
-  *loaded = Describe(view, name, std::move(content), crashes);
-  const JournalPosition position = PositionOf(id.digest, loaded->info);
-  if (absl::Status status = Replay(journal_, id.digest, loaded); !status.ok()) return status;
-  if (rejected) {
-    if (absl::Status status = rejected(*loaded); !status.ok()) return status;
-  }
-  in_hand_ = Mine{
-      .id = id, .store = loaded->info.store, .revision = loaded->info.revision, .good = name.good};
+absl::Status LastGoodImpl::Take(const Rejected& rejected, bool is_newest, Loaded* loaded) {
+  const JournalPosition position = {loaded->digest, loaded->info.store, loaded->info.revision};
+  absl::Status status = ApplyJournal(journal_, loaded);
+  if (status.ok() && rejected) status = rejected(*loaded);
+  if (!status.ok()) return status;
+  const TrialGeneration id = {loaded->generation, loaded->digest};
+  in_hand_ = Mine{.id = id, .store = loaded->info.store, .revision = loaded->info.revision};
   // What is appended behind a record that was cut off would never be read.
-  if (name.number == view.generations.front().number) journal_.Trim(position).IgnoreError();
+  if (is_newest) journal_.Trim(position).IgnoreError();
   pending_claim_.reset();
   claim_written_.reset();
   store_ = loaded->info.store;
-  health_[name.number] = Health::kSound;
-  held_against_ = std::move(held_against);
-  {
-    const Decision decision = decision_file_.Read();
+  health_[id.number] = Health::kSound;
+  if (loaded->good) return absl::OkStatus();
+  if (const Decision decision = decision_file_.Read();
+      decision.incarnation == store_.incarnation && decision.revision <= loaded->info.revision) {
     absl::MutexLock lock(&trial_mutex_);
-    crashed_decisions_ = view.crashed_decisions;
-    if (!name.good && decision.incarnation == store_.incarnation &&
-        decision.revision <= loaded->info.revision) {
-      decision_ = decision;
-    }
+    decision_ = decision;
   }
-  if (!name.good || crashes > 0) {
-    std::erase_if(unproven_, [&](const Mine& mine) { return mine.id == id; });
-    unproven_.push_back(*in_hand_);
-    // If this cannot be noted, a crash of this process goes unseen: served all the same, for data
-    // of yesterday is better than none.
-    PutOnTrial(id).IgnoreError();
-  }
+  unproven_.push_back(*in_hand_);
+  // If this cannot be noted, a crash of this process goes unseen: served all the same, for data
+  // of yesterday is better than none.
+  PutOnTrial(id).IgnoreError();
   return absl::OkStatus();
-}
-
-std::optional<Loaded> LastGoodImpl::LoadOnce(const View& view, const Rejected& rejected,
-                                             std::vector<std::string>* passed_over, bool* gone) {
-  Loaded loaded;
-  // By their number of crashes, so that a service that crashes on one of them tries the next.
-  std::multimap<int, GenerationName> blamed;
-  const auto pass_over = [&](const GenerationName& name, std::string_view why) {
-    passed_over->push_back(fmt::format("{}: {}", FileNameOf(name), why));
-  };
-  for (const bool last_resort : {false, true}) {
-    std::vector<GenerationName> candidates;
-    if (!last_resort) candidates = view.generations;
-    for (const auto& [crashes, name] : blamed) candidates.push_back(name);
-    for (const GenerationName& name : candidates) {
-      auto content = ReadOurs(name);
-      if (!content.ok()) {
-        *gone |= absl::IsNotFound(content.status());
-        pass_over(name, base::Message(content.status()));
-        continue;
-      }
-      const int crashes = IsPastAccident(view.dead, *content, name.good, view.accidents_count_from)
-                              ? 0
-                              : CountCrashes(view.dead, *content, name.good);
-      if (crashes > 0 && !last_resort) {
-        blamed.emplace(crashes, name);
-        pass_over(name, fmt::format("{} process(es) crashed while it was in probation", crashes));
-        continue;
-      }
-      const absl::Status status = Take(view, name, *std::move(content), crashes, rejected, &loaded);
-      if (status.ok()) {
-        if (last_resort) {  // it was not passed over after all
-          std::erase_if(*passed_over, [&](const std::string& text) {
-            return text.starts_with(FileNameOf(name) + ":");
-          });
-        }
-        return loaded;
-      }
-      pass_over(name, base::Message(status));
-    }
-  }
-  return std::nullopt;
 }
 
 absl::StatusOr<Loaded> LastGoodImpl::Load(const Rejected& rejected) {
   FollowFork();
   std::vector<std::string> passed_over;
   for (int i = 0; i < kListTries; ++i) {
-    const auto view = Look();
-    if (!view.ok()) return view.status();
+    const auto files = ListCacheFiles(place_.dir, place_.stem);
+    if (!files.ok()) return files.status();
+    const CacheReader reader(place_.dir, files->generations, options_.surroundings,
+                             options_.max_clock_slow);
     passed_over.clear();
-    bool gone = false;
-    auto loaded = LoadOnce(*view, rejected, &passed_over, &gone);
-    if (loaded.has_value()) {
-      loaded->passed_over = std::move(passed_over);
-      return *std::move(loaded);
-    }
     // A directory that is read while a file in it gets another name may show neither of the two.
-    if (!gone && !view->generations.empty()) break;
+    bool gone = files->generations.empty();
+    for (const GenerationName& name : files->generations) {
+      auto content = ReadOurs(name);
+      absl::Status status = content.status();
+      gone |= absl::IsNotFound(status);
+      if (status.ok()) {
+        Loaded loaded = reader.Describe(*std::move(content), name.good);
+        loaded.passed_over = passed_over;
+        status = Take(rejected, /*is_newest=*/passed_over.empty(), &loaded);
+        if (status.ok()) return loaded;
+      }
+      passed_over.push_back(fmt::format("{}: {}", FileNameOf(name), base::Message(status)));
+      if (options_.newest_only) break;
+    }
+    if (!gone) break;
   }
   std::string text = fmt::format("no usable disk cache of {} in {}",
                                  base::Printable(options_.prefix), options_.dir);
@@ -588,7 +305,7 @@ absl::StatusOr<LastGoodImpl::Mine> LastGoodImpl::WriteGenerationFile(RecordScan 
   absl::Status status = (*file)->Sync();
   if (!status.ok()) return status;
   const Mine mine{
-      .id = IdOf(*content), .store = info.store, .revision = info.revision, .good = !on_trial};
+      .id = {name.number, content->digest}, .store = info.store, .revision = info.revision};
   // Before it can be found: whoever finds it must also find that it is on trial.
   if (on_trial) status = PutOnTrial(mine.id);
   if (status.ok()) status = (*file)->Commit(place_.PathOf(name));
@@ -613,7 +330,8 @@ absl::Status LastGoodImpl::WriteRecords(RecordScan records, const GenerationInfo
   in_hand_ = *mine;
   if (on_trial) unproven_.push_back(*mine);
   claim_written_.reset();
-  journal_.Trim(PositionOf(mine->id.digest, info)).IgnoreError();  // The next one tries again.
+  journal_.Trim({mine->id.digest, info.store, info.revision})
+      .IgnoreError();  // The next one tries again.
   Prune();
   return absl::OkStatus();
 }
@@ -668,7 +386,6 @@ void LastGoodImpl::Prune() {
   }
   if (sound.empty()) return;
   const std::set<uint64_t> kept = ChooseKept(sound);
-  bool removed = false;
   for (const GenerationName& name : files->generations) {
     const Health health = HealthOf(name);
     const bool goes = health == Health::kSound
@@ -678,22 +395,6 @@ void LastGoodImpl::Prune() {
     unlink(place_.PathOf(name).c_str());
     health_.erase(name.number);
     std::erase_if(unproven_, [&](const Mine& mine) { return mine.id.number == name.number; });
-    removed = true;
-  }
-  if (!removed) return;
-  const auto left = ListCacheFiles(place_.dir, place_.stem);
-  if (left.ok()) ForgetIdleTrials(left->generations);
-}
-
-// Dead processes that blame nothing but generations that are gone need not be remembered.
-void LastGoodImpl::ForgetIdleTrials(const std::vector<GenerationName>& generations) const {
-  for (const DeadTrial& dead : ReadDeadTrials(place_.dir, place_.stem, /*tidy=*/true)) {
-    const Trial& trial = dead.trial;
-    if (!trial.changes.empty() || trial.set.has_value() || trial.rollout.rollout != 0) continue;
-    const bool there = std::any_of(generations.begin(), generations.end(), [&](const auto& name) {
-      return trial.generation.has_value() && name.number == trial.generation->number;
-    });
-    if (!there) unlink(dead.path.c_str());
   }
 }
 
@@ -775,7 +476,7 @@ absl::Status LastGoodImpl::SetTrial(Trial trial) {
   trial.decision = is_spared ? decision_.revision : 0;
   if (trial == trial_) return absl::OkStatus();
   absl::Status status = EnsureTrialFile();
-  if (status.ok()) status = trial_file_->Note(trial, options_.surroundings.wall().now);
+  if (status.ok()) status = trial_file_->Note(trial, seen_, options_.surroundings.wall().now);
   if (status.ok()) trial_ = std::move(trial);
   return status;
 }
@@ -800,22 +501,13 @@ absl::Status LastGoodImpl::NoteDecision(const Decision& decision) {
   return status;
 }
 
-// The crashes that were not counted must not count against a later change either.
 void LastGoodImpl::EndDecision(uint64_t good_revision) {
-  const auto is_good = [&](const Decision& one) {
-    return one.revision != 0 && one.revision <= good_revision;
-  };
-  {
-    absl::MutexLock lock(&trial_mutex_);
-    if (!is_good(decision_)) return;
-    decision_ = {};
-    if (is_good(decision_file_.Read())) decision_file_.Remove();
-    // The file then spares one more crash, until the next change of the trial rewrites it.
-    SetTrial(trial_).IgnoreError();
-  }
-  for (const DeadTrial& dead : ReadDeadTrials(place_.dir, place_.stem, /*tidy=*/false)) {
-    if (dead.trial.decision != 0 && dead.trial.decision <= good_revision) unlink(dead.path.c_str());
-  }
+  absl::MutexLock lock(&trial_mutex_);
+  if (decision_.revision == 0 || decision_.revision > good_revision) return;
+  decision_ = {};
+  if (decision_file_.Read().revision <= good_revision) decision_file_.Remove();
+  // The file then spares one more crash, until the next change of the trial rewrites it.
+  SetTrial(trial_).IgnoreError();
 }
 
 absl::Status LastGoodImpl::NoteTrial(const std::vector<Suspect>& changes,
@@ -841,9 +533,7 @@ absl::Status LastGoodImpl::MarkGood(uint64_t revision) {
   std::vector<TrialGeneration> good;
   for (const Mine& mine : unproven_) {
     if (mine.store != store_ || mine.revision > revision) continue;
-    if (!mine.good) {
-      if (absl::Status status = Rename(mine); !status.ok()) return status;
-    }
+    if (absl::Status status = Rename(mine); !status.ok()) return status;
     good.push_back(mine.id);
   }
   if (good.empty()) return absl::OkStatus();
@@ -851,11 +541,6 @@ absl::Status LastGoodImpl::MarkGood(uint64_t revision) {
     return std::find(good.begin(), good.end(), id) != good.end();
   };
   std::erase_if(unproven_, [&](const Mine& mine) { return is_good(mine.id); });
-  if (in_hand_.has_value() && is_good(in_hand_->id)) {
-    in_hand_->good = true;
-    // It was served for want of anything else, and did no harm after all.
-    for (const std::string& path : std::exchange(held_against_, {})) unlink(path.c_str());
-  }
   absl::Status status = SyncDirectory(place_.dir);
   absl::MutexLock lock(&trial_mutex_);
   Trial trial = trial_;
@@ -864,27 +549,16 @@ absl::Status LastGoodImpl::MarkGood(uint64_t revision) {
   return status;
 }
 
-// Without its blame, such a file would be the fallback after the next crash.
-void LastGoodImpl::RemoveBlamedGenerations(const std::vector<DeadTrial>& dead) {
-  const auto files = ListCacheFiles(place_.dir, place_.stem);
-  if (!files.ok() || dead.empty()) return;
-  bool is_replaced = false;  // By a newer file that has passed its probation.
-  for (const GenerationName& name : files->generations) {
-    if (is_replaced && !name.good) {
-      const auto content = ReadOurs(name);
-      if (content.ok() && CountCrashes(dead, *content, name.good) > 0) {
-        unlink(place_.PathOf(name).c_str());
-        health_.erase(name.number);
-      }
-    }
+absl::Status LastGoodImpl::ForgetSuspects() {
+  // Without its record, an unproven file that a good one has replaced could be the next fallback.
+  const CacheFiles files = ListCacheFiles(place_.dir, place_.stem).value_or(CacheFiles());
+  bool is_replaced = false;
+  for (const GenerationName& name : files.generations) {
+    if (is_replaced && !name.good && HealthOf(name) == Health::kSound)
+      unlink(place_.PathOf(name).c_str());
     is_replaced = is_replaced || name.good;
   }
-}
-
-absl::Status LastGoodImpl::ForgetSuspects() {
-  const std::vector<DeadTrial> trials = ReadDeadTrials(place_.dir, place_.stem, /*tidy=*/true);
-  RemoveBlamedGenerations(trials);
-  for (const DeadTrial& dead : trials) {
+  for (const DeadTrial& dead : ReadDeadTrials(place_.dir, place_.stem, /*tidy=*/true)) {
     if (unlink(dead.path.c_str()) != 0 && errno != ENOENT) {
       return DiskError("remove", dead.path, errno);
     }
@@ -904,37 +578,6 @@ absl::Status LastGoodImpl::RemoveAll() {
   return status;
 }
 
-absl::StatusOr<GenerationListing> Listing(const Place& place, const GenerationName& name,
-                                          const Surroundings& surroundings,
-                                          const std::vector<DeadTrial>& dead,
-                                          const std::optional<SideRecord>& side,
-                                          absl::Time latest_wall) {
-  GenerationListing listing{
-      .file = place.PathOf(name), .generation = name.number, .good = name.good};
-  const auto describe = [&](const GenerationHeader& header, const TrialGeneration& id) {
-    listing.prefix = header.prefix;
-    listing.written = header.claim.wall.now;
-    listing.info = InfoNow(header, id, side, surroundings, base::kDefaultMaxClockSlow, latest_wall);
-  };
-  const auto content = ReadGenerationContent(listing.file, /*with_entries=*/true);
-  if (content.ok()) {
-    describe(content->header, IdOf(*content));
-    listing.records = content->records;
-    listing.bytes = content->bytes;
-    listing.crashes = CountCrashes(dead, *content, name.good);
-    if (CacheStem(content->header.prefix) != name.stem) {
-      listing.health = absl::FailedPreconditionError("its file name belongs to another prefix");
-    } else if (content->header.number != name.number) {
-      listing.health = absl::DataLossError("its file name has the wrong number");
-    }
-    return listing;
-  }
-  if (absl::IsNotFound(content.status())) return content.status();
-  listing.health = content.status();
-  if (const auto header = ReadGenerationHeader(listing.file); header.ok()) describe(*header, {});
-  return listing;
-}
-
 }  // namespace
 
 absl::StatusOr<std::unique_ptr<LastGood>> LastGood::Open(Options options) {
@@ -948,42 +591,8 @@ absl::StatusOr<std::unique_ptr<LastGood>> LastGood::Open(Options options) {
   const auto files = ListCacheFiles(options.dir, CacheStem(options.prefix));
   if (!files.ok()) return files.status();
   auto last_good = std::make_unique<LastGoodImpl>(std::move(options));
-  last_good->Begin();
+  last_good->CheckWritable().IgnoreError();  // Reserves the space for a record.
   return last_good;
-}
-
-absl::StatusOr<std::vector<GenerationListing>> ListGenerations(const std::string& dir,
-                                                               const Surroundings& surroundings) {
-  const auto files = ListCacheFiles(dir, "");
-  if (!files.ok()) return files.status();
-  std::map<std::string, std::vector<GenerationName>> by_stem;
-  for (const GenerationName& name : files->generations) by_stem[name.stem].push_back(name);
-  std::vector<GenerationListing> all;
-  for (const auto& [stem, names] : by_stem) {
-    const Place place{dir, stem};
-    const auto dead = ReadDeadTrials(dir, stem, /*tidy=*/false);
-    const auto side = ReadSide(dir, stem);
-    const absl::Time latest_wall = LatestWall(place, names, side);
-    for (const GenerationName& name : names) {
-      auto listing = Listing(place, name, surroundings, dead, side, latest_wall);
-      if (listing.ok()) all.push_back(*std::move(listing));  // else it was removed meanwhile
-    }
-  }
-  return all;
-}
-
-absl::StatusOr<Loaded> ReadGeneration(const std::string& file, const Surroundings& surroundings) {
-  auto content = ReadGenerationContent(file, /*with_entries=*/true);
-  if (!content.ok()) return content.status();
-  Loaded loaded;
-  loaded.info = InfoNow(content->header, IdOf(*content), std::nullopt, surroundings,
-                        base::kDefaultMaxClockSlow, content->header.claim.wall.now);
-  loaded.generation = content->header.number;
-  loaded.good = file.ends_with(".good");
-  loaded.entries = std::move(content->entries);
-  Journal journal(base::DirectoryOf(file), CacheStem(content->header.prefix));
-  if (absl::Status status = Replay(journal, content->digest, &loaded); !status.ok()) return status;
-  return loaded;
 }
 
 }  // namespace holdfast::internal

@@ -3,8 +3,8 @@
 //
 // A generation is one file with all records at one revision. Beside it a small side record holds
 // the newest claim for it, and each process's *trial*: what it has begun to serve and has not yet
-// proven good. If a process ends while something is on trial, the next start begins with the newest
-// generation without it and refuses to serve the suspects again (see Loaded::suspects). A LastGood
+// proven good. This class only stores them. client/mirror/quarantine.h decides what a crash means.
+// A LastGood
 // that is destroyed in an orderly way takes its trial back: that is no crash. exit() without it,
 // kill -9 and a power cut are.
 //
@@ -39,6 +39,7 @@
 #include "client/disk/journal.h"
 #include "client/disk/override_file.h"
 #include "client/disk/snapshot_summary.h"
+#include "client/disk/trial_file.h"
 #include "holdfast/entry.h"
 #include "holdfast/snapshot.h"
 #include "protocol/record_digest.h"
@@ -70,42 +71,6 @@ struct GenerationInfo {
   std::vector<SnapshotSummary> held_before = {};  // `ago`: as of now
 };
 
-// A change that was on trial when a process ended: not to be served again.
-struct Suspect {
-  std::string key;
-  protocol::RecordDigest content;  // of key and value; all zero: the key was deleted
-  friend bool operator==(const Suspect&, const Suspect&) = default;
-};
-
-// What was in probation: its changes, or the content of the whole set if there were too many.
-struct Blame {
-  std::vector<Suspect> changes = {};
-  std::optional<protocol::RecordDigest> set = {};
-};
-
-// After one crash, its changes are held back for this long.
-inline constexpr absl::Duration kFirstQuarantine = absl::Minutes(1);
-// Processes that were killed together are one accident. A repeat follows a whole quarantine.
-inline constexpr absl::Duration kRepeatAfter = absl::Seconds(55);
-// A proposed change is the more likely cause of a crash than the stored data. So such crashes are a
-// repeat only once they have happened in this many rollouts.
-inline constexpr size_t kRolloutsForRepeat = 3;
-
-struct Crash {
-  Blame blame;
-  // Of the process's record, by the wall clock. Zero if an older library wrote it.
-  absl::Duration age = {};
-  uint64_t id = 0;      // The same in all processes that find the record.
-  int64_t rollout = 0;  // The rollout whose proposed change the process also had, or 0.
-};
-
-// A proposed change that a mirror had when its process ended (Rollout G2).
-struct RolloutMark {
-  int64_t rollout = 0;  // 0: none
-  uint64_t mirror = 0;
-  friend bool operator==(const RolloutMark&, const RolloutMark&) = default;
-};
-
 // All records, in key order, given to `visit` until it returns false. It may be called twice.
 using RecordVisitor = absl::FunctionRef<bool(const EntryView&)>;
 using RecordScan = absl::FunctionRef<void(RecordVisitor visit)>;
@@ -114,14 +79,11 @@ struct Loaded {
   // The claim as Freshness 7 has it now: proven, estimated or unknown, of Source::kDisk. Its
   // revision may be later than info.revision: up to there no record of the prefix changed.
   GenerationInfo info;
-  uint64_t generation = 0;     // its number
-  std::vector<Entry> entries;  // by key
-  bool good = false;           // past its probation
-  // Processes that ended while this, or something in it, was on trial. Above 0 only if there is no
-  // generation without: it is this or nothing. `rejected` may prefer nothing.
-  int crashes = 0;
-  // The newest first. They blame nothing that is in `entries`.
-  std::vector<Crash> past_crashes;
+  uint64_t generation = 0;         // its number
+  std::vector<Entry> entries;      // by key
+  bool good = false;               // past its probation
+  protocol::RecordDigest digest;   // of the file's records
+  protocol::RecordDigest content;  // of their keys and values
   // What is wrong with the files that were passed over, for people.
   std::vector<std::string> passed_over;
   // The journal's changes are in `entries` and `info`, so no generation holds this set.
@@ -142,11 +104,8 @@ class LastGood {
     double max_clock_slow = base::kDefaultMaxClockSlow;
     Surroundings surroundings = Surroundings::OfThisMachine();
     DiskStep before_step = {};  // for tests: client/disk/disk_file.h
-    // Load takes the newest generation or none, whatever was on trial.
+    // Load takes the newest generation or none.
     bool newest_only = false;
-    // For so long after its record, one accident keeps a generation from being loaded. Unless this
-    // is infinite, a record is removed two hours after that.
-    absl::Duration accident_blames_for = absl::InfiniteDuration();
   };
 
   // Never fails for what lies in the directory. Not OK: it cannot be made or read at all; the
@@ -168,7 +127,6 @@ class LastGood {
   // counts as good only once MarkGood said so. OK and nothing written: another process has the
   // writer's part (see writes()). ResourceExhausted: the disk is full; others: it failed. Older
   // generations are then untouched.
-  absl::Status Write(const MirrorSnapshot& records, const GenerationInfo& info, bool on_trial);
   virtual absl::Status WriteRecords(RecordScan records, const GenerationInfo& info,
                                     bool on_trial) = 0;
   // True: this process has the writer's part, as of its last Write or NoteClaim.
@@ -190,10 +148,12 @@ class LastGood {
   // This process is about to validate the change of a rollout; an empty mark: it no longer has one.
   // Threads and cost: as NoteTrial.
   virtual absl::Status NoteRollout(const RolloutMark& mark) = 0;
-  // Of the processes that have crashed, the newest first.
-  virtual std::vector<RolloutMark> CrashedRollouts() const = 0;
-  // Removes the records of crashed processes that hold nothing but such a mark.
-  virtual void ForgetCrashedRollouts() = 0;
+  // The newest revision that this process knows of, for its next record. Threads: as NoteTrial.
+  virtual void NoteSeen(const Decision& seen) = 0;
+  // Returns the records of crashed processes, the newest first, and notes when they were found.
+  virtual std::vector<DeadTrial> Crashes() = 0;
+  // Returns an error if this process cannot create files in the directory.
+  virtual absl::Status CheckWritable() = 0;
   // This change is about to be served, and the next Load shall include it. If that fails, the
   // generations are removed, which needs no space.
   virtual absl::Status NoteChange(const JournalChange& change) = 0;
@@ -216,24 +176,5 @@ class LastGood {
   using Override = internal::Override;
   virtual absl::StatusOr<std::optional<Override>> PollOverride() = 0;
 };
-
-// For holdfastctl: what a directory holds, without locking or changing anything.
-struct GenerationListing {
-  std::string file;         // path
-  std::string prefix = {};  // "" if it cannot be read
-  uint64_t generation = 0;
-  GenerationInfo info = {};  // claim as of now
-  absl::Time written = absl::InfinitePast();
-  size_t records = 0;
-  size_t bytes = 0;          // of keys and values
-  bool good = false;         // past its probation
-  int crashes = 0;           // processes that ended while it was on trial
-  absl::Status health = {};  // not OK: damaged, and how; Unimplemented: of a later version
-};
-// By prefix, newest first.
-absl::StatusOr<std::vector<GenerationListing>> ListGenerations(const std::string& dir,
-                                                               const Surroundings& surroundings);
-// Reads one file whole, with the journal's changes.
-absl::StatusOr<Loaded> ReadGeneration(const std::string& file, const Surroundings& surroundings);
 
 }  // namespace holdfast::internal

@@ -18,7 +18,7 @@ constexpr int kExitLockTries = 100;
 
 struct ExitActions {
   std::mutex mutex;
-  std::map<const AtOrderlyExit*, std::pair<pid_t, std::function<void()>>> by_owner;
+  std::map<const AtOrderlyExit*, std::pair<pid_t, std::function<void(bool)>>> by_owner;
 };
 
 // Never destroyed, because it is used while the process exits.
@@ -27,14 +27,14 @@ ExitActions& AllExitActions() {
   return *actions;
 }
 
-std::vector<std::function<void()>> TakeExitActions() {
+std::vector<std::function<void(bool)>> TakeExitActions() {
   ExitActions& all = AllExitActions();
   // In a forked child, the lock may be held by a thread that does not exist there.
   for (int tries = 0; !all.mutex.try_lock(); absl::SleepFor(absl::Milliseconds(1))) {
     if (++tries == kExitLockTries) return {};
   }
   const std::lock_guard lock(all.mutex, std::adopt_lock);
-  std::vector<std::function<void()>> own;
+  std::vector<std::function<void(bool)>> own;
   for (auto& [owner, entry] : all.by_owner) {
     auto& [process, action] = entry;
     if (process == getpid() && action != nullptr) own.push_back(std::exchange(action, nullptr));
@@ -43,12 +43,13 @@ std::vector<std::function<void()>> TakeExitActions() {
 }
 
 void OnExit(int code, void* /*argument*/) {
-  if (code == 0) PrepareOrderlyExit();
+  if (code == 0) return PrepareOrderlyExit();
+  for (const auto& action : TakeExitActions()) action(/*is_orderly=*/false);
 }
 
 }  // namespace
 
-AtOrderlyExit::AtOrderlyExit(std::function<void()> action) {
+AtOrderlyExit::AtOrderlyExit(std::function<void(bool)> action) {
   [[maybe_unused]] static const int registered = on_exit(OnExit, nullptr);
   const std::lock_guard lock(AllExitActions().mutex);
   AllExitActions().by_owner[this] = {getpid(), std::move(action)};
@@ -62,7 +63,7 @@ AtOrderlyExit::~AtOrderlyExit() {
 void PrepareOrderlyExit() {
   // The files are removed first, because a signal may end the process while an action blocks.
   RemovedAtTermination::RemoveAll();
-  for (const std::function<void()>& action : TakeExitActions()) action();
+  for (const std::function<void(bool)>& action : TakeExitActions()) action(/*is_orderly=*/true);
 }
 
 }  // namespace holdfast::internal

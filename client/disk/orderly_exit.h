@@ -10,11 +10,11 @@
 
 namespace holdfast::internal {
 
-// While this object exists, an orderly exit of the process calls `action`, which must not block for
+// While this object exists, an exit of the process calls `action`, which must not block for
 // long. A forked child does not call it. The class is thread-safe.
 class AtOrderlyExit {
  public:
-  explicit AtOrderlyExit(std::function<void()> action);
+  explicit AtOrderlyExit(std::function<void(bool is_orderly)> action);
   ~AtOrderlyExit();
   AtOrderlyExit(const AtOrderlyExit&) = delete;
   AtOrderlyExit& operator=(const AtOrderlyExit&) = delete;

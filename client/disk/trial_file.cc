@@ -26,7 +26,8 @@ constexpr size_t kSlotBytes = kTrialBytesMax + kSlotHeadBytes;
 constexpr size_t kReservedBytes = 4096;
 constexpr int kCreateTries = 3;
 
-std::string EncodeTrial(const Trial& trial, absl::Time now) {
+std::string EncodeTrial(const Trial& trial, const Decision& seen, absl::Time now,
+                        std::optional<absl::Time> found_at = {}) {
   ByteEncoder out;
   out.U8(kTrialFormat);
   out.U32(static_cast<uint32_t>(trial.changes.size()));
@@ -45,11 +46,14 @@ std::string EncodeTrial(const Trial& trial, absl::Time now) {
   out.U64(trial.rollout.mirror);
   out.U64(static_cast<uint64_t>(absl::ToUnixMillis(now)));
   out.U64(trial.decision);
+  out.U64(seen.incarnation);
+  out.U64(seen.revision);
+  if (found_at.has_value()) out.U64(static_cast<uint64_t>(absl::ToUnixMillis(*found_at)));
   return out.Take();
 }
 
 // nullopt: of a later version.
-std::optional<Trial> DecodeTrial(std::string_view bytes, std::optional<absl::Time>* noted_at) {
+std::optional<Trial> DecodeTrial(std::string_view bytes, DeadTrial* dead) {
   ByteDecoder in(bytes);
   Trial trial;
   if (in.U8() != kTrialFormat) return std::nullopt;
@@ -68,8 +72,10 @@ std::optional<Trial> DecodeTrial(std::string_view bytes, std::optional<absl::Tim
   generation.digest = in.Digest();
   if (has_generation) trial.generation = generation;
   if (!in.at_end()) trial.rollout = {.rollout = in.I64(), .mirror = in.U64()};
-  if (!in.at_end()) *noted_at = absl::FromUnixMillis(in.I64());
+  if (!in.at_end()) dead->noted_at = absl::FromUnixMillis(in.I64());
   if (!in.at_end()) trial.decision = in.U64();
+  if (!in.at_end()) dead->seen = {.incarnation = in.U64(), .revision = in.U64()};
+  if (!in.at_end()) dead->found_at = absl::FromUnixMillis(in.I64());
   return in.ok() ? trial : Trial{};
 }
 
@@ -128,11 +134,24 @@ TrialFile::~TrialFile() {
   if (OfThisProcess()) unlink(path_.c_str());
 }
 
-absl::Status TrialFile::Note(const Trial& trial, absl::Time now) {
+absl::Status TrialFile::Note(const Trial& trial, const Decision& seen, absl::Time now) {
   absl::Status status =
-      WriteSlot(fd_.get(), path_, kSlotBytes, sequence_ + 1, EncodeTrial(trial, now));
+      WriteSlot(fd_.get(), path_, kSlotBytes, sequence_ + 1, EncodeTrial(trial, seen, now));
   if (status.ok()) ++sequence_;
   return status;
+}
+
+void NoteFound(const DeadTrial& dead) {
+  const auto fd = OpenFile(dead.path, O_RDWR | O_NOFOLLOW | O_NONBLOCK);
+  const auto record = fd.ok() ? ReadSlots(fd->get(), kSlotBytes) : std::nullopt;
+  if (!record.has_value() || !dead.found_at.has_value()) return;
+  const std::string bytes =
+      EncodeTrial(dead.trial, dead.seen, dead.noted_at.value_or(*dead.found_at), dead.found_at);
+  WriteSlot(fd->get(), dead.path, kSlotBytes, record->sequence + 1, bytes).IgnoreError();
+}
+
+void RemoveDeadTrials(const std::vector<std::string>& paths) {
+  for (const std::string& path : paths) unlink(path.c_str());
 }
 
 std::vector<DeadTrial> ReadDeadTrials(const std::string& dir, std::string_view stem, bool tidy) {
@@ -148,7 +167,7 @@ std::vector<DeadTrial> ReadDeadTrials(const std::string& dir, std::string_view s
     if (fstat(fd->get(), &info) != 0) continue;
     dead.modified_ns = int64_t{info.st_mtim.tv_sec} * 1'000'000'000 + info.st_mtim.tv_nsec;
     if (const auto record = ReadSlots(fd->get(), kSlotBytes)) {
-      auto trial = DecodeTrial(record->bytes, &dead.noted_at);
+      auto trial = DecodeTrial(record->bytes, &dead);
       if (!trial.has_value()) continue;
       dead.trial = *std::move(trial);
     }

@@ -22,8 +22,9 @@
 
 #include "absl/status/status.h"
 #include "absl/status/statusor.h"
+#include "absl/time/time.h"
+#include "client/disk/decision_file.h"
 #include "client/disk/disk_file.h"
-#include "client/disk/last_good.h"
 #include "client/disk/termination.h"
 #include "protocol/record_digest.h"
 
@@ -33,6 +34,23 @@ namespace holdfast::internal {
 inline constexpr size_t kTrialBytesMax = size_t{1} << 20;
 // Records of dead processes that are kept. The oldest go first, but one of each accident stays.
 inline constexpr size_t kDeadTrialsMax = 16;
+
+// Processes that were killed together are one accident. A repeat follows a whole quarantine.
+inline constexpr absl::Duration kRepeatAfter = absl::Seconds(55);
+
+// A change that was on trial when a process ended: not to be served again.
+struct Suspect {
+  std::string key;
+  protocol::RecordDigest content;  // of key and value; all zero: the key was deleted
+  friend bool operator==(const Suspect&, const Suspect&) = default;
+};
+
+// A proposed change that a mirror had when its process ended (Rollout G2).
+struct RolloutMark {
+  int64_t rollout = 0;  // 0: none
+  uint64_t mirror = 0;
+  friend bool operator==(const RolloutMark&, const RolloutMark&) = default;
+};
 
 struct TrialGeneration {
   uint64_t number = 0;
@@ -47,7 +65,8 @@ struct Trial {
   RolloutMark rollout = {};
   // The revision of a decision among the changes, on which no process has crashed yet, or 0.
   uint64_t decision = 0;
-  bool empty() const { return changes.empty() && !set && !generation && rollout.rollout == 0; }
+  bool BlamesData() const { return !changes.empty() || set || generation; }
+  bool empty() const { return !BlamesData() && rollout.rollout == 0; }
   friend bool operator==(const Trial&, const Trial&) = default;
 };
 
@@ -60,7 +79,7 @@ class TrialFile {
   TrialFile& operator=(const TrialFile&) = delete;
 
   // A few microseconds: a write to the kernel's cache. InvalidArgument: larger than kTrialBytesMax.
-  absl::Status Note(const Trial& trial, absl::Time now);
+  absl::Status Note(const Trial& trial, const Decision& seen, absl::Time now);
   // False in a child that fork() made: it needs one of its own.
   bool OfThisProcess() const { return getpid() == owner_; }
 
@@ -79,10 +98,15 @@ struct DeadTrial {
   int64_t modified_ns = 0;
   Trial trial = {};                         // not empty
   std::optional<absl::Time> noted_at = {};  // Absent in the files of older libraries.
+  Decision seen = {};  // The newest revision that the process knew of at that time.
+  std::optional<absl::Time> found_at = {};  // When a successor first read the record.
 };
 
 // Of processes that ended, newest first, at most kDeadTrialsMax. `tidy`: files that say nothing (or
 // are too many) are removed.
 std::vector<DeadTrial> ReadDeadTrials(const std::string& dir, std::string_view stem, bool tidy);
+// Stores `dead.found_at` in the record, if possible.
+void NoteFound(const DeadTrial& dead);
+void RemoveDeadTrials(const std::vector<std::string>& paths);
 
 }  // namespace holdfast::internal

@@ -13,8 +13,10 @@ void ApprovalTracker::OnLoaded(uint64_t revision) {
 }
 
 void ApprovalTracker::OnEvent(const Version& head, uint64_t revision, std::string_view key,
-                              std::optional<size_t> bytes) {
-  log_.push_back({revision, head.build, std::string(key), bytes, BytesOf(head.records.Find(key))});
+                              std::optional<size_t> bytes, bool is_temporary) {
+  const std::optional<EntryView> built = head.records.Find(key);
+  log_.push_back({revision, head.build, std::string(key), bytes, BytesOf(built), is_temporary,
+                  IsTemporary(built)});
   log_bytes_ += sizeof(Change) + key.size();
 }
 

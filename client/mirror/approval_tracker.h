@@ -53,6 +53,17 @@ class ApprovalTracker {
     auto operator<=>(const Approval&) const = default;  // NOLINT(modernize-use-nullptr)
   };
 
+  struct Change {
+    uint64_t revision = 0;
+    uint64_t build = 0;  // The build number of the head that the event followed.
+    std::string key;
+    std::optional<size_t> bytes;
+    std::optional<size_t> bytes_in_build;
+    // Whether the key has a lease or an expiry, after the event and in that build.
+    bool is_temporary = false;
+    bool is_temporary_in_build = false;
+  };
+
   explicit ApprovalTracker(size_t log_bytes_max = kChangeLogBytesMax)
       : log_bytes_max_(log_bytes_max) {}
 
@@ -61,7 +72,7 @@ class ApprovalTracker {
   // Logs an event that follows `head`, the version that was built last. `bytes` is the size of the
   // key, value and metadata after the event, or nullopt for a deletion.
   void OnEvent(const Version& head, uint64_t revision, std::string_view key,
-               std::optional<size_t> bytes);
+               std::optional<size_t> bytes, bool is_temporary = false);
   // Reports that the served data includes everything up to `revision` of the head's history.
   void OnServed(uint64_t revision);
 
@@ -75,18 +86,19 @@ class ApprovalTracker {
   // Returns the newest approved change of each key, as of the last Resolve. It holds at most the
   // served keys and the keys that existed at the time of an approval.
   const ApprovedChanges& approved() const { return approved_; }
+  bool IsApproved(std::string_view key, uint64_t revision) const {
+    const auto found = approved_.find(key);
+    return found != approved_.end() && revision <= found->second.revision;
+  }
   // Returns the size of the log, which may exceed `log_bytes_max` until the next Resolve.
   size_t log_bytes() const { return log_bytes_; }
+  const std::deque<Change>& log() const { return log_; }
+  uint64_t log_from() const { return log_from_; }
+  uint64_t newest_approval() const {
+    return approvals_.empty() ? 0 : approvals_.rbegin()->first.last;
+  }
 
  private:
-  struct Change {
-    uint64_t revision = 0;
-    uint64_t build = 0;  // The build number of the head that the event followed.
-    std::string key;
-    std::optional<size_t> bytes;
-    std::optional<size_t> bytes_in_build;
-  };
-
   void ApproveLogged(const std::string& prefix, uint64_t first, uint64_t last);
   void ApproveGap(const std::vector<const Approval*>& approvals, const MirrorSnapshot& served,
                   const MirrorSnapshot& head);

@@ -35,6 +35,10 @@ inline std::optional<size_t> BytesOf(const std::optional<EntryView>& entry) {
   return entry->key.size() + entry->value.size() + entry->metadata.size();
 }
 
+inline bool IsTemporary(const std::optional<EntryView>& entry) {
+  return entry.has_value() && (entry->lease != 0 || entry->expires != 0);
+}
+
 // Returns the number of keys that `snapshot` has once `approved` is applied to it.
 inline size_t CountKeysWith(const MirrorSnapshot& snapshot, const ApprovedChanges& approved) {
   size_t keys = snapshot.size();

@@ -1,7 +1,9 @@
 #include "client/mirror/guards.h"
 
 #include <algorithm>
+#include <cmath>
 #include <cstdint>
+#include <map>
 
 #include <fmt/format.h>
 
@@ -30,7 +32,7 @@ size_t KeysGone(const MirrorSnapshot& before, const MirrorSnapshot& after,
                      [&](std::string_view key, const EntryView* was, const EntryView* is) {
                        if (excused.contains(key)) return;
                        if (was == nullptr) return;
-                       if ((was->lease != 0 || was->expires != 0) && !count_leased) return;
+                       if (IsTemporary(*was) && !count_leased) return;
                        if (is == nullptr && !ignored.contains(key)) ++gone;
                      });
   for (const auto& [key, change] : excused) {
@@ -39,7 +41,100 @@ size_t KeysGone(const MirrorSnapshot& before, const MirrorSnapshot& after,
   return gone;
 }
 
+bool GrowsTooMuch(const Policy& policy, size_t before, size_t after) {
+  return before > 0 && after > Policy::kGrowthGuardFloor &&
+         static_cast<double>(after) > policy.hold_if_grows() * static_cast<double>(before);
+}
+
+bool DeletesTooMuch(const Policy& policy, double keys, double deleted) {
+  return policy.always_guards_deletes() && keys >= Policy::kDeleteGuardFloor &&
+         deleted > policy.hold_if_deletes() * keys;
+}
+
+struct PrefixTotals {
+  size_t keys = 0;
+  size_t bytes = 0;
+
+  void Replace(std::optional<size_t> before, std::optional<size_t> after) {
+    keys = keys + (after ? 1 : 0) - (before ? 1 : 0);
+    bytes = bytes + after.value_or(0) - before.value_or(0);
+  }
+};
+
 }  // namespace
+
+uint64_t FirstHeldRevision(const Policy& policy, const Version& served, const Version& head,
+                           const SnapshotHistory::Keys& ignored, size_t baseline,
+                           const ApprovalTracker& events) {
+  using State = std::pair<std::optional<size_t>, bool>;  // A key's size, and if it is temporary.
+  std::map<std::string_view, State> current;
+  std::vector<const ApprovalTracker::Change*> changes;
+  PrefixTotals now = {head.records.size(), BytesWithout(head.records, ignored)};
+  for (const ApprovalTracker::Change& one : events.log()) {
+    if (one.revision <= served.revision || ignored.contains(one.key)) continue;
+    changes.push_back(&one);
+    if (current.try_emplace(one.key, one.bytes_in_build, one.is_temporary_in_build).second)
+      now.Replace(BytesOf(head.records.Find(one.key)), one.bytes_in_build);
+  }
+  PrefixTotals passed = now;
+  std::map<std::string_view, State> waiting;  // The states in `passed` of the keys changed since.
+  std::set<std::string_view> deleted;
+  size_t largest = now.bytes;
+  uint64_t held_from = 0;
+  for (size_t i = 0; i < changes.size(); ++i) {
+    const ApprovalTracker::Change& one = *changes[i];
+    const State before = std::exchange(current[one.key], {one.bytes, one.is_temporary});
+    now.Replace(before.first, one.bytes);
+    const auto [passed_bytes, was_temporary] = waiting.try_emplace(one.key, before).first->second;
+    deleted.erase(one.key);
+    if (events.IsApproved(one.key, one.revision)) {
+      passed.Replace(passed_bytes, one.bytes);
+      waiting.erase(one.key);
+    } else if (passed_bytes && !one.bytes && !was_temporary) {
+      deleted.insert(one.key);
+    }
+    if (i + 1 < changes.size() && changes[i + 1]->revision == one.revision) continue;
+    if ((now.bytes > largest &&
+         GrowsTooMuch(policy, std::max(passed.bytes, baseline), now.bytes)) ||
+        DeletesTooMuch(policy, static_cast<double>(passed.keys),
+                       static_cast<double>(deleted.size())) ||
+        (now.keys == 0 && !deleted.empty())) {
+      if (held_from == 0) held_from = one.revision;
+      continue;
+    }
+    passed = now;
+    largest = std::max(largest, now.bytes);
+    waiting.clear();
+    deleted.clear();
+    held_from = 0;
+  }
+  return held_from;
+}
+
+bool GapHasLargeChange(const Policy& policy, const Version& served, const Version& head,
+                       const SnapshotHistory::Keys& ignored, size_t baseline,
+                       const ApprovalTracker& events) {
+  // The growth by a revision is known for the keys that were written only once.
+  std::map<uint64_t, PrefixTotals> growth;
+  const auto add = [&](std::string_view key, const EntryView* was, const EntryView* is) {
+    if (is == nullptr || ignored.contains(key) || events.IsApproved(key, is->mod_revision)) return;
+    if (is->mod_revision <= events.log_from() && is->version <= (was ? was->version : 0) + 1)
+      growth[is->mod_revision].Replace(was ? BytesOf(*was) : std::nullopt, BytesOf(*is));
+  };
+  VersionStore::Diff(served.records, head.records, SIZE_MAX, add);
+  const size_t bytes = BytesWithout(head.records, ignored);
+  baseline = std::max(baseline, BytesWithout(served.records, ignored));
+  for (const auto& [revision, added] : growth) {
+    if (GrowsTooMuch(policy, std::max(baseline, bytes - added.bytes), bytes)) return true;
+  }
+  // Deletions leave no trace. Assume that each revision but the last has deleted all that it may.
+  const auto keys = static_cast<double>(served.records.size());
+  const auto gone = static_cast<double>(
+      KeysGone(served.records, head.records, ignored, events.approved(), false));
+  const double left =
+      keys * std::pow(1 - policy.hold_if_deletes(), head.revision - served.revision - 1);
+  return DeletesTooMuch(policy, left, gone - (keys - left));
+}
 
 double DeletedShareMax(const Policy& policy) {
   return (policy.hold_if_deletes() < 1 ? policy : Policy::FailStatic()).hold_if_deletes();
@@ -61,8 +156,7 @@ absl::Status CheckChange(const Policy& policy, const MirrorSnapshot& before,
   const size_t bytes_before = BytesWithout(before, ignored, excused);
   const size_t bytes_after = BytesWithout(after, ignored);
   const size_t measure = std::max({bytes_served, bytes_before, held.GrowthBaseline(now)});
-  if (bytes_after > Policy::kGrowthGuardFloor &&
-      static_cast<double>(bytes_after) > policy.hold_if_grows() * static_cast<double>(measure)) {
+  if (GrowsTooMuch(policy, measure, bytes_after)) {
     return absl::FailedPreconditionError(
         fmt::format("it grows the data from {} to {} bytes (limit {} times)", bytes_before,
                     bytes_after, policy.hold_if_grows()));

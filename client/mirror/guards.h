@@ -8,7 +8,7 @@
 
 #include "absl/status/status.h"
 #include "absl/time/time.h"
-#include "client/mirror/approved_changes.h"
+#include "client/mirror/approval_tracker.h"
 #include "client/mirror/snapshot_history.h"
 #include "holdfast/policy.h"
 #include "holdfast/snapshot.h"
@@ -27,6 +27,20 @@ absl::Status CheckChange(const Policy& policy, const MirrorSnapshot& before,
                          const SnapshotHistory& held, absl::Duration now,
                          const ApprovedChanges& excused = {}, bool other_history = false,
                          bool store_is_empty = false);
+// These judge the single changes of an update of one history, whose sum CheckChange has rejected.
+// `baseline` is SnapshotHistory::GrowthBaseline.
+//
+// Returns the revision from which a mirror that received the logged events one at a time would be
+// holding them back, or 0.
+uint64_t FirstHeldRevision(const Policy& policy, const Version& served, const Version& head,
+                           const SnapshotHistory::Keys& ignored, size_t baseline,
+                           const ApprovalTracker& events);
+// Returns true if the records show that one of the unknown changes before the logged events has
+// exceeded a limit.
+bool GapHasLargeChange(const Policy& policy, const Version& served, const Version& head,
+                       const SnapshotHistory::Keys& ignored, size_t baseline,
+                       const ApprovalTracker& events);
+
 // Policy::HoldIfDeletes cannot turn off the guard against a replaced store, which has this limit.
 double DeletedShareMax(const Policy& policy);
 

@@ -77,7 +77,7 @@ class LiveKeys {
   // Returns true if a slot was added after the last ToParse.
   bool AddedSinceToParse() const { return slots_.size() != slots_to_parse_; }
 
-  // Adds a slot. Returns false if its value was parsed from data that is no longer served, and it
+  // Adds a slot. Returns false if its value was parsed from a record that has been replaced, and it
   // has no default to use instead. `validating` says that a validation is running. Unless it is
   // true, the slots that nobody else holds are removed.
   bool Add(const std::shared_ptr<LiveSlot>& live, const MirrorSnapshot& served, bool validating);

@@ -100,11 +100,18 @@ void MirrorSet::WatchForTermination() {
 
 // The wait is limited, because the scheduler's thread may be blocked in a callback, or may be the
 // thread that exits.
-void MirrorSet::LeaveAtExit() {
+void MirrorSet::LeaveAtExit(bool is_orderly) {
   const auto heard = std::make_shared<std::promise<void>>();
   const std::future<void> farewell_done = heard->get_future();
-  const auto leave = [self = shared_from_this(), heard] {
-    self->SayFarewell([heard] { heard->set_value(); });
+  const auto leave = [self = shared_from_this(), heard, is_orderly] {
+    if (self->closed_) return heard->set_value();
+    self->left_rollouts_ |= !is_orderly;
+    // The wait ends in a later task, when the cache has been written.
+    const auto end_wait = [heard] { heard->set_value(); };
+    self->SayFarewell([scheduler = self->scheduler_, end_wait] { scheduler->Post(end_wait); });
+    self->UpdateLogs();
+    for (Feed& feed : self->feeds_) feed.mirror->WriteSoon();
+    self->disk_->Flush();
   };
   if (scheduler_->OnThread()) {
     leave();

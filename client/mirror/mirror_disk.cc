@@ -24,12 +24,21 @@ void MirrorImpl::AttachDisk(DiskKeeper* keeper) {
 }
 
 void MirrorImpl::TellDiskProblem(const absl::Status& status) {
-  if (!status.ok() && options_.observer != nullptr)
-    options_.observer->OnDiskProblem(prefix(), status);
+  if (status.ok()) return;
+  if (!disk_failing_) disk_notice_ = base::Message(status);
+  if (options_.observer != nullptr) options_.observer->OnDiskProblem(prefix(), status);
+}
+
+void MirrorImpl::SetDiskFailure(const absl::Status& status) {
+  disk_failure_ = status;
+  disk_failing_ = !status.ok();
+  TellDiskProblem(status);
 }
 
 void MirrorImpl::Run(const effect::RecordProbation& record) {
-  if (files_ != nullptr) TellDiskProblem(files_->NoteTrial(record.trial.changes, record.trial.set));
+  if (files_ == nullptr) return;
+  files_->NoteSeen(record.seen);
+  TellDiskProblem(files_->NoteTrial(record.trial.changes, record.trial.set));
 }
 
 void MirrorImpl::Run(const effect::RecordDecision& record) {
@@ -38,11 +47,6 @@ void MirrorImpl::Run(const effect::RecordDecision& record) {
 
 void MirrorImpl::RecordRollout(const RolloutMark& mark) {
   if (files_ != nullptr) TellDiskProblem(files_->NoteRollout(mark));
-}
-
-void MirrorImpl::ForgetCrashedRollouts() {
-  if (!follows_crashed_trial_ || files_ == nullptr) return;
-  if (!std::exchange(forgot_crashed_rollouts_, true)) files_->ForgetCrashedRollouts();
 }
 
 void MirrorImpl::TakeOverrideOfAgent(const v1::LoadHead::Override& told) {
@@ -58,9 +62,8 @@ void MirrorImpl::Run(const effect::AppendToJournal& append) {
   // A restart must not begin with a copy that lacks this change. NoteChange has removed it, and
   // this removes one that is being written.
   keeper_->RemoveAll(slot_);
-  disk_failing_ = true;
   if (append.change.rejected_revision != 0) core_.OnWithdrawalUnrecorded();
-  TellDiskProblem(absl::Status(
+  SetDiskFailure(absl::Status(
       status.code(), fmt::format("{}; the outdated disk cache is removed", base::Message(status))));
 }
 
@@ -94,10 +97,10 @@ void MirrorImpl::WriteSoon() {
 
 void MirrorImpl::OnWritten(uint64_t build, uint64_t revision, const absl::Status& status) {
   if (absl::IsAlreadyExists(status)) return;  // Another process writes, and Tick tries again.
-  disk_failing_ = !status.ok();
+  SetDiskFailure(status);
   Step([&] { status.ok() ? core_.OnWritten(build, revision) : core_.OnWriteFailed(); });
-  if (!status.ok()) return TellDiskProblem(status);
-  if (options_.observer != nullptr) options_.observer->OnLastGoodWritten(prefix(), revision);
+  if (status.ok() && options_.observer != nullptr)
+    options_.observer->OnLastGoodWritten(prefix(), revision);
 }
 
 void MirrorImpl::Close() {

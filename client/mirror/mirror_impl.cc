@@ -46,6 +46,18 @@ void MirrorImpl::Step(absl::FunctionRef<void()> event) {
   } while (core_.has_effects());
   is_stepping_ = false;
   WriteCacheFile();
+  if (!has_started_ && core_.HasStarted()) {
+    has_started_ = true;
+    WakeWaiters();
+  }
+}
+
+bool MirrorImpl::RunAndWait(absl::FunctionRef<void()> task) {
+  if (options_.scheduler->OnThread()) return task(), true;
+  const auto done = std::make_shared<absl::Notification>();
+  if (!options_.scheduler->Post([task, done] { task(), done->Notify(); })) return false;
+  done->WaitForNotification();
+  return true;
 }
 
 void MirrorImpl::PostStep(absl::AnyInvocable<void(MirrorCore&)> event) {
@@ -175,6 +187,11 @@ void MirrorImpl::Opened() {
   Step([this] { core_.NoteOpened(); });
 }
 
+void MirrorImpl::NoteCaughtUp() {
+  has_started_ = false;
+  Step([this] { core_.NoteCaughtUp(); });
+}
+
 void MirrorImpl::TakeSnapshot(const v1::LoadHead& head, std::vector<v1::LoadResponse> parts) {
   if (options_.tap != nullptr) options_.tap->OnLoaded(head);
   Step([&] { core_.OnSnapshot(head, std::move(parts)); });
@@ -292,14 +309,12 @@ void MirrorImpl::EndGrace() {
 
 void MirrorImpl::Adopt(Guard guard) {
   if (IsInForkedChild()) return;
-  const auto done = std::make_shared<absl::Notification>();
-  const bool posted =
-      options_.scheduler->Post([self = shared_from_this(), guard = std::move(guard), done] {
-        self->adopted_ = true;
-        self->Step([&] { self->core_.Adopt(guard); });
-        done->Notify();
-      });
-  if (posted && !options_.scheduler->OnThread()) done->WaitForNotification();
+  RunAndWait([&] {
+    adopted_ = true;
+    Step([&] { core_.Adopt(std::move(guard)); });
+    if (has_started_ && core_.rejection().is_active()) NoteCaughtUp();  // It may be approved.
+  });
+  if (!options_.scheduler->OnThread() && rejection_cause()) WaitStarted(policy().cluster_wait());
 }
 
 }  // namespace holdfast::internal

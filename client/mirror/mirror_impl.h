@@ -25,6 +25,12 @@
 
 namespace holdfast::internal {
 
+// Loads the newest cache file that passes `check` and is not in quarantine. If there is none, it
+// takes one with the fewest crashes, so that a service that crashes on one file tries the next.
+absl::StatusOr<Loaded> LoadBestCacheFile(LastGood& files,
+                                         absl::FunctionRef<int(const Loaded&)> crashes_on,
+                                         const LastGood::Rejected& check);
+
 class MirrorImpl : public MirrorReader, public std::enable_shared_from_this<MirrorImpl> {
  public:
   explicit MirrorImpl(Options options);
@@ -32,13 +38,14 @@ class MirrorImpl : public MirrorReader, public std::enable_shared_from_this<Mirr
 
   // The start, before the scheduler knows of the mirror.
 
-  // Serves the copy on disk, if there is one, with the override. An error describes what is wrong
-  // with the files.
-  absl::Status LoadFromDisk(std::unique_ptr<LastGood> files);
+  // Serves the copy on disk, if there is one, with the override. It reports any problem.
+  void LoadFromDisk(const LastGood::Options& options);
   // Call it after LoadFromDisk. Without a copy from there, it starts from the data of the retired
   // mirror. If that is only newer, Begin takes it as an update, so that a quarantine holds.
   void Succeed(const MirrorImpl& predecessor);
-  void NoteDiskFailure() { disk_failing_ = true; }
+  // The reason for disk_failing(), and the last problem that has left the disk cache usable.
+  const absl::Status& disk_failure() const { return disk_failure_; }
+  const std::string& disk_notice() const { return disk_notice_; }
   LastGood* files() const { return files_.get(); }
   // Call it after LoadFromDisk.
   void AttachDisk(DiskKeeper* keeper);
@@ -87,6 +94,7 @@ class MirrorImpl : public MirrorReader, public std::enable_shared_from_this<Mirr
 
   void Begin();
   void Opened();
+  void NoteCaughtUp();
   void TakeOverrideOfAgent(const v1::LoadHead::Override& told);
   void TakeSnapshot(const v1::LoadHead& head, std::vector<v1::LoadResponse> parts);
   void TakeUnchanged(const v1::LoadHead& head);
@@ -109,7 +117,7 @@ class MirrorImpl : public MirrorReader, public std::enable_shared_from_this<Mirr
   void NoteNews() { has_news_ = true; }
 
   // No rollout is in progress, so nobody needs to hear of crashes during earlier ones.
-  void ForgetCrashedRollouts();
+  void ForgetCrashedRollouts() { RemoveDeadTrials(std::exchange(rollout_records_, {})); }
   // Hands the served records to the disk's thread, unless it has them.
   void WriteSoon();
   // The last write. Call ReleaseDisk when the disk's thread has finished it.
@@ -123,6 +131,8 @@ class MirrorImpl : public MirrorReader, public std::enable_shared_from_this<Mirr
   // effects of that one follow those that are waiting.
   void Step(absl::FunctionRef<void()> event);
   void PostStep(absl::AnyInvocable<void(MirrorCore&)> event);
+  // Runs `task` on the scheduler's thread, and waits. Returns false if that thread has stopped.
+  bool RunAndWait(absl::FunctionRef<void()> task);
   void ShowCounts();
   void NoteUse();
 
@@ -138,7 +148,11 @@ class MirrorImpl : public MirrorReader, public std::enable_shared_from_this<Mirr
   void Run(const effect::RequestBookmarks& hurry) { RequestBookmarks(hurry.revision); }
   void Publish(const MirrorSnapshot& records, VersionInfo info);
   void CatchUpLiveValues();
+  std::shared_ptr<LiveSlot> MakeSlot(const Entry& entry, const ParseAny& parse,
+                                     AnyValue value) const;
   bool Register(const std::shared_ptr<LiveSlot>& live);
+  // Returns a registered slot, or null. It may also make the mirror serve other data.
+  std::shared_ptr<LiveSlot> TryAlternative(std::string_view key, const ParseAny& parse);
 
   // The disk: mirror_disk.cc.
   void Run(const effect::RecordProbation& record);
@@ -147,11 +161,13 @@ class MirrorImpl : public MirrorReader, public std::enable_shared_from_this<Mirr
   void Run(effect::RecordFreshnessProof& record);
   void Run(const effect::MarkCacheGood& good);
   void Run(const effect::ForgetCrashes&);
+  static void Run(const effect::RemoveCrashRecords& records) { RemoveDeadTrials(records.paths); }
   void Run(const effect::RemoveCache&);
   void RecordRollout(const RolloutMark& mark);
   void WriteCacheFile();
   void OnWritten(uint64_t build, uint64_t revision, const absl::Status& status);
   void TellDiskProblem(const absl::Status& status);
+  void SetDiskFailure(const absl::Status& status);
 
   // The start: mirror_start.cc.
   void ReadOverrides();
@@ -172,10 +188,12 @@ class MirrorImpl : public MirrorReader, public std::enable_shared_from_this<Mirr
   std::unique_ptr<LastGood> files_;  // Null if there is no disk cache.
   DiskKeeper* keeper_ = nullptr;     // Also null after Close.
   size_t slot_ = 0;
-  std::optional<Export> inherited_;      // From Succeed until Begin.
-  std::function<Claim()> estimate_age_;  // Of the loaded copy. May be null.
-  bool follows_crashed_trial_ = false;   // Constant after the start.
-  bool forgot_crashed_rollouts_ = false;
+  std::optional<Export> inherited_;           // From Succeed until Begin.
+  std::function<Claim()> estimate_age_;       // Of the loaded copy. May be null.
+  bool follows_crashed_trial_ = false;        // Constant after the start.
+  std::vector<std::string> rollout_records_;  // Of crashes that blame only a proposed change.
+  absl::Status disk_failure_;
+  std::string disk_notice_;
 };
 
 }  // namespace holdfast::internal

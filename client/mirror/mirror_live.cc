@@ -5,7 +5,6 @@
 
 #include <fmt/format.h>
 
-#include "absl/synchronization/notification.h"
 #include "base/strings.h"
 #include "client/mirror/mirror_impl.h"
 
@@ -86,40 +85,65 @@ absl::StatusOr<std::shared_ptr<LiveCore>> MirrorImpl::OpenLive(std::string_view 
       if (found != nullptr) entry = found->ToEntry();
     });
     if (!read.ok()) return read.status();
-    if (!entry.has_value()) {
-      return absl::NotFoundError(base::ToAbsl(fmt::format(
-          "\"{}\" does not exist, as of revision {}", base::Printable(key), read->revision())));
-    }
     // Parses on the caller's thread, so that a slow parser does not delay the mirror's updates.
-    absl::StatusOr<AnyValue> value = parse(entry->value);
+    absl::StatusOr<AnyValue> value =
+        entry.has_value() ? parse(entry->value) : absl::NotFoundError("");
     if (!value.ok()) {
+      if (auto live = TryAlternative(key, parse))
+        return std::make_shared<LiveImpl>(shared_from_this(), std::move(live));
+      const char* const source = read->source() == Source::kDisk ? " (in the disk cache)" : "";
       return absl::Status(
           value.status().code(),
-          base::ToAbsl(fmt::format("{}: {}", base::Printable(key), base::Message(value.status()))));
+          entry.has_value()
+              ? fmt::format("{}{}: {}", base::Printable(key), source, base::Message(value.status()))
+              : fmt::format("\"{}\" does not exist, as of revision {}{}", base::Printable(key),
+                            read->revision(), source));
     }
-    auto live = std::make_shared<LiveSlot>(key, parse, *std::move(value),
-                                           protocol::DigestOfContent(entry->key, entry->value));
-    if (const std::optional<EntryView> fallback = defaults_.Find(key)) {
-      absl::StatusOr<AnyValue> parsed = parse(fallback->value);
-      if (parsed.ok()) live->default_value = *std::move(parsed);
-    }
+    auto live = MakeSlot(*entry, parse, *std::move(value));
     bool registered = false;
-    if (options_.scheduler->OnThread()) {
-      registered = Register(live);
-    } else {
-      const auto done = std::make_shared<absl::Notification>();
-      if (!options_.scheduler->Post([self = shared_from_this(), live, &registered, done] {
-            registered = self->Register(live);
-            done->Notify();
-          })) {
-        return absl::CancelledError("the client is being destroyed");
-      }
-      done->WaitForNotification();
-    }
+    if (!RunAndWait([&] { registered = Register(live); }))
+      return absl::CancelledError("the client is being destroyed");
     if (registered) return std::make_shared<LiveImpl>(shared_from_this(), std::move(live));
   }
   return absl::AbortedError(base::ToAbsl(
       fmt::format("\"{}\" changes faster than it can be parsed", base::Printable(key))));
+}
+
+std::shared_ptr<LiveSlot> MirrorImpl::MakeSlot(const Entry& entry, const ParseAny& parse,
+                                               AnyValue value) const {
+  auto live = std::make_shared<LiveSlot>(entry.key, parse, std::move(value),
+                                         protocol::DigestOfContent(entry.key, entry.value));
+  if (const std::optional<EntryView> fallback = defaults_.Find(entry.key))
+    live->default_value = parse(fallback->value).value_or(nullptr);
+  return live;
+}
+
+std::shared_ptr<LiveSlot> MirrorImpl::TryAlternative(std::string_view key, const ParseAny& parse) {
+  if (IsInForkedChild() || options_.scheduler->OnThread()) return nullptr;
+  std::optional<MirrorCore::Alternative> other;
+  RunAndWait([&] { other = core_.AlternativeFor(key); });
+  if (!other.has_value()) return nullptr;
+  absl::StatusOr<AnyValue> value = parse(other->entry.value);
+  if (!value.ok()) return nullptr;
+  if (other->is_held) {  // A guess must not keep the service from starting.
+    RunAndWait([this] {
+      Step([this] { core_.MarkAccepted(core_.head().revision); });
+      NoteCaughtUp();
+    });
+    WaitStarted(policy().startup_wait());
+  }
+  std::shared_ptr<LiveSlot> live = MakeSlot(other->entry, parse, *std::move(value));
+  bool registered = false;
+  RunAndWait([&] {
+    // A live value outlasts the deletion of its key, so that needs no older data.
+    const bool exists = published_.Find(key).has_value();
+    if (exists && !other->is_held) Step([&] { core_.ReturnToCache(key); });
+    registered = (exists || !other->is_held) && Register(live);
+    Step([this] { core_.OnNewParser(); });
+    NoteCaughtUp();
+  });
+  WaitStarted(policy().startup_wait());  // The first read then shows the rejection.
+  return registered ? live : nullptr;
 }
 
 bool MirrorImpl::Register(const std::shared_ptr<LiveSlot>& live) {

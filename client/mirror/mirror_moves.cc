@@ -20,6 +20,7 @@ void MirrorSet::Begin() {
 }
 
 void MirrorSet::NoteHeard() {
+  has_response_ = true;
   silent_since_ = scheduler_->Now();
   asked_at_.reset();
   if (options_.monitor != nullptr) options_.monitor->OnResponse(endpoint_);

@@ -353,16 +353,11 @@ bool MirrorReader::WaitServing(absl::Duration timeout) const {
       .ok();
 }
 
-void MirrorReader::WaitProven(absl::Duration timeout) const {
-  WaitUntil(
-      [&]() -> std::optional<absl::Status> {
-        const VersionInfo info = Info();
-        const bool waits = info.usable && info.claim.source == Source::kMirror &&
-                           info.claim.proof == Proof::kUnknown;
-        return waits ? std::nullopt : std::optional(absl::OkStatus());
-      },
-      timeout, "an age")
-      .IgnoreError();
+bool MirrorReader::WaitStarted(absl::Duration timeout) const {
+  const auto ready = [this] {
+    return has_started_ ? std::optional(absl::OkStatus()) : std::nullopt;
+  };
+  return WaitUntil(ready, timeout, "the cluster's data").ok();
 }
 
 bool MirrorReader::has_data() const {

@@ -91,9 +91,8 @@ class MirrorReader {
   absl::Status WaitFor(const Token& token, absl::Duration timeout) const;
   // Waits until the policy allows the data to be served. Returns false after `timeout`.
   bool WaitServing(absl::Duration timeout) const;
-  // If data has come from the store in this process, waits until its freshness has been proven
-  // once, which gives it an age. It returns after `timeout` without an error.
-  void WaitProven(absl::Duration timeout) const;
+  // Waits until the mirror has caught up with the cluster at its start, or has given up on that.
+  bool WaitStarted(absl::Duration timeout) const;
   // Requests bookmarks (watch progress notifications) immediately, until the mirror has reached
   // `revision`. This is needed because a write to other keys causes no event. Zero requests one
   // bookmark.
@@ -123,7 +122,7 @@ class MirrorReader {
   // Returns true if the mirror has deleted its data because the store denied access for too long
   // (Policy::ForgetWhenDenied), until it serves the store's records again.
   bool forgotten() const { return forgotten_; }
-  // Returns true if the last attempt to write the disk cache has failed.
+  // Returns true if the mirror should have a disk cache, but cannot write one.
   bool disk_failing() const { return disk_failing_; }
   // Returns the id of the rollout whose change the mirror is validating or serving, or 0.
   uint64_t trial_id() const { return gauges_.trial; }
@@ -210,6 +209,7 @@ class MirrorReader {
   std::atomic<Link> link_ = Link::kConnecting;
   std::atomic<bool> forgotten_ = false;
   std::atomic<bool> adopted_ = false;
+  std::atomic<bool> has_started_ = false;
   std::atomic<bool> disk_failing_ = false;
   Gauges gauges_;
   mutable Liveness liveness_;

@@ -5,13 +5,10 @@
 
 #include <fmt/format.h>
 
-#include "absl/synchronization/notification.h"
 #include "base/strings.h"
 #include "base/user_text.h"
 #include "client/call/handshake_errors.h"
 #include "client/common/claim.h"
-#include "client/disk/termination.h"
-#include "client/mirror/predecessors.h"
 #include "holdfast/types.h"
 
 namespace holdfast::internal {
@@ -21,10 +18,7 @@ using etcdserverpb::WatchRequest;
 using etcdserverpb::WatchResponse;
 
 constexpr int kLoadDoublingsMax = 20;
-constexpr absl::Duration kReportsSpread = absl::Seconds(5);  // of all clients, after a start
-// What was just loaded has no age before the first bookmark, some milliseconds later. (An etcd
-// never sends one.)
-constexpr absl::Duration kFirstBookmarkWait = absl::Milliseconds(500);
+
 // A set that is larger than its policy allows is not fetched again at once.
 constexpr absl::Duration kTooLargeRetry = absl::Seconds(60);
 
@@ -91,142 +85,6 @@ MirrorSet::MirrorSet(Options options, std::shared_ptr<Scheduler> scheduler,
 }
 
 MirrorSet::~MirrorSet() = default;
-
-absl::Status MirrorSet::Open() {
-  disk_ = std::make_unique<DiskKeeper>(scheduler_);
-  bool any_disk = false;
-  for (Feed& feed : feeds_) {
-    feed.mirror->AttachFeed([weak = weak_from_this(), scheduler = scheduler_,
-                             index = IndexOf(feed)](uint64_t revision) {
-      scheduler->Post([weak, index, revision] {
-        if (const auto self = weak.lock()) self->Hurry(self->feeds_[index], revision);
-      });
-    });
-    const Policy& policy = feed.mirror->policy();
-    const std::string dir = policy.disk_dir().value_or(options_.disk_dir);
-    if (policy.memory_only() || dir.empty()) continue;
-    absl::Status status;
-    auto files =
-        LastGood::Open({.dir = dir,
-                        .prefix = feed.mirror->prefix(),
-                        .keep_generations = policy.keep_generations(),
-                        .max_clock_slow = options_.max_clock_slow,
-                        .surroundings = options_.surroundings,
-                        .newest_only = policy.rule() == Policy::Rule::kFailClosed,
-                        .accident_blames_for = policy.quarantine_at_once()
-                                                   ? absl::InfiniteDuration()
-                                                   : policy.probation() + kFirstQuarantine});
-    if (files.ok()) {
-      status = feed.mirror->LoadFromDisk(*std::move(files));
-      stores_.AddFromFile(feed.mirror->store());
-      feed.mirror->AttachDisk(disk_.get());
-      any_disk = true;
-    } else {
-      status = files.status();
-      feed.mirror->NoteDiskFailure();
-    }
-    // Whatever is wrong with the disk: the store may be there, and the service goes on.
-    if (!status.ok() && options_.observer != nullptr) {
-      options_.observer->OnDiskProblem(feed.mirror->prefix(), status);
-    }
-  }
-  for (Feed& feed : feeds_) {
-    if (const auto predecessor = Predecessors::Of(feed.mirror->prefix())) {
-      feed.mirror->Succeed(*predecessor);
-      stores_.AddFromFile(feed.mirror->store());
-    }
-  }
-  at_exit_.emplace([weak = weak_from_this()] {
-    if (const auto self = weak.lock()) self->LeaveAtExit();
-  });
-  if (any_disk) disk_->Start();
-  if (any_disk && options_.handle_termination) HandleTermination();
-  scheduler_->Post([self = shared_from_this()] {
-    for (Feed& feed : self->feeds_) {
-      // No parser of a live value will come.
-      if (!self->options_.hosting.start_empty) feed.mirror->Begin();
-    }
-    self->next_report_ = self->scheduler_->Now() + self->Jittered(kReportsSpread);
-    self->leave_wait_ = self->options_.timing.leave_first;
-    self->Begin();
-    self->ScheduleTick();
-  });
-  return options_.hosting.start_empty ? absl::OkStatus() : AwaitFirstData();
-}
-
-absl::Status MirrorSet::AwaitFirstData() {
-  const absl::Duration begun = scheduler_->Now();
-  for (Feed& feed : feeds_) {
-    const absl::Duration left = feed.mirror->policy().startup_wait() - (scheduler_->Now() - begun);
-    if (feed.mirror->WaitServing(std::max(left, absl::ZeroDuration()))) {
-      feed.mirror->WaitProven(std::clamp(left, absl::ZeroDuration(), kFirstBookmarkWait));
-      continue;
-    }
-    if (feed.mirror->has_data()) continue;  // if too old for its policy, as reads will say
-    absl::Status why;
-    {
-      std::lock_guard lock(told_mutex_);
-      why = told_why_;
-    }
-    const MirrorStatus status = feed.mirror->status();
-    return absl::DataLossError(base::ToAbsl(
-        fmt::format("\"{}\": nothing to serve: {}; there is no usable disk cache ({}), and the "
-                    "policy has no defaults",
-                    base::Printable(feed.mirror->prefix()),
-                    status.refused_revision != 0
-                        ? fmt::format("revision {} was rejected: {}", status.refused_revision,
-                                      base::Message(status.refused_why))
-                    : !status.denied.ok()
-                        ? fmt::format("the store denies access: {}", base::Message(status.denied))
-                        : fmt::format("the store did not respond within {}: {}",
-                                      absl::FormatDuration(feed.mirror->policy().startup_wait()),
-                                      why.ok() ? "no error" : std::string(base::Message(why))),
-                    feed.mirror->files() == nullptr ? "none is configured" : "none was found")));
-  }
-  scheduler_->Post([self = shared_from_this()] {
-    for (Feed& feed : self->feeds_) feed.mirror->Opened();
-  });
-  return absl::OkStatus();
-}
-
-void MirrorSet::Close() {
-  at_exit_.reset();
-  LeaveRollouts();
-  const auto done = std::make_shared<absl::Notification>();
-  scheduler_->Post([self = shared_from_this(), done] {
-    if (self->uplink_ != nullptr) {
-      v1::ReportRequest leaving;
-      leaving.set_client_id(self->client_id_);
-      leaving.set_leaving(true);
-      self->TakePass();
-      self->uplink_->Report(leaving);
-    }
-    self->closed_ = true;
-    self->termination_delay_.reset();
-    self->uplink_.reset();
-    for (Feed& feed : self->feeds_) feed.mirror->Close();
-    done->Notify();
-  });
-  done->WaitForNotification();
-  disk_.reset();
-  // The orderly end of what is on disk, even if somebody keeps a Live value too long.
-  const auto released = std::make_shared<absl::Notification>();
-  scheduler_->Post([self = shared_from_this(), released] {
-    for (Feed& feed : self->feeds_) feed.mirror->ReleaseDisk();
-    released->Notify();
-  });
-  released->WaitForNotification();
-}
-
-void MirrorSet::WriteCopies() {
-  const auto handed = std::make_shared<absl::Notification>();
-  scheduler_->Post([self = shared_from_this(), handed] {
-    for (Feed& feed : self->feeds_) feed.mirror->WriteSoon();
-    handed->Notify();
-  });
-  handed->WaitForNotification();
-  disk_->Flush();
-}
 
 MirrorImpl* MirrorSet::Find(std::string_view key_or_prefix) const {
   for (const auto& [prefix, mirror] : by_prefix_) {
@@ -344,10 +202,16 @@ void MirrorSet::Break(const absl::Status& why, bool by_choice) {
   if (avoided.count() == options_.endpoints.size()) avoided.reset();  // They changed meanwhile.
   const ReconnectSchedule::Attempt next = turns_.NextAttempt(endpoint_, how, now, avoided);
   endpoint_ = avoided[endpoint_] ? options_.monitor->AlternativeTo(endpoint_) : next.endpoint;
-  scheduler_->After(next.wait, [weak = weak_from_this(), connection = connection_] {
-    const auto self = weak.lock();
-    if (self != nullptr && self->connection_ == connection) self->Attempt();
-  });
+  // A start tries each endpoint once, without a pause, before it uses the disk cache.
+  const bool is_first_round = ++failed_attempts_ < options_.endpoints.size();
+  for (Feed& feed : feeds_) {
+    if (!is_first_round) StartFromCache(feed);
+  }
+  scheduler_->After(is_first_round && is_opening_ ? absl::ZeroDuration() : next.wait,
+                    [weak = weak_from_this(), connection = connection_] {
+                      const auto self = weak.lock();
+                      if (self != nullptr && self->connection_ == connection) self->Attempt();
+                    });
 }
 
 void MirrorSet::Shun(const absl::Status& why) {
@@ -440,6 +304,7 @@ void MirrorSet::OnLoadEnd(uint64_t connection, size_t index, const LoadEnd& end)
 }
 
 void MirrorSet::LoadLater(Feed& feed, const LoadEnd& end) {
+  StartFromCache(feed);
   const absl::Duration now = scheduler_->Now();
   const int doublings = std::min(feed.load_failures++, kLoadDoublingsMax);
   const absl::Duration wait = std::min(options_.timing.load_retry_first * (int64_t{1} << doublings),
@@ -471,7 +336,7 @@ void MirrorSet::FinishLoad(Feed& feed, std::optional<absl::Duration> age) {
         feed.phase = Feed::Phase::kIdle;
         feed.load_after = scheduler_->Now() + kTooLargeRetry;
         feed.mirror->TakeTooLarge(head, feed.bytes);
-        return;
+        return FinishStart(feed);
       }
       if (StoreOf(head) == position.store && !head.forked() &&
           head.revision() < position.revision) {
@@ -491,6 +356,9 @@ void MirrorSet::FinishLoad(Feed& feed, std::optional<absl::Duration> age) {
   feed.unchecked = head.unchecked();
   told_replaced_ = false;
   StartWatch(feed);
+  if (!etcd_) return;
+  UpdateLinks(scheduler_->Now(), absl::OkStatus());
+  FinishStart(feed);
 }
 
 // --- watching ---
@@ -603,6 +471,7 @@ void MirrorSet::OnWatch(uint64_t connection, WatchResponse response) {
     feed.Idle();
     return LoadNext();
   }
+  if (response.created()) feed.member_revision = response.header().revision();
   TakeOpening(feed, response);
   const absl::Status sound = CheckEvents(response, feed.mirror->prefix(), &feed.told_through);
   if (!sound.ok()) return Break(sound);
@@ -727,6 +596,7 @@ void MirrorSet::OnBookmark(Feed& feed, const etcdserverpb::WatchBookmark& bookma
   NoteReportRequest(feed, bookmark);
   MarkAgainIfWanted(feed);
   UpdateLinks(now, absl::OkStatus());
+  if (feed.is_starting) ContinueStart(feed);
   const absl::Duration age =
       claim.extra + base::Elapsed(sent, options_.clock->Sample(), options_.max_clock_slow);
   ConsiderLeaving(feed, now, age > options_.timing.leave_when_older);
@@ -799,6 +669,7 @@ void MirrorSet::Tick() {
     }
   }
   UpdateLinks(now, why_broken_);
+  UpdateLogs();
   ReportIfDue(now);
   CheckInIfDue();
   WatchForTermination();
@@ -820,93 +691,6 @@ void MirrorSet::UpdateLinks(absl::Duration now, const absl::Status& why) {
     }
     feed.mirror->SetLink(link, link == Link::kLive ? absl::OkStatus() : why);
   }
-}
-
-// --- for people ---
-
-std::string MirrorSet::Dump() const {
-  std::string text;
-  {
-    std::lock_guard lock(told_mutex_);
-    text = fmt::format(
-        "mirrors of client {} ({}): last endpoint {}, {} connects, {} disconnects{}\n", client_id_,
-        options_.name, told_endpoint_, attempts_.load(), breaks_.load(),
-        told_why_.ok() ? std::string() : fmt::format("; last error: {}", base::Message(told_why_)));
-  }
-  for (const auto& [prefix, mirror] : by_prefix_) {
-    text += mirror != nullptr
-                ? mirror->Dump()
-                : fmt::format("prefix {}: never stale, not mirrored\n", base::Printable(prefix));
-  }
-  return text;
-}
-
-std::string MirrorSet::Metrics() const {
-  std::string text;
-  const auto metric = [&](const char* name, const char* type, const char* help, auto value) {
-    text += fmt::format("# HELP holdfast_client_{} {}\n# TYPE holdfast_client_{} {}\n", name, help,
-                        name, type);
-    for (const auto& [prefix, mirror] : by_prefix_) {
-      if (mirror == nullptr) continue;
-      text += fmt::format("holdfast_client_{}{{prefix=\"{}\"}} {}\n", name, base::Printable(prefix),
-                          value(*mirror));
-    }
-  };
-  metric("mirror_age_seconds", "gauge", "Upper bound on the age of the data; -1: unknown.",
-         [](const MirrorImpl& m) {
-           const absl::Duration age = m.fresh().MaxAge();
-           return age == absl::InfiniteDuration() ? -1.0 : absl::ToDoubleSeconds(age);
-         });
-  metric("mirror_revision", "gauge", "Revision that is served.",
-         [](const MirrorImpl& m) { return m.fresh().revision(); });
-  metric("mirror_link", "gauge",
-         "0 connecting, 1 live, 2 jeopardy, 3 stale, 4 expired, 5 recovering.",
-         [](const MirrorImpl& m) { return static_cast<int>(m.link()); });
-  metric("mirror_records", "gauge", "Records in memory.",
-         [](const MirrorImpl& m) { return m.status().records; });
-  metric("mirror_bytes", "gauge", "Bytes of keys and values in memory.",
-         [](const MirrorImpl& m) { return m.status().bytes; });
-  metric("mirror_superseded", "gauge",
-         "1 if the mirror has rejected or not yet accepted a newer revision.",
-         [](const MirrorImpl& m) { return m.fresh().superseded() ? 1 : 0; });
-  metric("mirror_retry_seconds", "gauge",
-         "Time until a rejected update is tried again; -1: there is none, or somebody has to act.",
-         [](const MirrorImpl& m) {
-           const absl::Duration left = m.rejection_cause().value_or(RejectionCause()).until;
-           return left == absl::InfiniteDuration() ? -1.0 : absl::ToDoubleSeconds(left);
-         });
-  text +=
-      "# HELP holdfast_client_mirror_held 1 for the reason why the mirror rejects an update.\n"
-      "# TYPE holdfast_client_mirror_held gauge\n";
-  for (const auto& [prefix, mirror] : by_prefix_) {
-    if (mirror == nullptr) continue;
-    const std::optional<RejectionCause> hold = mirror->rejection_cause();
-    for (const std::string_view reason : RejectionCause::kReasonNames) {
-      text += fmt::format("holdfast_client_mirror_held{{prefix=\"{}\",reason=\"{}\"}} {}\n",
-                          base::Printable(prefix), reason,
-                          hold.has_value() && hold->ReasonName() == reason ? 1 : 0);
-    }
-  }
-  metric("mirror_trial", "gauge", "The rollout whose change the mirror is trying; 0: none.",
-         [](const MirrorImpl& m) { return m.trial_id(); });
-  metric("mirror_denied", "gauge", "1 if the store denies this client access to the prefix.",
-         [](const MirrorImpl& m) { return m.status().denied.ok() ? 0 : 1; });
-  metric("mirror_disk_failing", "gauge", "1 if the disk cache could not be written.",
-         [](const MirrorImpl& m) { return m.disk_failing() ? 1 : 0; });
-  metric("mirror_updates_total", "counter", "Updates accepted.",
-         [](const MirrorImpl& m) { return m.status().updates; });
-  metric("mirror_refusals_total", "counter", "Updates rejected.",
-         [](const MirrorImpl& m) { return m.status().rejections; });
-  metric("mirror_loads_total", "counter", "Full syncs.",
-         [](const MirrorImpl& m) { return m.status().loads; });
-  metric("mirror_resumes_total", "counter", "Reconnects that resumed without a full sync.",
-         [](const MirrorImpl& m) { return m.status().resumes; });
-  text += fmt::format(
-      "# HELP holdfast_client_mirror_connects_total Connection attempts.\n"
-      "# TYPE holdfast_client_mirror_connects_total counter\n"
-      "holdfast_client_mirror_connects_total {}\n",
-      attempts_.load());
-  return text;
 }
 
 }  // namespace holdfast::internal

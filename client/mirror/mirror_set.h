@@ -88,6 +88,8 @@ class MirrorSet : public UplinkSink, public std::enable_shared_from_this<MirrorS
     MirrorHosting hosting = {};
     std::map<std::string, std::string> labels = {};
     SeenStores* stores = nullptr;  // as `logins`; null: the mirrors keep their own
+    // Called periodically for each mirror, with the last error of the connection. May be null.
+    std::function<void(const MirrorImpl&, std::string_view)> log = nullptr;
   };
 
   // `uplinks` and `scheduler` are shared with whoever wants to.
@@ -95,9 +97,12 @@ class MirrorSet : public UplinkSink, public std::enable_shared_from_this<MirrorS
             std::shared_ptr<UplinkFactory> uplinks);
   ~MirrorSet() override;
 
-  // Loads what is on disk, starts to connect, and waits for what has no copy. DATA_LOSS: a prefix
+  // Loads what is on disk, starts to connect, and waits for the cluster. DATA_LOSS: a prefix
   // has nothing to serve. REQUIRES: not on the scheduler's thread.
   absl::Status Open();
+  // Waits until the mirrors that can serve have caught up, for as long as their policies allow.
+  // Open does this itself, except with MirrorHosting::start_empty.
+  void AwaitCluster();
   // Ends everything; mirrors keep what they have. Blocks until the disk has what it should.
   // REQUIRES: not on the scheduler's thread.
   void Close();
@@ -130,6 +135,7 @@ class MirrorSet : public UplinkSink, public std::enable_shared_from_this<MirrorS
  private:
   static constexpr size_t kMarksMax = 64;
   static constexpr int kLoadsAtOnce = 2;
+  static constexpr absl::Duration kReportsSpread = absl::Seconds(5);  // of all clients
   static constexpr size_t kUnprovenBytesMax = size_t{64} << 20;
 
   struct Feed {
@@ -176,6 +182,8 @@ class MirrorSet : public UplinkSink, public std::enable_shared_from_this<MirrorS
     int64_t rollouts = 0;                  // as the last bookmark has announced them
     uint64_t news_checked_in = 0;
     bool in_check_in = false;  // The last check-in has named this mirror.
+    bool is_starting = true;
+    int64_t member_revision = 0;  // When the watch was created.
 
     bool TakesPart() const { return rollouts != 0 || mirror->trial_id() != 0; }
     // A service that hangs is silent, and does not even say farewell.
@@ -183,7 +191,16 @@ class MirrorSet : public UplinkSink, public std::enable_shared_from_this<MirrorS
     void Idle();  // nothing of it is under way any more
   };
 
+  // --- the start: mirror_open.cc ---
   absl::Status AwaitFirstData();
+  absl::Duration TimeLeftOf(absl::Duration wait) const {
+    return std::max(opened_at_ + wait - scheduler_->Now(), absl::ZeroDuration());
+  }
+  void ContinueStart(Feed& feed);
+  static void FinishStart(Feed& feed);
+  static void StartFromCache(Feed& feed);  // If the mirror can serve.
+  void UpdateLogs();
+
   void Attempt();
   ReconnectSchedule::EndReason HowItEnded(const absl::Status& why, absl::Duration now) const;
   // `by_choice` says that the connection was working, so it is no reason to back off.
@@ -236,7 +253,7 @@ class MirrorSet : public UplinkSink, public std::enable_shared_from_this<MirrorS
   // `heard` runs once the farewell has a response, or at once if there is none to send.
   void SayFarewell(const std::function<void()>& heard);
   void WatchForTermination();
-  void LeaveAtExit();
+  void LeaveAtExit(bool is_orderly);
 
   // --- logins and rights: mirror_auth.cc ---
   static AuthWord WordOf(const absl::Status& status);
@@ -269,7 +286,10 @@ class MirrorSet : public UplinkSink, public std::enable_shared_from_this<MirrorS
   const std::shared_ptr<UplinkFactory> uplinks_;
   const std::string client_id_;
   std::unique_ptr<DiskKeeper> disk_;
-  std::vector<Feed> feeds_;  // as long as this, in the order of classes
+  absl::Duration opened_at_;
+  std::atomic<bool> is_opening_ = true;
+  std::atomic<bool> has_response_ = false;  // From any member.
+  std::vector<Feed> feeds_;                 // as long as this, in the order of classes
   std::vector<std::pair<std::string, MirrorImpl*>> by_prefix_;  // sorted; null: never stale
 
   // --- the scheduler's ---
@@ -303,6 +323,7 @@ class MirrorSet : public UplinkSink, public std::enable_shared_from_this<MirrorS
   bool left_rollouts_ = false;
   std::optional<TerminationDelay> termination_delay_;  // while a farewell would be needed
   bool flush_posted_ = false;
+  size_t failed_attempts_ = 0;
   absl::Status why_broken_;
   std::atomic<uint64_t> attempts_{0}, breaks_{0}, moves_{0};
   mutable std::mutex told_mutex_;

@@ -1,5 +1,6 @@
 // How a mirror starts from its disk cache. This runs on the thread that opens the client, and the
 // validators have no time limit.
+#include <climits>
 #include <utility>
 
 #include <fmt/format.h>
@@ -17,29 +18,64 @@ constexpr int kCrashesMax = 2;
 
 }  // namespace
 
-absl::Status MirrorImpl::LoadFromDisk(std::unique_ptr<LastGood> files) {
-  files_ = std::move(files);
-  for (const RolloutMark& crash : files_->CrashedRollouts()) {
-    core_.NoteCrashedRollout(crash);
-    follows_crashed_trial_ = true;
+absl::StatusOr<Loaded> LoadBestCacheFile(LastGood& files,
+                                         absl::FunctionRef<int(const Loaded&)> crashes_on,
+                                         const LastGood::Rejected& check) {
+  for (int allowed = 0;;) {
+    int next = INT_MAX;
+    absl::StatusOr<Loaded> loaded = files.Load([&](const Loaded& file) {
+      const int crashes = crashes_on(file);
+      if (crashes <= allowed) return check(file);
+      next = std::min(next, crashes);
+      return absl::FailedPreconditionError(
+          fmt::format("{} process(es) crashed while it was in probation", crashes));
+    });
+    if (loaded.ok() || next == INT_MAX) return loaded;
+    allowed = next;
   }
+}
+
+void MirrorImpl::LoadFromDisk(const LastGood::Options& options) {
+  if (options.dir.empty()) {
+    return SetDiskFailure(absl::FailedPreconditionError(
+        "no directory is configured: set disk_dir or $HOLDFAST_CACHE_DIR, or choose memory_only"));
+  }
+  auto files = LastGood::Open(options);
+  if (!files.ok()) return SetDiskFailure(files.status());
+  files_ = *std::move(files);
+  SetDiskFailure(files_->CheckWritable());
+  const std::vector<DeadTrial> crashes = files_->Crashes();
+  for (const DeadTrial& crash : crashes) {
+    follows_crashed_trial_ |= crash.trial.rollout.rollout != 0;
+    if (!crash.trial.BlamesData()) rollout_records_.push_back(crash.path);
+  }
+  Step([&] { core_.NoteCrashes(crashes, options.surroundings.wall().now); });
   ReadOverrides();
   Version bare;
-  const absl::StatusOr<Loaded> loaded =
-      files_->Load([&](const Loaded& copy) { return TryCopy(copy, &bare); });
+  absl::StatusOr<Loaded> loaded = LoadBestCacheFile(
+      *files_, [this](const Loaded& copy) { return core_.CrashesOn(copy); },
+      [&](const Loaded& copy) { return TryCopy(copy, &bare); });
   if (!loaded.ok()) {
     core_.TryCacheFile(Loaded());
     if (core_.TryOverride()) {
       if (ValidateHead(MirrorSnapshot()).ok()) core_.ServeHead();
       Step([this] { core_.StartWithOverride(); });
     }
-    return absl::IsNotFound(loaded.status()) ? absl::OkStatus() : loaded.status();
+    if (!absl::IsNotFound(loaded.status())) TellDiskProblem(loaded.status());
+    return;
   }
-  if (loaded->info.claim.proof == Proof::kUnknown) estimate_age_ = loaded->claim_now;
+  // An earlier process may have served a revocation, and been unable to remove this file. On a full
+  // disk, it could have.
+  if (core_.KeepsRevocations() && disk_failing_ && !absl::IsResourceExhausted(disk_failure_)) {
+    loaded->info.claim = {.source = Source::kDisk};
+  } else if (loaded->info.claim.proof == Proof::kUnknown) {
+    estimate_age_ = loaded->claim_now;
+  }
   Step([&] { core_.StartWithCacheFile(*loaded, bare); });
-  if (loaded->passed_over.empty()) return absl::OkStatus();
-  return absl::DataLossError(
-      fmt::format("serving an older cache file: {}", fmt::join(loaded->passed_over, "; ")));
+  if (disk_failing_) core_.OnWriteFailed();  // The next attempt shows whether that has ended.
+  if (loaded->passed_over.empty()) return;
+  TellDiskProblem(absl::DataLossError(
+      fmt::format("serving an older cache file: {}", fmt::join(loaded->passed_over, "; "))));
 }
 
 void MirrorImpl::Succeed(const MirrorImpl& predecessor) {
@@ -103,10 +139,10 @@ void MirrorImpl::ReadOverrides() {
 // override is invalid, the file is served without it, and the first review reports why. `bare`
 // receives the file's data without the override.
 absl::Status MirrorImpl::TryCopy(const Loaded& copy, Version* bare) {
-  if (copy.crashes >= kCrashesMax && !policy().defaults().empty()) {
-    return absl::FailedPreconditionError(
-        fmt::format("{} processes crashed while it was in probation, so the defaults are preferred",
-                    copy.crashes));
+  if (const int crashes = core_.CrashesOn(copy);
+      crashes >= kCrashesMax && !policy().defaults().empty()) {
+    return absl::FailedPreconditionError(fmt::format(
+        "{} processes crashed while it was in probation, so the defaults are preferred", crashes));
   }
   core_.TryCacheFile(copy);
   *bare = core_.head();

@@ -54,13 +54,12 @@ void Probation::Begin(const Loaded& copy, const Version& version, absl::Duration
 }
 
 std::optional<MirrorSnapshot> Probation::GoBack(const Version& served, absl::Duration now,
-                                                Blame* blame) {
+                                                Trial* blame) {
   if (!good_.has_value() || now < distrusted_until_ || served.last_decision != seen_decision_)
     return std::nullopt;
   MirrorSnapshot target = decided_.value_or(*good_);
   if (SameContent(target, served.records)) return std::nullopt;
-  Trial trial = ChangesSince(target, served);
-  *blame = {std::move(trial.changes), trial.set};
+  *blame = ChangesSince(target, served);
   DropCheckpoints();
   return target;
 }

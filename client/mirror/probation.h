@@ -41,7 +41,7 @@ class Probation {
   // Handles MarkBad: gives up `served`, and returns the last good snapshot, or that of the last
   // decision if it is newer. `blame` receives the changes since that snapshot. Returns nullopt if
   // there is nothing better than `served`.
-  std::optional<MirrorSnapshot> GoBack(const Version& served, absl::Duration now, Blame* blame);
+  std::optional<MirrorSnapshot> GoBack(const Version& served, absl::Duration now, Trial* blame);
   // Records that the mirror has gone back to older data, or has stopped serving the proposed change
   // of a staged rollout. Both are called a withdrawal.
   void NoteWithdrawal(absl::Duration now);

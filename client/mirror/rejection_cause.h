@@ -39,7 +39,8 @@ struct RejectionCause {
   std::string_view ReasonName() const { return kReasonNames.at(static_cast<size_t>(reason)); }
   // Returns true if an operator's approval, such as `holdfastctl accept`, can end the rejection.
   bool EndsByApproval() const {
-    return reason == Reason::kGuard || reason == Reason::kReplacedStore;
+    return reason == Reason::kGuard || reason == Reason::kReplacedStore ||
+           reason == Reason::kQuarantine;
   }
   // Returns a phrase that completes a sentence such as "It is rejected". Unlike `why`, it quotes no
   // key or value.

@@ -27,15 +27,14 @@ TEST_F(AcceptTest, GrowthIsLetThrough) {
 TEST_F(AcceptTest, TheRejectionOffersTheSafeActionFirst) {
   Add(Keys(0, 19, "v"));
   Begin();
-  const std::string good = std::to_string(revision_);
   Commit(Keys(0, 18, ""), kApprovalPollTime);
   EXPECT_EQ(RejectionReason(),
             "it deletes 18 of 20 keys (limit 30 %). To revert: `holdfastctl undo " +
                 std::to_string(revision_) + " /a/`. If intended: `holdfastctl accept /a/`");
   Commit(Keys(18, 19, ""), kApprovalPollTime);
   EXPECT_THAT(RejectionReason(),
-              HasSubstr("To revert: `holdfastctl rollback /a/ --to " + good + "`"))
-      << "an undo would revert only the last of two revisions";
+              HasSubstr("`holdfastctl undo " + std::to_string(revision_ - 1) + " /a/`"))
+      << "the later change may be good";
 }
 
 TEST_F(AcceptTest, CommandsThatAMemberWouldTruncateNameNoPrefix) {
@@ -232,33 +231,6 @@ TEST_F(AcceptTest, AValidatorIsNotWaived) {
   await([this] { return RejectionReason().find("too much") != std::string::npos; });
   EXPECT_EQ(Value("/a/file").size(), 20'000u);
   EXPECT_LE(ReportsIn(absl::Seconds(10)), 2u);
-}
-
-TEST_F(AcceptTest, AQuarantineIsNotWaived) {
-  namespace fs = std::filesystem;
-  EnableDiskCache();
-  Begin();
-  scheduler_->Advance(kPastProbation);
-  Restart();
-  scheduler_->Advance(kPastProbation);
-  Commit({{"/a/k", "deadly"}});
-  // Simulates a crash by keeping a copy of the directory as it is at this moment.
-  const std::string crashed = dir_ + ".crashed";
-  fs::create_directory(crashed, dir_);
-  for (const fs::directory_entry& file : fs::directory_iterator(dir_)) {
-    std::error_code vanished;
-    fs::copy(file, crashed / file.path().filename(), vanished);
-  }
-  Close();
-  fs::remove_all(std::exchange(dir_, crashed));
-  store_["/a/file"] = ValueOfSize(100'000);
-  Accept();
-  Begin();
-  scheduler_->Advance(absl::Seconds(46));
-  EXPECT_THAT(RejectionReason(), HasSubstr("a process crashed"));
-  EXPECT_EQ(Value("/a/k"), "none");
-  Commit({{"/a/k", "mended"}}, absl::ZeroDuration());
-  EXPECT_TRUE(ServesNewest()) << "the acceptance was known all the while: " << RejectionReason();
 }
 
 TEST_F(AcceptTest, APolicyMayIgnoreApprovals) {

@@ -49,6 +49,12 @@ class GuardedTest : public MirrorSetTest {
   // Commits `changes` as one revision, and then lets the time `then` pass. An empty value deletes
   // its key.
   void Commit(const Records& changes, absl::Duration then = absl::Seconds(1)) {
+    Send(changes);
+    scheduler_->Advance(then);
+  }
+
+  // Like Commit, but the mirror does not examine the changes yet.
+  void Send(const Records& changes) {
     ++revision_;
     WatchResponse response;
     response.set_watch_id(1);
@@ -66,7 +72,6 @@ class GuardedTest : public MirrorSetTest {
       }
     }
     line().sink.lock()->OnWatch(line().number, response);
-    scheduler_->Advance(then);
   }
   // Commits `changes` as a decision, which means a push (an operator's emergency write), a revert,
   // a rollback or an undo.

@@ -21,6 +21,8 @@
 #include "client/disk/cache_directory.h"
 #include "client/disk/generation_file.h"
 #include "client/disk/stored_claim.h"
+#include "client/mirror/mirror_impl.h"
+#include "client/status/cache_listing.h"
 #include "tests/client/cache_fixture.h"
 
 namespace holdfast::internal {
@@ -497,6 +499,7 @@ TEST_F(KillTest, AtAnyTimeNothingAcknowledgedIsLost) {
     ASSERT_TRUE(last_good->Load(nullptr).ok());
     ASSERT_TRUE(Write(*last_good, kNew, InfoAt(shared->begun + 1)).ok());
   }
+  EXPECT_THAT(Open()->Crashes(), IsEmpty());
   EXPECT_LE(FilesWith(dir_.path(), "").size(), 5U)
       << "piled up: " << testing::PrintToString(FilesWith(dir_.path(), ""));
   EXPECT_GT(shared->done, 0U);
@@ -764,23 +767,33 @@ TEST_F(LastGoodTest, ADamagedClaimMakesTheAgeLargerNeverSmaller) {
 
 // ----------------------------------------------------------------------------- trials and suspects
 
-std::vector<Suspect> SuspectsOf(const Loaded& loaded) {
-  std::vector<Suspect> suspects;
-  for (const Crash& crash : loaded.past_crashes) {
-    for (const Suspect& suspect : crash.blame.changes) {
-      if (std::ranges::count(suspects, suspect) == 0) suspects.push_back(suspect);
-    }
-  }
-  return suspects;
-}
-
 class TrialTest : public LastGoodTest {
  protected:
+  // Chooses a file as a mirror does, and sets `crashes_` to the crashes on it.
+  absl::StatusOr<Loaded> Choose(LastGood& files) {
+    const Policy policy = Policy::FailStatic();
+    Quarantine quarantine(&policy);
+    quarantine.AddCrashes(files.Crashes(), machine_.wall.now, {});
+    return LoadBestCacheFile(
+        files, [&](const Loaded& file) { return crashes_ = quarantine.CrashesOn(file, {}); },
+        [](const Loaded&) { return absl::OkStatus(); });
+  }
+  absl::StatusOr<Loaded> Load() { return Choose(*Open()); }
+
+  std::vector<Suspect> Suspects() {
+    std::vector<Suspect> suspects;
+    for (const DeadTrial& crash : Open()->Crashes())
+      suspects.insert(suspects.end(), crash.trial.changes.begin(), crash.trial.changes.end());
+    return suspects;
+  }
+
+  int crashes_ = 0;
+
   // A process that loads, does something, and dies of it.
   void Crash(const std::function<void(LastGood&)>& then) {
     ASSERT_EQ(InChild([&] {
                 auto last_good = Open();
-                (void)last_good->Load(nullptr);
+                (void)Choose(*last_good);
                 then(*last_good);
                 _exit(3);  // nothing is taken back
                 return 0;
@@ -798,11 +811,11 @@ TEST_F(TrialTest, ACrashOnTrialMakesItsChangesSuspect) {
     const auto loaded = Load();
     ASSERT_TRUE(loaded.ok());
     EXPECT_EQ(RecordsOf(*loaded), kNew) << "which was good, and is without them";
-    EXPECT_THAT(SuspectsOf(*loaded), ElementsAre(Put("/config/a", "3"), Suspect{"/config/c", {}}));
-    EXPECT_EQ(loaded->crashes, 0);
+    EXPECT_THAT(Suspects(), ElementsAre(Put("/config/a", "3"), Suspect{"/config/c", {}}));
+    EXPECT_EQ(crashes_, 0);
   }
   ASSERT_TRUE(Open()->ForgetSuspects().ok());
-  EXPECT_THAT(SuspectsOf(*Load()), IsEmpty());
+  EXPECT_THAT(Suspects(), IsEmpty());
 }
 
 TEST_F(TrialTest, TheLastTrialReplacesTheOneBefore) {
@@ -815,14 +828,14 @@ TEST_F(TrialTest, TheLastTrialReplacesTheOneBefore) {
       it.NoteTrial({Put("/config/a", std::to_string(i))}, {}).IgnoreError();
   });
   ASSERT_TRUE(Write(*Open(), kOld, InfoAt(10)).ok());
-  EXPECT_THAT(SuspectsOf(*Load()), ElementsAre(Put("/config/a", "4")));
+  EXPECT_THAT(Suspects(), ElementsAre(Put("/config/a", "4")));
 }
 
 TEST_F(TrialTest, TooManyChangesAreNamedByTheirSet) {
   WriteTwo();
   const protocol::RecordDigest set{.low = 4, .high = 5};
   Crash([&](LastGood& it) { it.NoteTrial({}, set).IgnoreError(); });
-  EXPECT_EQ(Load()->past_crashes.at(0).blame.set, set);
+  EXPECT_EQ(Open()->Crashes().at(0).trial.set, set);
   std::vector<Suspect> many(60'000, Put("/config/a", "3"));
   EXPECT_TRUE(absl::IsInvalidArgument(Open()->NoteTrial(many, {})));
 }
@@ -838,7 +851,7 @@ TEST_F(TrialTest, AGenerationOnTrialIsPassedOverAfterACrash) {
   ASSERT_TRUE(loaded.ok());
   EXPECT_EQ(RecordsOf(*loaded), kNew);
   EXPECT_THAT(loaded->passed_over, ElementsAre(HasSubstr("crashed while it was in probation")));
-  EXPECT_THAT(SuspectsOf(*loaded), ElementsAre(Put("/config/a", "bad")));
+  EXPECT_THAT(Suspects(), ElementsAre(Put("/config/a", "bad")));
   // A second crash, with nothing on trial, does not go back further.
   Crash([](LastGood&) {});
   EXPECT_EQ(RecordsOf(*Load()), kNew);
@@ -889,7 +902,7 @@ TEST_F(TrialTest, AnOrderlyEndIsNoCrash) {
   const auto loaded = Load();
   EXPECT_EQ(loaded->info.revision, 30U);
   EXPECT_FALSE(loaded->good);
-  EXPECT_THAT(SuspectsOf(*loaded), IsEmpty());
+  EXPECT_THAT(Suspects(), IsEmpty());
   EXPECT_THAT(FilesWith(dir_.path(), ".trial"), IsEmpty());
 }
 
@@ -900,7 +913,7 @@ TEST_F(TrialTest, WhatIsOnTrialInALivingProcessIsNotSuspect) {
   ASSERT_TRUE(Write(*alive, kOld, InfoAt(30), true).ok());
   auto loaded = Load();
   EXPECT_EQ(loaded->info.revision, 30U);
-  EXPECT_THAT(SuspectsOf(*loaded), IsEmpty());
+  EXPECT_THAT(Suspects(), IsEmpty());
   // The other process loads what is unproven, and dies: that is its own trial.
   Crash([](LastGood&) {});
   EXPECT_EQ(Load()->info.revision, 20U);
@@ -939,28 +952,15 @@ TEST_F(TrialTest, TheOnlyCopyIsOfferedAfterACrashWithAWarning) {
     it.NoteTrial({Put("/config/a", "bad"), Put("/config/b", "worse")}, {}).IgnoreError();
     Write(it, bad, InfoAt(30), true).IgnoreError();
   });
-  auto last_good = Open();
-  auto loaded = last_good->Load([](const Loaded& candidate) {
-    return candidate.crashes > 0 ? absl::AbortedError("defaults are better") : absl::OkStatus();
-  });
-  EXPECT_TRUE(absl::IsNotFound(loaded.status()));
-  EXPECT_THAT(std::string(base::Message(loaded.status())), HasSubstr("defaults are better"));
-  loaded = last_good->Load(nullptr);
-  ASSERT_TRUE(loaded.ok());
-  EXPECT_EQ(RecordsOf(*loaded), bad);
-  EXPECT_EQ(loaded->crashes, 1);
-  EXPECT_THAT(SuspectsOf(*loaded), ElementsAre(Put("/config/b", "worse"))) << "what is not in it";
-  // It did no harm this time.
-  ASSERT_TRUE(last_good->MarkGood(30).ok());
-  last_good.reset();
-  EXPECT_EQ(Load()->crashes, 0);
-  EXPECT_TRUE(Load()->good);
+  EXPECT_EQ(RecordsOf(*Load()), bad);
+  EXPECT_EQ(crashes_, 1);
 }
 
 TEST_F(TrialTest, EachCrashOnTheOnlyCopyIsCounted) {
   Crash([&](LastGood& it) { Write(it, kOld, InfoAt(30), true).IgnoreError(); });
   for (int crashes = 1; crashes < 30; ++crashes) {
-    EXPECT_EQ(Load()->crashes, std::min(crashes, 16));
+    ASSERT_TRUE(Load().ok());
+    EXPECT_EQ(crashes_, std::min(crashes, 16));
     Crash([](LastGood&) {});
   }
   EXPECT_LE(FilesWith(dir_.path(), ".trial").size(), 17U) << "they are bounded";
@@ -1034,9 +1034,8 @@ TEST_F(TrialTest, ADamagedTrialIsTheOneBeforeOrNone) {
     WriteFile(path, flipped);
     const auto loaded = Load();
     ASSERT_TRUE(loaded.ok());
-    ASSERT_THAT(SuspectsOf(*loaded), SizeIs(1));
-    ASSERT_TRUE(SuspectsOf(*loaded)[0] == Put("/config/a", "3") ||
-                SuspectsOf(*loaded)[0] == Put("/config/a", "4"));
+    ASSERT_THAT(Suspects(), SizeIs(1));
+    ASSERT_TRUE(Suspects()[0] == Put("/config/a", "3") || Suspects()[0] == Put("/config/a", "4"));
   }
 }
 
@@ -1054,7 +1053,7 @@ TEST_F(TrialTest, ATrialIsNotedInAChildOfItsOwn) {
   EXPECT_TRUE(parent->writes());
   const auto loaded = Load();
   EXPECT_EQ(loaded->info.revision, 30U);
-  EXPECT_THAT(SuspectsOf(*loaded), ElementsAre(Put("/config/a", "child")));
+  EXPECT_THAT(Suspects(), ElementsAre(Put("/config/a", "child")));
 }
 
 // ------------------------------------------------------------------------------ pruning and

@@ -6,6 +6,7 @@
 #include <mutex>
 
 #include "client/mirror/override_layer.h"
+#include "client/status/cache_listing.h"
 #include "tests/client/mirror_set_fixture.h"
 
 namespace holdfast::test {

@@ -5,12 +5,12 @@
 #include <filesystem>
 #include <thread>
 
-#include "tests/client/guarded_fixture.h"
+#include "tests/client/accept_fixture.h"
 
 namespace holdfast::test {
 namespace {
 
-class QuarantineTest : public GuardedTest {
+class QuarantineTest : public AcceptTest {
  protected:
   QuarantineTest() {
     EnableDiskCache();
@@ -83,6 +83,64 @@ TEST_F(QuarantineTest, OneCrashQuarantinesAChangeForAMinute) {
   uplinks_->on_load = nullptr;
   Restart();
   EXPECT_EQ(Value("/a/k"), "new");
+}
+
+TEST(QuarantineTable, EveryCombinationOfFactsHasTheDocumentedLength) {
+  for (unsigned facts = 0; facts < 2 * internal::kIsAtOnce; ++facts) {
+    const auto is = [facts](unsigned fact) { return (facts & fact) != 0; };
+    int minutes = 1;
+    if (is(internal::kIsRepeat) || is(internal::kIsAtOnce)) minutes = 60;
+    if (is(internal::kIsMarkedBad) && is(internal::kHasAllBlamedChanges)) minutes = 60;
+    if (is(internal::kWasOverruled) || is(internal::kIsFirstCrashOnDecision)) minutes = 0;
+    if (!is(internal::kHasBlamedChange)) minutes = 0;
+    EXPECT_EQ(internal::QuarantineLength(facts), absl::Minutes(minutes)) << facts;
+  }
+}
+
+TEST_F(QuarantineTest, RestartsDoNotMoveTheAnnouncedEnd) {
+  Start();
+  Commit({{"/a/k", "new"}});
+  Crash();
+  for (const int left : {48, 36, 24, 12}) {
+    EXPECT_EQ(mirror().rejection_cause().value_or(internal::RejectionCause()).until,
+              absl::Seconds(left));
+    Restart();
+  }
+  EXPECT_TRUE(ServesNewest());
+}
+
+TEST_F(QuarantineTest, OnlyALaterApprovalOfItsKeysEndsAQuarantine) {
+  Start(Policy::FailStatic().QuarantineAtOnce());
+  Commit({{"/a/k", ValueOfSize(10'000)}});
+  Accept();
+  ASSERT_TRUE(ServesNewestAfterPoll());
+  Crash();
+  Accept("/a/other");
+  EXPECT_FALSE(ServesNewestAfterPoll());
+  Accept();
+  EXPECT_TRUE(ServesNewestAfterPoll());
+  uplinks_->on_load = nullptr;
+  Restart();
+  EXPECT_TRUE(ServesNewest()) << "also after a restart in an outage";
+}
+
+TEST_F(QuarantineTest, APushOfAnyKeyEndsTheQuarantineAfterTwoKills) {
+  Start();
+  Commit({{"/a/k", "new"}});
+  Crash();
+  AdvanceAndSave(absl::Seconds(50));
+  Crash();
+  ASSERT_FALSE(ServesNewest());
+  CommitDecision({{"/a/other", "off"}});
+  EXPECT_TRUE(ServesNewest());
+}
+
+TEST_F(QuarantineTest, LatestIgnoresTheCrashesOfOtherPolicies) {
+  Start();
+  Commit({{"/a/k", "new"}});
+  policy_ = Policy::Latest();
+  Crash();
+  EXPECT_TRUE(ServesNewest());
 }
 
 TEST_F(QuarantineTest, ShortLivedProcessesGetTheChangeToo) {

@@ -22,6 +22,7 @@
 #include "client/disk/cache_directory.h"
 #include "client/disk/disk_file.h"
 #include "client/disk/override_file.h"
+#include "client/status/cache_listing.h"
 
 namespace holdfast::ctl {
 namespace {

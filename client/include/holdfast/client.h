@@ -49,11 +49,12 @@ class Client {
  public:
   using Options = ClientOptions;
 
-  // Without mirrored prefixes it never touches the network. With them it succeeds at once if each
-  // has a usable copy on disk, store up or down; else it waits for the store up to the policy's
-  // StartupWait, then takes the policy's defaults. Errors: InvalidArgument for an endpoint that
-  // cannot be parsed or an option that makes no sense; DATA_LOSS if a prefix has nothing to serve;
-  // FAILED_PRECONDITION in a process that was forked while a client was open in its parent.
+  // Without mirrored prefixes it never touches the network. With them it gets the cluster's data.
+  // It uses the disk cache if connections are refused, or after the policy's ClusterWait. Without a
+  // cache it waits up to StartupWait, then takes the policy's defaults. Errors: InvalidArgument for
+  // an endpoint that cannot be parsed or an option that makes no sense; DATA_LOSS if a prefix has
+  // nothing to serve; FAILED_PRECONDITION in a process that was forked while a client was open in
+  // its parent.
   static absl::StatusOr<std::unique_ptr<Client>> Open(Options options);
   ~Client();
   Client(const Client&) = delete;

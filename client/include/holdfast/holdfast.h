@@ -7,7 +7,7 @@
  *   hf_client* client;
  *   hf_error* error = NULL;
  *   if (hf_open("{\"endpoints\": [\"10.0.0.1:2379\", \"10.0.0.2:2379\", \"10.0.0.3:2379\"],"
- *               " \"prefixes\": [{\"prefix\": \"/config/edge/\", \"policy\": \"fail-static\"}]}",
+ *               " \"prefixes\": [{\"prefix\": \"/config/edge/\", \"policy\": \"latest\"}]}",
  *               NULL, &client, &error) != HF_OK) {
  *     fprintf(stderr, "%s\n", hf_error_text(error));
  *   }
@@ -218,7 +218,7 @@ typedef struct hf_open_options {
 } hf_open_options;
 
 /* `config_json` is described in docs/use/c-and-python.md; `options` may be NULL. Waits for the
- * store only if a mirrored prefix has no copy on disk, up to its startup_wait. HF_INVALID_ARGUMENT:
+ * store as the cluster_wait and startup_wait of the mirrored prefixes allow. HF_INVALID_ARGUMENT:
  * the text names the field. HF_DATA_LOSS: a prefix has nothing to serve. HF_FAILED_PRECONDITION:
  * this process was forked while its parent had a client open. */
 HF_API hf_code hf_open(const char* config_json, const hf_open_options* options, hf_client** out,
@@ -242,8 +242,11 @@ HF_API void hf_retire(hf_client* client, int after_error);
  * older or missing. */
 HF_API hf_code hf_reopen(const hf_client* retired, const char* config_json,
                          const hf_open_options* options, hf_client** out, hf_error** error);
-/* A mirror that starts from disk waits a second for live values to be opened. This ends that. */
+/* For a second after the start, hf_live_open can fall back on the cached data. This ends that. */
 HF_API void hf_end_startup(hf_client* client);
+/* Clients without an observer log their problems to standard error. This sends the lines of all
+ * clients to `fd` instead, which must stay open, or drops them if it is negative. */
+HF_API void hf_set_log_fd(int fd);
 /* For an interpreter inside a program that forks in C. Before each fork() of this process,
  * `applies` is called. If it does not return 0, `lock` and `before` follow, and after the fork
  * `in_parent` or `in_child`, and `unlock` with the result of `lock`. Only the first call has an
@@ -580,7 +583,7 @@ HF_API hf_code hf_live_open(hf_client* client, hf_bytes key,
                             int (*check)(void* context, hf_bytes value, char* why, size_t why_size),
                             void* context, hf_live** out, hf_error** error);
 /* The newest value that was taken. No lock, no wait, never NULL, whatever the policy: for
- * fail-static prefixes. */
+ * latest and fail-static prefixes. */
 HF_API hf_value* hf_live_value(const hf_live* live);
 /* The same, if the prefix's policy allows it now. */
 HF_API hf_code hf_live_get(const hf_live* live, hf_value** out, hf_error** error);

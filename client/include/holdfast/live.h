@@ -1,8 +1,7 @@
 // A typed value that is always there: parsed once per change, read without waiting.
 //
-// Open live values right after Client::Open: with a copy on disk, nothing newer is served in the
-// first second, so that a parser has its say first. (A Policy's validators have theirs from the
-// beginning.)
+// Open live values right after Client::Open: for a second, a value that is missing or invalid in
+// the cluster is taken from the disk cache instead.
 //
 //   auto limits = *client->Open<Limits>("/config/edge/limits", ParseLimits);
 //   if ((*limits)->max_rps < rps) Shed();   // store up or down: the same line, the same cost
@@ -49,7 +48,7 @@ template <class T>
 class Live {
  public:
   // The newest value that was taken. No lock, no wait, never null; for a prefix whose policy is
-  // FailStatic. It does not apply a policy: use Get() where the age decides.
+  // Latest or FailStatic. It does not apply a policy: use Get() where the age decides.
   std::shared_ptr<const T> operator*() const {
     return std::static_pointer_cast<const T>(core_->Current());
   }

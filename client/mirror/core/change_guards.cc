@@ -28,18 +28,17 @@ std::string_view PrefixInCommand(std::string_view prefix) {
   return plain ? prefix : kPrefixPlaceholder;
 }
 
-// Returns the safe action for a rejected `head` as a sentence to append, or an empty string.
-std::string RevertAdvice(const Version& served, const Version& head, std::string_view prefix) {
+// Returns the safe action for a rejected `head` as a sentence to append, or an empty string. It
+// names only `cause`, the revision that has exceeded a limit, because the others may be good.
+std::string RevertAdvice(const Version& served, const Version& head, uint64_t cause,
+                         std::string_view prefix) {
   if (!head.SameHistory(served)) return ". Check that it is the right store";
   // etcd has no incarnation, and no rollback.
   if (head.store.incarnation == 0 || served.revision == 0 || head.last_change <= served.revision) {
     return "";
   }
-  // An undo reverts one revision, so it is enough only if no other was rejected.
-  if (head.change_before_last <= served.revision) {
-    return fmt::format(". To revert: `holdfastctl undo {} {}`", head.last_change, prefix);
-  }
-  return fmt::format(". To revert: `holdfastctl rollback {} --to {}`", prefix, served.revision);
+  if (cause == 0) return fmt::format(". To find the change: `holdfastctl history {}`", prefix);
+  return fmt::format(". To revert: `holdfastctl undo {} {}`", cause, prefix);
 }
 
 }  // namespace
@@ -79,6 +78,17 @@ absl::Status ChangeGuards::Check(absl::Duration now) const {
   if (!status.ok() && !approvals_.approved().empty())
     status = RunGuards(approvals_.approved(), now);
   if (status.ok()) return status;
+  uint64_t cause = 0;
+  if (!is_adopted() && head.SameHistory(served)) {
+    const auto& ignored = versions_->overridden_keys();
+    const size_t baseline = snapshot_history_.GrowthBaseline(now);
+    if (served.revision >= approvals_.log_from() ||
+        !(is_holding_ ||
+          GapHasLargeChange(*policy_, served, head, ignored, baseline, approvals_))) {
+      cause = FirstHeldRevision(*policy_, served, head, ignored, baseline, approvals_);
+      if (cause == 0 && !head.store_records().IsEmpty()) return absl::OkStatus();
+    }
+  }
   std::string why = head.SameHistory(served) ? "" : "the store was replaced or rolled back: ";
   why += base::Message(status);
   const auto advice = [&](std::string_view shown_prefix) -> std::string {
@@ -86,7 +96,7 @@ absl::Status ChangeGuards::Check(absl::Duration now) const {
       return UsesApprovals() ? fmt::format(". Or accept it: `holdfastctl accept {}`", shown_prefix)
                              : "";
     }
-    const std::string revert = RevertAdvice(served, head, shown_prefix);
+    const std::string revert = RevertAdvice(served, head, cause, shown_prefix);
     if (UsesApprovals())
       return fmt::format("{}. If intended: `holdfastctl accept {}`", revert, shown_prefix);
     return revert +
@@ -112,9 +122,8 @@ bool ChangeGuards::AddApprovals(const v1::ReportResponse& response) {
 }
 
 void ChangeGuards::OnEvent(const mvccpb::Event& event, const std::optional<EntryView>& entry) {
-  if (!UsesApprovals()) return;
   approvals_.OnEvent(versions_->head(), static_cast<uint64_t>(event.kv().mod_revision()),
-                     event.kv().key(), BytesOf(entry));
+                     event.kv().key(), BytesOf(entry), IsTemporary(entry));
 }
 
 void ChangeGuards::OnServed() {

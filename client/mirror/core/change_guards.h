@@ -1,7 +1,8 @@
 // The guards of one mirror, which reject an update that deletes too many keys or grows too much.
 // They compare the head, which is the newest data received, with the served version. A large change
-// still passes if it reverts to earlier data, if an operator has approved it, for example with
-// `holdfastctl accept` (Changes K1), or if the service has called MarkAccepted.
+// still passes if it is the sum of small ones, if it reverts to earlier data, if an operator has
+// approved it, for example with `holdfastctl accept` (Changes K1), or if the service has called
+// MarkAccepted.
 //
 // A mirror is a client's in-memory copy of a prefix. A history is one sequence of revisions, and a
 // restore or a forced recovery starts a new one with a new id, the incarnation. The class is not
@@ -61,6 +62,11 @@ class ChangeGuards {
   // Call this when the served version has changed. It drops the approvals that are no longer
   // needed.
   void OnServed();
+  uint64_t newest_approval() const { return approvals_.newest_approval(); }
+  // Whether a guard has rejected a change after the served data, also in an earlier process. A full
+  // sync, which hides the single changes, must not end that rejection.
+  bool is_holding() const { return is_holding_; }
+  void set_holding(bool is_holding) { is_holding_ = is_holding; }
   void ForgetApprovals() { approvals_ = ApprovalTracker(); }
 
   // Lets all changes up to `revision` pass, for MarkAccepted. Check ignores this, so the caller
@@ -83,6 +89,7 @@ class ChangeGuards {
   Guard adopted_rule_;
   ApprovalTracker approvals_;
   uint64_t waived_to_ = 0;
+  bool is_holding_ = false;
   SnapshotHistory snapshot_history_;
 };
 

@@ -12,6 +12,17 @@ void MirrorCore::UseCache(Override own_file, const v1::LoadHead::Override& of_ag
   overrides_.SetFromAgent(of_agent, options_.prefix);
 }
 
+void MirrorCore::NoteCrashes(const std::vector<DeadTrial>& crashes, absl::Time wall) {
+  for (const DeadTrial& crash : crashes) {
+    if (crash.trial.rollout.rollout != 0) rollouts_.NoteCrash(crash.trial.rollout);
+  }
+  RemoveCrashRecords(quarantine_.AddCrashes(crashes, wall, env_.now));
+}
+
+void MirrorCore::RemoveCrashRecords(std::vector<std::string> paths) {
+  if (!paths.empty()) Emit(effect::RemoveCrashRecords{std::move(paths)});
+}
+
 void MirrorCore::TryCacheFile(const Loaded& copy) {
   versions_.BeginWith(copy);
   guards_.ForgetApprovals();
@@ -38,8 +49,7 @@ void MirrorCore::StartWithCacheFile(const Loaded& copy, const Version& bare) {
   if (KeepsDeletions()) withdrawal_.Restore(copy);
   guards_.snapshot_history().Restore(env_.now, copy.info.held_before);
   probation_.Begin(copy, bare, env_.now);
-  for (const Crash& crash : copy.past_crashes)
-    quarantine_.AddCrash(crash, policy().probation(), env_.now);
+  guards_.set_holding(copy.info.claim.superseded && !copy.has_journal);
   Publish();
 }
 
@@ -52,7 +62,7 @@ void MirrorCore::OnEstimatedAge(const Claim& claim) {
 void MirrorCore::RecordProbation() {
   if (!has_cache_ || SkipsProbation()) return;
   if (std::optional<Trial> trial = probation_.NextRecord(served()))
-    Emit(effect::RecordProbation{*std::move(trial)});
+    Emit(effect::RecordProbation{*std::move(trial), Seen()});
 }
 
 void MirrorCore::RecordDecision() {
@@ -67,6 +77,7 @@ void MirrorCore::OnGood(uint64_t revision) {
   // The quarantined changes, or those that have replaced them, have proven good.
   const bool is_settled = rejection_.IsOverAt(revision) && !served().from_disk;
   if (is_settled && quarantine_.Clear()) Emit(effect::ForgetCrashes{});
+  RemoveCrashRecords(quarantine_.Acquit(served(), probation_.IsGood(served().records)));
 }
 
 // The values of an override or a trial prove nothing about those of the store.
@@ -100,13 +111,15 @@ bool MirrorCore::MayCacheServed() const {
 }
 
 GenerationInfo MirrorCore::DescribeServed() const {
-  return {.store = served().store, .revision = served().revision, .claim = proofs_.served()};
+  Claim claim = proofs_.served();
+  claim.superseded = guards_.is_holding();
+  return {.store = served().store, .revision = served().revision, .claim = claim};
 }
 
 std::optional<MirrorCore::CacheFile> MirrorCore::TakeCacheFile() {
   CHECK(effects_.empty());
   if (!cache_.TakeWriteRequest() || !MayCacheServed() || withdrawal_.ForbidsCacheFile() ||
-      cache_.Holds(served()) || cache_.WasLoaded(served())) {
+      cache_.Holds(served()) || cache_.WasLoaded(served()) || startup_.cached.has_value()) {
     return std::nullopt;
   }
   cache_.NoteAttempt(env_.now);
@@ -121,8 +134,8 @@ std::optional<MirrorCore::CacheFile> MirrorCore::TakeCacheFile() {
 
 // The newest freshness proof also applies to the cache file, if that has the served records.
 void MirrorCore::RecordFreshnessProof() {
-  if (!MayCacheServed() || !cache_.Holds(served()) || proofs_.served().proof == Proof::kUnknown)
-    return;
+  if (!MayCacheServed() || !cache_.Holds(served())) return;
+  if (proofs_.served().proof == Proof::kUnknown && !guards_.is_holding()) return;
   GenerationInfo info = DescribeServed();
   info.claim.revision = info.revision;
   info.revision = cache_.revision();
@@ -138,6 +151,7 @@ void MirrorCore::OnWritten(uint64_t build, uint64_t revision) {
 }
 
 void MirrorCore::OnWriteFailed() {
+  cache_.NoteOutdated();
   if (state_ == State::kForgotten) cache_.NoteFailedRemoval();
 }
 

@@ -72,7 +72,8 @@ void MirrorCore::OnCheckInResponse(const v1::CheckInResponse& response, absl::Du
   const bool is_offered = offer != response.offers().end();
   CurrentTrial* const trial = rollouts_.trial();
   if (trial == nullptr) {
-    if (is_offered) BeginTrial(*offer, until);
+    // The parsers must see the change. The end of the grace period causes another check-in.
+    if (is_offered && !startup_.is_in_grace) BeginTrial(*offer, until);
   } else if (is_offered && offer->rollout() == trial->change->rollout) {
     trial->until = until;
   } else if (trial->over_at == 0) {
@@ -250,7 +251,7 @@ void MirrorCore::GoBackToGood(std::string_view why) {
   // The clients of an agent must never see the revision decrease. Older credentials could restore a
   // revoked permission, and an operator has reviewed an override.
   if (options_.serves_other_programs || KeepsRevocations() || HasOverride()) return;
-  Blame blame;
+  Trial blame;
   const std::optional<MirrorSnapshot> good =
       proofs_.CanGoBack() ? probation_.GoBack(served(), env_.now, &blame) : std::nullopt;
   if (!good.has_value()) {
@@ -258,7 +259,7 @@ void MirrorCore::GoBackToGood(std::string_view why) {
     return;
   }
   const MirrorSnapshot before = served().records;
-  quarantine_.AddMark(blame, before, why, env_.now);
+  quarantine_.AddMark(std::move(blame), before, Seen(), why, env_.now);
   RemoveTrialFromHead(absl::OkStatus());
   Build();
   proofs_.GoBack();

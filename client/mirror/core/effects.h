@@ -94,15 +94,20 @@ struct RequestBookmarks {
   uint64_t revision = 0;
 };
 
-// These three effects must be written to disk before the next effect begins.
+// These four effects must be written to disk before the next effect begins.
 struct RecordProbation {
   // The changes that are in probation, and are blamed if the process crashes. Despite its name,
   // this type is the probation record. An empty one clears the record.
   Trial trial = {};
+  Decision seen = {};  // The newest revision that the mirror knows of.
 };
 // Record the newest decision, so that the next process does not blame it for a single crash.
 struct RecordDecision {
   Decision decision;
+};
+// Remove these records of earlier crashes.
+struct RemoveCrashRecords {
+  std::vector<std::string> paths;
 };
 // Append to the journal, which keeps the changes since the last cache file across a crash.
 struct AppendToJournal {
@@ -124,11 +129,12 @@ struct RemoveCache {};
 
 }  // namespace effect
 
-using Effect = std::variant<effect::Validate, effect::Publish, effect::Notify,
-                            effect::ReportRejection, effect::ReportRejectedRecords,
-                            effect::ReportForgotten, effect::ReportTrial, effect::RequestBookmarks,
-                            effect::RecordProbation, effect::RecordDecision, effect::BeginTrial,
-                            effect::EndTrial, effect::AppendToJournal, effect::RecordFreshnessProof,
-                            effect::MarkCacheGood, effect::ForgetCrashes, effect::RemoveCache>;
+using Effect =
+    std::variant<effect::Validate, effect::Publish, effect::Notify, effect::ReportRejection,
+                 effect::ReportRejectedRecords, effect::ReportForgotten, effect::ReportTrial,
+                 effect::RequestBookmarks, effect::RecordProbation, effect::RecordDecision,
+                 effect::BeginTrial, effect::EndTrial, effect::AppendToJournal,
+                 effect::RecordFreshnessProof, effect::MarkCacheGood, effect::ForgetCrashes,
+                 effect::RemoveCrashRecords, effect::RemoveCache>;
 
 }  // namespace holdfast::internal

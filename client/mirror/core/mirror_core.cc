@@ -19,7 +19,7 @@ MirrorCore::MirrorCore(const Options& options)
       proofs_(options.max_clock_slow),
       guards_(options.prefix, options.policy, &versions_),
       probation_(options.policy->probation()),
-      quarantine_(options.policy->quarantine_at_once()),
+      quarantine_(options.policy),
       rollouts_(options.id) {}
 
 std::optional<Effect> MirrorCore::TakeEffect() {
@@ -43,10 +43,6 @@ void MirrorCore::CheckInvariants() const {
   // Mirror I3.
   CHECK(!KeepsRevocations() || head().trial == nullptr);
   CHECK(withdrawal_.keys() == nullptr || WithdrawsKeys());
-}
-
-void MirrorCore::Begin() {
-  if (served().from_disk) validation_.BeginGrace();
 }
 
 void MirrorCore::OnSnapshot(const v1::LoadHead& load, std::vector<v1::LoadResponse> parts) {
@@ -114,7 +110,8 @@ void MirrorCore::Apply(const etcdserverpb::WatchResponse& response) {
   CurrentTrial* const trial = rollouts_.trial();
   for (const mvccpb::Event& event : response.events()) {
     guards_.OnEvent(event, versions_.Apply(event));
-    if (event.holdfast_decision()) quarantine_.OnDecision(event.kv().key());
+    if (event.holdfast_decision())
+      quarantine_.OnDecision(event.kv().key(), {head().store.incarnation, head().revision});
     if (trial != nullptr && (trial->tests_fix || trial->change->keys.Names(event.kv().key())))
       trial->touched = true;
   }
@@ -131,7 +128,6 @@ void MirrorCore::OnFreshnessProof(uint64_t revision, uint64_t epoch, Claim claim
   Review();  // A trial may have waited for this revision.
   claim.revision = revision;
   proofs_.SetForHead(claim, head().build);
-  quarantine_.NoteCaughtUpTo(env_.now - proofs_.AgeOf(claim, env_.clock));
   const Version* const candidate = validation_.candidate();
   if (candidate != nullptr && candidate->build == head().build) proofs_.KeepForCandidate();
   // The proof does not apply to the served version if a newer one is waiting (Freshness W4).
@@ -163,20 +159,16 @@ bool MirrorCore::MustWait() const {
   if (!has_records()) return false;
   // After the mirror was connected to another store, the right one may respond through a member
   // that lags.
-  if (head().SameHistory(served()) && head().revision < served().revision) return true;
-  // The grace period gains nothing if the served records are too old to be read.
-  const Claim& claim = proofs_.served();
-  return validation_.IsInGrace(env_.now) &&
-         IsYoungEnough(policy(), claim.proof, proofs_.AgeOf(claim, env_.clock));
+  return head().SameHistory(served()) && head().revision < served().revision;
 }
 
 // Runs the checks that need no code of the service.
 std::optional<RejectionCause> MirrorCore::CheckHead(bool is_approved) const {
   if (absl::Status status = CheckSize(policy(), head().records); !status.ok())
     return RejectionCause{RejectionCause::Reason::kSize, std::move(status)};
-  if (is_approved) return std::nullopt;
+  if (is_approved || !has_records()) return std::nullopt;
   if (auto cause = quarantine_.Check(head(), served(), env_.now)) return cause;
-  absl::Status status = has_records() ? guards_.Check(env_.now) : absl::OkStatus();
+  absl::Status status = guards_.Check(env_.now);
   if (status.ok()) return std::nullopt;
   return RejectionCause{head().SameHistory(served()) ? RejectionCause::Reason::kGuard
                                                      : RejectionCause::Reason::kReplacedStore,
@@ -249,6 +241,10 @@ void MirrorCore::Reject(const Version& version, const RejectionCause& cause) {
 void MirrorCore::Reject(uint64_t revision, const RejectionCause& cause) {
   const bool is_new = rejection_.Reject(revision, cause);
   if (is_new) ++counts_.rejections;
+  if (cause.reason == RejectionCause::Reason::kGuard && !guards_.is_holding()) {
+    guards_.set_holding(true);
+    RecordFreshnessProof();
+  }
   // Publishes first, so that a reader that sees the rejection also sees that the served records are
   // superseded.
   if (has_records()) Publish();
@@ -257,6 +253,7 @@ void MirrorCore::Reject(uint64_t revision, const RejectionCause& cause) {
 
 void MirrorCore::EndRejection() {
   validation_.ResetRetryPause();
+  guards_.set_holding(false);
   if (!rejection_.End()) return;
   rollouts_.ForgetFailuresWhileBroken();
   Emit(effect::ReportRejection{});
@@ -269,6 +266,10 @@ void MirrorCore::Accept(const Version& version) {
   const bool is_new_decision = version.last_decision != served().last_decision;
   const bool ends_trial = served().trial != nullptr && version.trial == nullptr;
   if (changes_content) RememberReplaced(version);
+  if (changes_content && startup_.is_in_grace && !startup_.cached.has_value()) {
+    startup_.cached = served();
+    startup_.cached_claim = proofs_.served();
+  }
   const bool is_journaled = JournalChangeTo(version);
   // The start and the end of a trial need no new cache file.
   if (!is_another_history && (!changes_content || version.trial != nullptr) &&
@@ -287,6 +288,7 @@ void MirrorCore::Accept(const Version& version) {
   EndRejection();
   probation_.NoteServed(served());
   if (is_new_decision) RecordDecision();
+  RemoveCrashRecords(quarantine_.Acquit(served(), /*is_good=*/false));
   if (changes_content) {
     ++counts_.updates;
     probation_.NoteChange(env_.now);
@@ -310,7 +312,7 @@ void MirrorCore::RememberReplaced(const Version& next) {
 
 // The rejected records are available for at least as long as the served ones are superseded.
 void MirrorCore::Publish(effect::LiveSource live_source) {
-  guards_.OnServed();
+  if (!startup_.cached.has_value()) guards_.OnServed();
   if (rejection_.is_active()) EmitRejectedRecords();
   const Version& version = served();
   Claim claim = proofs_.served();
@@ -348,7 +350,14 @@ void MirrorCore::EmitRejectedRecords() {
 }
 
 void MirrorCore::OnApprovals(const v1::ReportResponse& response) {
+  if (rejection_.is_active()) startup_.approvals_due = env_.now;
   if (!guards_.AddApprovals(response)) return;
+  for (const v1::Acceptance& one : response.accepted()) {
+    // A rollback or an undo approves only its own revisions.
+    if (one.first_revision() != 0 || one.incarnation() != head().store.incarnation) continue;
+    quarantine_.OnAccept(options_.prefix.starts_with(one.prefix()) ? "" : one.prefix(),
+                         {one.incarnation(), one.last_revision()});
+  }
   Build();
   guards_.ResolveApprovals();
   if (rejection_.cause().EndsByApproval()) ExamineAgain();
@@ -360,20 +369,6 @@ void MirrorCore::MarkAccepted(uint64_t revision) {
   if (!rejection_.is_active() || rejection_.revision() > revision) return;
   quarantine_.Clear();
   ExamineAgain();
-  Review();
-}
-
-void MirrorCore::Adopt(Guard rule) {
-  guards_.Adopt(std::move(rule));
-  if (quarantine_.Clear()) Emit(effect::ForgetCrashes{});
-  if (withdrawal_.Clear()) Publish();
-  EndProbation();
-  if (rejection_.is_active()) validation_.ExamineAgain();
-  EndGracePeriod();
-}
-
-void MirrorCore::EndGracePeriod() {
-  validation_.EndGrace();
   Review();
 }
 
@@ -405,6 +400,7 @@ void MirrorCore::Forget() {
 }
 
 void MirrorCore::DropRecords() {
+  EndGracePeriod();
   EndTrial();
   Build();
   const Version before = served();
@@ -429,6 +425,7 @@ void MirrorCore::DropRecords() {
 }
 
 void MirrorCore::Tick() {
+  if (env_.now >= startup_.grace_until) EndGracePeriod();
   // A validator that has rejected the head is not run again while a trial tests a fix, because that
   // would end the trial.
   const RejectionCause& cause = rejection_.cause();

@@ -62,6 +62,9 @@ inline constexpr size_t kRetiredBytesMax = size_t{64} << 20;
 // A trial that no member renews ends after this time (Rollout S7).
 inline constexpr absl::Duration kTrialLeaseMax = absl::Seconds(60);
 
+// A service that starts with a disk cache has this long after Client::Open to add its parsers.
+inline constexpr absl::Duration kLiveGrace = absl::Seconds(1);
+
 class MirrorCore {
  public:
   struct Options {
@@ -126,8 +129,9 @@ class MirrorCore {
   // Call UseCache first, with the overrides that are stored in the cache directory: the operator's
   // file, and the last override that the agent has sent.
   void UseCache(Override own_file, const v1::LoadHead::Override& of_agent);
-  // Records that an earlier process crashed during this trial, for the next check-in.
-  void NoteCrashedRollout(const RolloutMark& mark) { rollouts_.NoteCrash(mark); }
+  // Adds the records of crashed processes. `wall` is the present time by the wall clock.
+  void NoteCrashes(const std::vector<DeadTrial>& crashes, absl::Time wall);
+  int CrashesOn(const Loaded& file) const { return quarantine_.CrashesOn(file, env_.now); }
   // Makes the cache file's data the head and the served version, but does not publish it. An empty
   // `copy` clears both.
   void TryCacheFile(const Loaded& copy);
@@ -141,14 +145,29 @@ class MirrorCore {
   // Starts without a cache file, with only the override and the policy's default values.
   void StartWithOverride() { Publish(); }
 
+  // The rest of the start, in core_start.cc.
+
+  // Begins the grace period, in which the cached data remains available for the service's parsers.
+  void Begin() { startup_.is_in_grace = served().from_disk; }
+  // Call this when Client::Open returns.
+  void NoteOpened() { startup_.grace_until = env_.now + kLiveGrace; }
+  void EndGracePeriod();
+  // Reports that the head has all that the cluster can give now. HasStarted becomes true once that
+  // is served or rejected.
+  void NoteCaughtUp();
+  bool HasStarted() const;
+  // Returns another record for a key whose served one is missing or invalid: that of the cached
+  // data, or of an update that a guard or a quarantine holds. There is none after the grace period.
+  struct Alternative {
+    Entry entry;
+    bool is_held = false;
+  };
+  std::optional<Alternative> AlternativeFor(std::string_view key) const;
+  // Serves the cached data again because of this key, if possible. Call OnNewParser afterwards.
+  void ReturnToCache(std::string_view key);
+
   // Events from the connection to the cluster.
 
-  // Call Begin before the others. If the data is from the disk cache, it starts a grace period in
-  // which updates wait, so that the service can register its parsers.
-  void Begin();
-  // Call this when Client::Open returns. The grace period then ends within a second.
-  void NoteOpened() { validation_.NoteOpened(env_.now); }
-  void EndGracePeriod();
   // Receives the override of the agent that feeds this mirror. It precedes the records of a load,
   // and takes effect with them.
   void OnAgentOverride(const v1::LoadHead::Override& received);
@@ -214,7 +233,10 @@ class MirrorCore {
   // Receives an age for the cache file's data. It has no effect unless AwaitsEstimatedAge().
   void OnEstimatedAge(const Claim& claim);
   // Makes the next TakeCacheFile return the served version, if it may be cached and is not yet.
-  void RequestCacheFile() { cache_.RequestWrite(); }
+  void RequestCacheFile() {
+    EndGracePeriod();
+    cache_.RequestWrite();
+  }
   // These report the outcome of writing a CacheFile. OnWriteFailed also covers a failed removal.
   void OnWritten(uint64_t build, uint64_t revision);
   void OnWriteFailed();
@@ -235,11 +257,11 @@ class MirrorCore {
   uint64_t override_of_agent() const { return overrides_.id_of_agent(); }
   // Returns a counter that changes whenever there is something new to report in a check-in.
   uint64_t rollout_change_count() const {
-    return rollouts_.change_count() + rejection_.change_count();
+    return rollouts_.change_count() + rejection_.change_count() + (startup_.is_in_grace ? 0 : 1);
   }
   // Returns true if the data is from the disk cache and its age is still unknown.
   bool AwaitsEstimatedAge() const { return proofs_.AwaitsEstimate(); }
-  // Returns true if a guard rejects the head, and an approval would let it pass (Changes K1).
+  // Returns true if the head is rejected, and an approval would let it pass (Changes K1).
   bool AwaitsApproval() const {
     return rejection_.cause().EndsByApproval() && guards_.UsesApprovals();
   }
@@ -251,6 +273,14 @@ class MirrorCore {
 
  private:
   enum class State { kEmpty, kServing, kForgotten };
+  struct Startup {
+    std::optional<uint64_t> revision;  // The head's revision at NoteCaughtUp.
+    absl::Duration approvals_due;      // Until then, an approval may still end a rejection.
+    bool is_in_grace = false;
+    absl::Duration grace_until = absl::InfiniteDuration();
+    std::optional<Version> cached;  // Set if an update has replaced it in the grace period.
+    Claim cached_claim;
+  };
 
   const Policy& policy() const { return *options_.policy; }
   bool FailsClosed() const { return policy().rule() == Policy::Rule::kFailClosed; }
@@ -264,6 +294,10 @@ class MirrorCore {
   bool HasOverride() const { return head().layer != nullptr || served().layer != nullptr; }
   absl::Duration AliveAt() const { return std::min(env_.now, env_.heartbeat); }
   bool IsTestingFix() const { return rollouts_.trial() != nullptr && rollouts_.trial()->tests_fix; }
+  Decision Seen() const {
+    return {head().store.incarnation, std::max(head().revision, guards_.newest_approval())};
+  }
+  const Version* CachedAlternative() const;
   template <class E>
   void Emit(E&& effect) {
     effects_.emplace_back(std::forward<E>(effect));
@@ -308,6 +342,7 @@ class MirrorCore {
   // Probation and the disk cache, in core_cache.cc.
   void RecordProbation();
   void RecordDecision();
+  void RemoveCrashRecords(std::vector<std::string> paths);
   void EndProbation();
   void OnGood(uint64_t revision);
   bool Journal(std::optional<JournalChange> change);
@@ -337,6 +372,7 @@ class MirrorCore {
   ServiceHealth health_;
   uint64_t first_revision_ = 0;  // The store's revision when this process first reached it.
   CacheProgress cache_;
+  Startup startup_;
 };
 
 }  // namespace holdfast::internal

@@ -19,10 +19,6 @@
 
 namespace holdfast::internal {
 
-// A mirror that starts from its disk cache accepts no update for this long after Client::Open.
-// Services register their live values (keys that are kept parsed) in that time, and the parsers
-// must see the first update.
-inline constexpr absl::Duration kLiveGrace = absl::Seconds(1);
 // An update whose validation has timed out is validated again after a pause, which doubles.
 inline constexpr absl::Duration kRetryPauseFirst = absl::Seconds(1);
 inline constexpr absl::Duration kRetryPauseMax = absl::Seconds(60);
@@ -68,13 +64,6 @@ class Validation {
   }
   void ResetRetryPause() { retry_pause_ = kRetryPauseFirst; }
 
-  // The grace period for live values has no end at first. NoteOpened sets its end when Client::Open
-  // returns.
-  void BeginGrace() { grace_until_ = absl::InfiniteDuration(); }
-  void NoteOpened(absl::Duration now) { grace_until_ = std::min(grace_until_, now + kLiveGrace); }
-  void EndGrace() { grace_until_ = -absl::InfiniteDuration(); }
-  bool IsInGrace(absl::Duration now) const { return now < grace_until_; }
-
  private:
   enum class State { kIdle, kRunning, kDiscarded };
 
@@ -82,7 +71,6 @@ class Validation {
   Version candidate_;
   uint64_t examined_build_ = 0;
   absl::Duration retry_pause_ = kRetryPauseFirst;
-  absl::Duration grace_until_ = -absl::InfiniteDuration();
 };
 
 }  // namespace holdfast::internal

@@ -125,6 +125,12 @@ void Versions::GoBackTo(const MirrorSnapshot& older) {
   ServeInstead({older});
 }
 
+void Versions::ServeAgain(const Version& earlier) {
+  Serve(earlier);
+  ServeInstead({earlier.records});
+  served_.hidden = earlier.hidden;
+}
+
 // Versions are published in the order of their chain, so both `older` and the head are built again
 // at its end. The cost depends on how much they differ.
 void Versions::ServeInstead(const StoreRecords& older) {

@@ -89,6 +89,8 @@ class Versions {
   void WithdrawTrial() { ServeInstead(served_.store_records()); }
   // Serves an older version of the same history. REQUIRES: the head is built.
   void GoBackTo(const MirrorSnapshot& older);
+  // Serves an earlier served version that has no trial. REQUIRES: the head is built.
+  void ServeAgain(const Version& earlier);
   // Copies both versions, which frees all versions between them. REQUIRES: the head is built.
   void Compact();
 

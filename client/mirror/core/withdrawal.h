@@ -59,6 +59,9 @@ class Withdrawal {
   std::shared_ptr<const WithdrawnKeys> KeysWith(
       const std::shared_ptr<const WithdrawnKeys>& others) const;
 
+  // Exempts this write from WithdrawChanges, as the cause of the rejection.
+  void NoteCause(const EntryView& write) { cause_.emplace(write.key, write.mod_revision); }
+
  private:
   bool Contains(std::string_view key) const { return keys_ != nullptr && keys_->contains(key); }
   std::optional<JournalChange> Add(JournalChange change);

@@ -1,0 +1,102 @@
+#include "client/disk/cache_reader.h"
+
+#include <fcntl.h>
+
+#include <algorithm>
+#include <utility>
+
+#include "client/disk/slot_file.h"
+
+namespace holdfast::internal {
+namespace {
+
+constexpr uint8_t kClaimFormat = 1;
+
+std::optional<SideRecord> ReadSide(const std::string& dir, const std::string& stem) {
+  const auto fd = OpenFile(ClaimPath(dir, stem), O_RDONLY | O_NONBLOCK);
+  if (!fd.ok()) return std::nullopt;
+  const auto record = ReadSlots(fd->get(), kClaimSlotBytes);
+  if (!record.has_value()) return std::nullopt;
+  ByteDecoder in(record->bytes);
+  if (in.U8() != kClaimFormat) return std::nullopt;
+  SideRecord side;
+  side.generation.number = in.U64();
+  side.generation.digest = in.Digest();
+  side.claim = DecodeStoredClaim(in);
+  if (!in.ok()) return std::nullopt;
+  return side;
+}
+
+}  // namespace
+
+std::string EncodeSide(const SideRecord& side) {
+  ByteEncoder out;
+  out.U8(kClaimFormat);
+  out.U64(side.generation.number);
+  out.Digest(side.generation.digest);
+  Encode(side.claim, out);
+  return out.Take();
+}
+
+CacheReader::CacheReader(const std::string& dir, const std::vector<GenerationName>& files,
+                         Surroundings surroundings, double max_clock_slow)
+    : surroundings_(std::move(surroundings)), max_clock_slow_(max_clock_slow) {
+  if (!files.empty()) side_ = ReadSide(dir, files.front().stem);
+  if (side_.has_value()) latest_wall_ = side_->claim.wall.now;
+  for (const GenerationName& name : files) {
+    const auto header = ReadGenerationHeader(dir + "/" + FileNameOf(name));
+    if (header.ok()) latest_wall_ = std::max(latest_wall_, header->claim.wall.now);
+  }
+}
+
+Loaded CacheReader::Describe(GenerationContent content, bool is_good) const {
+  const GenerationHeader& header = content.header;
+  const bool has_side =
+      side_ && side_->generation == TrialGeneration{header.number, content.digest};
+  Loaded loaded;
+  loaded.claim_now = [*this, own = header.claim, side = has_side ? side_->claim : header.claim,
+                      revision = header.revision] {
+    const Claim older = ClaimNow(own, surroundings_, max_clock_slow_, latest_wall_);
+    const Claim newer = ClaimNow(side, surroundings_, max_clock_slow_, latest_wall_);
+    Claim claim = Better(newer, older, surroundings_.clock->Sample(), max_clock_slow_);
+    claim.revision = std::max(claim.revision, revision);
+    claim.superseded = side.claim.superseded;
+    return claim;
+  };
+  loaded.info = {header.store, header.revision, loaded.claim_now(), header.held_before};
+  const absl::Duration since = SinceWritten(header.claim, surroundings_, max_clock_slow_);
+  for (SnapshotSummary& set : loaded.info.held_before) set.ago += since;
+  loaded.generation = header.number;
+  loaded.good = is_good;
+  loaded.digest = content.digest;
+  loaded.content = content.content;
+  loaded.entries = std::move(content.entries);
+  return loaded;
+}
+
+absl::Status ApplyJournal(Journal& journal, Loaded* loaded) {
+  const auto changes =
+      journal.ChangesAfter({loaded->digest, loaded->info.store, loaded->info.revision});
+  if (!changes.ok() || changes->empty()) return changes.status();
+  ApplyChanges(*changes, &loaded->entries);
+  GenerationInfo& info = loaded->info;
+  for (const JournalChange& change : *changes) {
+    if (change.other_history) {
+      info.claim = {.source = Source::kDisk};
+      loaded->claim_now = nullptr;
+    }
+    if (change.other_history || change.after.revision >= loaded->withdrawn_until) {
+      loaded->withdrawn.clear();
+    }
+    loaded->withdrawn.insert(loaded->withdrawn.end(), change.withdrawn.begin(),
+                             change.withdrawn.end());
+    if (change.rejected_revision != 0) loaded->withdrawn_until = change.rejected_revision;
+    info.store = change.after.store;
+    info.revision = change.after.revision;
+  }
+  info.claim.revision = std::max(info.claim.revision, info.revision);
+  loaded->has_journal = true;
+  return absl::OkStatus();
+}
+
+}  // namespace holdfast::internal

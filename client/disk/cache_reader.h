@@ -1,0 +1,46 @@
+// Completes the content of a cache file with its age, from the claim file, and with the changes of
+// the journal (docs/internals/disk-cache.md). A claim is a bound on the age of some data.
+#pragma once
+
+#include <optional>
+#include <string>
+#include <vector>
+
+#include "client/disk/cache_directory.h"
+#include "client/disk/generation_file.h"
+#include "client/disk/last_good.h"
+#include "client/disk/stored_claim.h"
+
+namespace holdfast::internal {
+
+inline constexpr size_t kClaimSlotBytes = 1024;
+
+// The record of the claim file, which holds the newest claim for one cache file.
+struct SideRecord {
+  TrialGeneration generation = {};
+  StoredClaim claim = {};
+};
+std::string EncodeSide(const SideRecord& side);
+inline std::string ClaimPath(const std::string& dir, const std::string& stem) {
+  return dir + "/" + stem + ".claim";
+}
+
+class CacheReader {
+ public:
+  // `files` are all cache files of one prefix in `dir`.
+  CacheReader(const std::string& dir, const std::vector<GenerationName>& files,
+              Surroundings surroundings, double max_clock_slow);
+  Loaded Describe(GenerationContent content, bool is_good) const;
+
+ private:
+  Surroundings surroundings_;
+  double max_clock_slow_;
+  std::optional<SideRecord> side_;
+  // A wall clock that is earlier than this was set back (Freshness 7).
+  absl::Time latest_wall_ = absl::InfinitePast();
+};
+
+// Brings `loaded` up to the journal's newest snapshot.
+absl::Status ApplyJournal(Journal& journal, Loaded* loaded);
+
+}  // namespace holdfast::internal

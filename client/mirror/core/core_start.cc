@@ -1,0 +1,84 @@
+// The part of MirrorCore that handles the start of a process (docs/internals/mirror.md, "Startup").
+#include <utility>
+
+#include "client/mirror/core/mirror_core.h"
+
+namespace holdfast::internal {
+
+void MirrorCore::NoteCaughtUp() {
+  startup_.revision = head().revision;
+  startup_.approvals_due = env_.now + policy().cluster_wait();
+}
+
+bool MirrorCore::HasStarted() const {
+  if (!startup_.revision.has_value()) return false;
+  if (served().SameHistory(head()) && served().revision >= *startup_.revision) return true;
+  return validation_.is_idle() && (!AwaitsApproval() || env_.now >= startup_.approvals_due);
+}
+
+void MirrorCore::EndGracePeriod() {
+  if (!std::exchange(startup_.is_in_grace, false)) return;
+  if (std::exchange(startup_.cached, std::nullopt).has_value()) cache_.RequestWrite();
+  guards_.OnServed();
+}
+
+const Version* MirrorCore::CachedAlternative() const {
+  const Claim& claim = startup_.cached_claim;
+  const bool is_usable = IsYoungEnough(policy(), claim.proof, proofs_.AgeOf(claim, env_.clock));
+  if (!startup_.cached.has_value() || !is_usable) return nullptr;
+  return startup_.cached->layer == served().layer ? &*startup_.cached : nullptr;
+}
+
+std::optional<MirrorCore::Alternative> MirrorCore::AlternativeFor(std::string_view key) const {
+  const bool is_held = startup_.is_in_grace && rejection_.cause().EndsByApproval();
+  const Version* const other = is_held ? &head() : CachedAlternative();
+  const auto entry = other != nullptr ? other->records.Find(key) : std::nullopt;
+  if (!entry.has_value()) return std::nullopt;
+  const bool may_be_revoked = !served().records.Find(key) || !served().SameHistory(*other);
+  if (!is_held && KeepsDeletions() && may_be_revoked) return std::nullopt;
+  return Alternative{entry->ToEntry(), is_held};
+}
+
+void MirrorCore::ReturnToCache(std::string_view key) {
+  const Version* const cached = CachedAlternative();
+  if (cached == nullptr) return;
+  Build();
+  const Version newer = served();
+  std::optional<JournalChange> withdrawn;
+  if (WithdrawsKeys()) {
+    // As in a running mirror, only the invalid write itself leaves the old value in use.
+    const EntryView invalid = newer.records.Find(key).value_or(EntryView());
+    if (invalid.version == cached->records.Find(key).value_or(EntryView()).version + 1)
+      withdrawal_.NoteCause(invalid);
+    withdrawn = withdrawal_.WithdrawChanges(*cached, newer, /*is_the_cause=*/false);
+  }
+  if (auto back = KeepsDeletions() ? JournalChangeBetween(newer, *cached) : std::nullopt) {
+    back->rejected_revision = newer.revision;
+    back->withdrawn = withdrawn.value_or(JournalChange()).withdrawn;
+    Journal(std::move(back));
+  }
+  versions_.ServeAgain(*cached);
+  startup_.cached.reset();
+  proofs_.SetFromDisk(startup_.cached_claim);
+  if (served().layer == nullptr) probation_.ReplaceBest(served().records);
+  PublishOlder(newer.records);
+}
+
+void MirrorCore::Adopt(Guard rule) {
+  guards_.Adopt(std::move(rule));
+  // The rule has not seen the update with which this process started.
+  const Version* const cached = CachedAlternative();
+  if (cached != nullptr && !guards_.adopted_rule()(cached->records, served().records, {}).ok()) {
+    ReturnToCache("");
+  } else if (startup_.cached.has_value() && !KeepsDeletions()) {
+    Journal(JournalChangeBetween(*startup_.cached, served()));
+  }
+  if (quarantine_.Clear()) Emit(effect::ForgetCrashes{});
+  if (withdrawal_.Clear()) Publish();
+  EndProbation();
+  if (rejection_.is_active()) validation_.ExamineAgain();
+  EndGracePeriod();
+  Review();
+}
+
+}  // namespace holdfast::internal

@@ -1,0 +1,166 @@
+// The part of MirrorSet that opens and closes the mirrors.
+#include <algorithm>
+
+#include <fmt/format.h>
+
+#include "absl/synchronization/notification.h"
+#include "base/strings.h"
+#include "client/mirror/mirror_set.h"
+#include "client/mirror/predecessors.h"
+
+namespace holdfast::internal {
+
+absl::Status MirrorSet::Open() {
+  disk_ = std::make_unique<DiskKeeper>(scheduler_);
+  bool any_disk = false;
+  for (Feed& feed : feeds_) {
+    feed.mirror->AttachFeed([weak = weak_from_this(), scheduler = scheduler_,
+                             index = IndexOf(feed)](uint64_t revision) {
+      scheduler->Post([weak, index, revision] {
+        if (const auto self = weak.lock()) self->Hurry(self->feeds_[index], revision);
+      });
+    });
+    const Policy& policy = feed.mirror->policy();
+    if (policy.memory_only()) continue;
+    // Whatever is wrong with the disk, the store may be there, and the service goes on.
+    feed.mirror->LoadFromDisk({.dir = policy.disk_dir().value_or(options_.disk_dir),
+                               .prefix = feed.mirror->prefix(),
+                               .keep_generations = policy.keep_generations(),
+                               .max_clock_slow = options_.max_clock_slow,
+                               .surroundings = options_.surroundings,
+                               .newest_only = policy.rule() == Policy::Rule::kFailClosed});
+    if (feed.mirror->files() == nullptr) continue;
+    stores_.AddFromFile(feed.mirror->store());
+    feed.mirror->AttachDisk(disk_.get());
+    any_disk = true;
+  }
+  for (Feed& feed : feeds_) {
+    if (const auto predecessor = Predecessors::Of(feed.mirror->prefix())) {
+      feed.mirror->Succeed(*predecessor);
+      stores_.AddFromFile(feed.mirror->store());
+    }
+  }
+  at_exit_.emplace([weak = weak_from_this()](bool is_orderly) {
+    if (const auto self = weak.lock()) self->LeaveAtExit(is_orderly);
+  });
+  if (any_disk) disk_->Start();
+  opened_at_ = scheduler_->Now();
+  if (any_disk && options_.handle_termination) HandleTermination();
+  scheduler_->Post([self = shared_from_this()] {
+    for (Feed& feed : self->feeds_) {
+      // No parser of a live value will come.
+      if (!self->options_.hosting.start_empty) feed.mirror->Begin();
+    }
+    self->next_report_ = self->scheduler_->Now() + self->Jittered(kReportsSpread);
+    self->leave_wait_ = self->options_.timing.leave_first;
+    self->Begin();
+    self->ScheduleTick();
+  });
+  return options_.hosting.start_empty ? absl::OkStatus() : AwaitFirstData();
+}
+
+void MirrorSet::ContinueStart(Feed& feed) {
+  if (std::cmp_greater_equal(feed.told_through, feed.member_revision)) {
+    FinishStart(feed);
+    if (feed.mirror->awaits_acceptance()) Report();
+  } else if (scheduler_->Now() >= feed.wanted_until) {
+    Hurry(feed, static_cast<uint64_t>(feed.member_revision));
+  }
+}
+
+void MirrorSet::FinishStart(Feed& feed) {
+  if (std::exchange(feed.is_starting, false)) feed.mirror->NoteCaughtUp();
+}
+
+void MirrorSet::StartFromCache(Feed& feed) {
+  if (feed.is_starting && !feed.mirror->expired().has_value()) FinishStart(feed);
+}
+
+void MirrorSet::AwaitCluster() {
+  for (const Feed& feed : feeds_) {
+    const MirrorImpl& mirror = *feed.mirror;
+    const absl::Duration wait = mirror.policy().cluster_wait();
+    if (wait == absl::ZeroDuration() || mirror.expired().has_value()) continue;
+    if (!mirror.WaitStarted(TimeLeftOf(wait)) && has_response_)
+      mirror.WaitStarted(TimeLeftOf(mirror.policy().startup_wait()));
+  }
+  is_opening_ = false;
+}
+
+void MirrorSet::UpdateLogs() {
+  if (options_.log == nullptr || is_opening_) return;
+  for (const Feed& feed : feeds_) options_.log(*feed.mirror, base::Message(why_broken_));
+}
+
+absl::Status MirrorSet::AwaitFirstData() {
+  for (Feed& feed : feeds_) {
+    if (feed.mirror->WaitServing(TimeLeftOf(feed.mirror->policy().startup_wait()))) continue;
+    if (feed.mirror->has_data()) continue;  // if too old for its policy, as reads will say
+    absl::Status why;
+    {
+      std::lock_guard lock(told_mutex_);
+      why = told_why_;
+    }
+    const MirrorStatus status = feed.mirror->status();
+    return absl::DataLossError(base::ToAbsl(
+        fmt::format("\"{}\": nothing to serve: {}; there is no usable disk cache ({}), and the "
+                    "policy has no defaults",
+                    base::Printable(feed.mirror->prefix()),
+                    status.refused_revision != 0
+                        ? fmt::format("revision {} was rejected: {}", status.refused_revision,
+                                      base::Message(status.refused_why))
+                    : !status.denied.ok()
+                        ? fmt::format("the store denies access: {}", base::Message(status.denied))
+                        : fmt::format("the store did not respond within {}: {}",
+                                      absl::FormatDuration(feed.mirror->policy().startup_wait()),
+                                      why.ok() ? "no error" : std::string(base::Message(why))),
+                    feed.mirror->files() == nullptr ? "none is configured" : "none was found")));
+  }
+  AwaitCluster();
+  scheduler_->Post([self = shared_from_this()] {
+    for (Feed& feed : self->feeds_) feed.mirror->Opened();
+  });
+  return absl::OkStatus();
+}
+
+void MirrorSet::Close() {
+  at_exit_.reset();
+  LeaveRollouts();
+  const auto done = std::make_shared<absl::Notification>();
+  scheduler_->Post([self = shared_from_this(), done] {
+    self->UpdateLogs();
+    if (self->uplink_ != nullptr) {
+      v1::ReportRequest leaving;
+      leaving.set_client_id(self->client_id_);
+      leaving.set_leaving(true);
+      self->TakePass();
+      self->uplink_->Report(leaving);
+    }
+    self->closed_ = true;
+    self->termination_delay_.reset();
+    self->uplink_.reset();
+    for (Feed& feed : self->feeds_) feed.mirror->Close();
+    done->Notify();
+  });
+  done->WaitForNotification();
+  disk_.reset();
+  // The orderly end of what is on disk, even if somebody keeps a Live value too long.
+  const auto released = std::make_shared<absl::Notification>();
+  scheduler_->Post([self = shared_from_this(), released] {
+    for (Feed& feed : self->feeds_) feed.mirror->ReleaseDisk();
+    released->Notify();
+  });
+  released->WaitForNotification();
+}
+
+void MirrorSet::WriteCopies() {
+  const auto handed = std::make_shared<absl::Notification>();
+  scheduler_->Post([self = shared_from_this(), handed] {
+    for (Feed& feed : self->feeds_) feed.mirror->WriteSoon();
+    handed->Notify();
+  });
+  handed->WaitForNotification();
+  disk_->Flush();
+}
+
+}  // namespace holdfast::internal

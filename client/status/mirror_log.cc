@@ -1,0 +1,86 @@
+#include "client/status/mirror_log.h"
+
+#include <poll.h>
+#include <unistd.h>
+
+#include <atomic>
+
+#include <fmt/format.h>
+
+#include "base/strings.h"
+#include "base/user_text.h"
+#include "client/mirror/mirror_impl.h"
+
+namespace holdfast::internal {
+namespace {
+
+// Even with escapes, a line then fits into one atomic write to a pipe.
+constexpr size_t kLoggedPrefixBytesMax = 200;
+constexpr size_t kLoggedTextBytesMax = 700;
+
+std::atomic<int> log_descriptor = STDERR_FILENO;
+std::atomic<bool> logs_with_observer = false;
+
+void WriteLogLine(std::string_view prefix, std::string_view text) {
+  const std::string line = fmt::format("holdfast: the mirror of {} {}\n",
+                                       base::EscapeForMessage(prefix, kLoggedPrefixBytesMax),
+                                       base::EscapeForMessage(text, kLoggedTextBytesMax));
+  // A pipe without a reader also reports POLLERR, and a write to it would raise SIGPIPE.
+  pollfd target = {.fd = log_descriptor, .events = POLLOUT, .revents = 0};
+  if (poll(&target, 1, 0) != 1 || target.revents != POLLOUT) return;
+  [[maybe_unused]] const ssize_t written = write(target.fd, line.data(), line.size());
+}
+
+}  // namespace
+
+void SetLogDescriptor(int descriptor) {
+  log_descriptor = descriptor;
+  logs_with_observer = true;
+}
+
+void MirrorLog::Update(const MirrorImpl& mirror, bool has_observer, std::string_view link_problem,
+                       absl::Duration now) {
+  if (log_descriptor < 0 || (has_observer && !logs_with_observer)) return;
+  size_t next = 0;
+  // `problem` is empty if there is none. It is logged again only if it changes.
+  const auto report = [&](std::string_view problem, std::string_view what, std::string_view why,
+                          std::string_view end) {
+    Topic& topic = topics_.at(next++);
+    if (topic.logged == problem || (!problem.empty() && now < topic.next_at)) return;
+    topic.logged = problem;
+    if (problem.empty()) return WriteLogLine(mirror.prefix(), end);
+    topic.next_at = now + kInterval;
+    WriteLogLine(mirror.prefix(), fmt::format("{}: {}", what, why));
+  };
+  const MirrorStatus status = mirror.status();
+  report(mirror.disk_failing() ? "failing" : "",
+         "has no usable disk cache, so a restart may need the cluster",
+         base::Message(mirror.disk_failure()), "has a usable disk cache again");
+  report(mirror.disk_notice(), "has a problem with a file", mirror.disk_notice(), "");
+  report(status.denied.ok() ? "" : "denied", "is denied access", base::Message(status.denied),
+         "has access again");
+  const std::optional<RejectionCause> hold = mirror.rejection_cause();
+  report(hold ? hold->ReasonName() : "",
+         hold ? fmt::format("holds revision {} back {}", status.refused_revision,
+                            hold->DescribeEnd({}))
+              : "",
+         base::Message(status.refused_why), "accepts updates again");
+  // Data from etcd has no age, and that of a held update says nothing about the cluster.
+  const bool has_age = mirror.store().incarnation != 0 && !hold.has_value();
+  if (status.link == Link::kLive || status.link == Link::kExpired) {
+    if (!has_age || mirror.RecordsFreshness().Within(kFreshWithin, Proof::kEstimated))
+      fresh_at_ = now;
+    if (status.link == Link::kLive) link_problem = "no quorum has confirmed it";
+  }
+  const bool is_stale = now - fresh_at_ >= kStaleAfter;
+  const absl::Duration age = absl::Ceil(status.fresh.MaxAge(), absl::Seconds(1));
+  report(is_stale ? "stale" : "",
+         !is_stale
+             ? ""
+             : fmt::format("is stale (source {}, age {})", ToString(status.fresh.source()),
+                           age == absl::InfiniteDuration() ? "unknown" : absl::FormatDuration(age)),
+         link_problem.empty() ? "the cluster has not responded" : link_problem,
+         "follows the cluster again");
+}
+
+}  // namespace holdfast::internal

@@ -1,0 +1,189 @@
+// Tests what a mirror serves at its start, and after the changes of an absence (G17).
+#include <gmock/gmock.h>
+
+#include <thread>
+
+#include "tests/client/accept_fixture.h"
+
+namespace holdfast::test {
+namespace {
+
+class MirrorStartTest : public AcceptTest {
+ protected:
+  MirrorStartTest() {
+    EnableDiskCache();
+    with_defaults_ = false;
+    store_ = {{"/a/k", "1"}, {"/a/other", "1"}};
+    scheduler_->StandStillWhile([this] { return set_ != nullptr && mirror().validating(); });
+  }
+
+  // Starts a process, without letting any time pass.
+  void Start(const Policy& policy = Policy::Latest()) {
+    if (set_ != nullptr) Close();
+    Open({{"/a/", policy}});
+    scheduler_->Advance(absl::ZeroDuration());
+  }
+
+  void ChangeWhileAway(const Records& changes) {
+    Close();
+    ++revision_;
+    for (const auto& [key, value] : changes) store_[key] = value;
+    std::erase_if(store_, [](const auto& record) { return record.second.empty(); });
+  }
+
+  // Returns the first value of a live value that rejects "typo", or "error".
+  std::string OpenLive(const std::string& key) {
+    absl::StatusOr<std::shared_ptr<internal::LiveCore>> live;
+    done_ = false;
+    std::thread opener([&] {
+      live =
+          mirror().OpenLive(key, [](std::string_view text) -> absl::StatusOr<internal::AnyValue> {
+            if (text == "typo") return absl::InvalidArgumentError("not a number");
+            return std::make_shared<std::string>(text);
+          });
+      done_ = true;
+    });
+    while (!done_) scheduler_->Drain();
+    opener.join();
+    scheduler_->Advance(absl::ZeroDuration());
+    return live.ok() ? *std::static_pointer_cast<const std::string>((*live)->Current()) : "error";
+  }
+
+  // Delivers revisions together, as a watch does after an absence.
+  void Replay(const std::vector<Records>& revisions) {
+    for (const Records& changes : revisions) Send(changes);
+    scheduler_->Advance(kApprovalPollTime);
+  }
+
+  static std::vector<Records> OneAtATime(const Records& changes) {
+    std::vector<Records> revisions;
+    for (const auto& change : changes) revisions.push_back({change});
+    return revisions;
+  }
+};
+
+TEST_F(MirrorStartTest, AProcessWithoutALifetimeReadsAndCachesTheClustersData) {
+  for (const Policy& policy :
+       {Policy::Latest(), Policy::FailStatic(), Policy::FailClosedAfter(absl::Hours(1))}) {
+    Start(policy);
+    ChangeWhileAway({{"/a/k", std::to_string(revision_)}});
+    Start(policy);
+    EXPECT_TRUE(mirror().WaitStarted({}));
+    EXPECT_TRUE(ServesNewest());
+    const auto serve = std::exchange(uplinks_->on_load, nullptr);
+    Start(policy);
+    EXPECT_FALSE(mirror().WaitStarted({})) << "the cluster is silent";
+    EXPECT_TRUE(ServesNewest());
+    uplinks_->on_load = serve;
+  }
+}
+
+TEST_F(MirrorStartTest, TheStartEndsOnceEveryEndpointHasRefused) {
+  Start();
+  RefuseAll();
+  Start();
+  scheduler_->Advance(absl::Milliseconds(100));
+  EXPECT_TRUE(mirror().WaitStarted({}));
+}
+
+TEST_F(MirrorStartTest, AParserFallsBackOnTheCacheAtEveryStart) {
+  Start();
+  ChangeWhileAway({{"/a/k", "typo"}, {"/a/other", "2"}});
+  for (int start = 0; start < 5; ++start) {
+    Start();
+    EXPECT_EQ(OpenLive("/a/k"), "1");
+    EXPECT_EQ(Value("/a/other"), "1");
+    EXPECT_THAT(RejectionReason(), testing::HasSubstr("not a number"));
+    scheduler_->Advance(absl::Seconds(40));
+    EXPECT_GE(mirror().fresh().MaxAge(), absl::Seconds(40) * (start + 1));
+  }
+  Commit({{"/a/k", "3"}});
+  EXPECT_TRUE(ServesNewest());
+}
+
+TEST_F(MirrorStartTest, ACachedMistakeDoesNotOutliveItsCorrection) {
+  store_["/a/k"] = "typo";
+  Start();
+  EXPECT_EQ(OpenLive("/a/k"), "error");
+  ChangeWhileAway({{"/a/k", "2"}});
+  Start();
+  EXPECT_EQ(OpenLive("/a/k"), "2");
+}
+
+TEST_F(MirrorStartTest, AGuardDoesNotKeepAServiceFromStarting) {
+  Start(Policy::FailStatic());
+  ChangeWhileAway({{"/a/new", "1"}, {"/a/large", ValueOfSize(10'000)}});
+  Start(Policy::FailStatic());
+  EXPECT_EQ(OpenLive("/a/absent"), "error");
+  ASSERT_FALSE(ServesNewest());
+  EXPECT_EQ(OpenLive("/a/new"), "1");
+  EXPECT_TRUE(ServesNewest());
+}
+
+TEST_F(MirrorStartTest, FallingBackUndoesNoRevocation) {
+  const Policy closed = Policy::FailClosedAfter(absl::Hours(1));
+  Start(closed);
+  ChangeWhileAway({{"/a/k", "typo"}, {"/a/other", ""}});
+  for (int start = 0; start < 3; ++start) {
+    Start(closed);
+    EXPECT_EQ(OpenLive("/a/other"), "error");
+    EXPECT_EQ(OpenLive("/a/k"), "1");
+    EXPECT_EQ(Value("/a/other"), "error");
+  }
+  RefuseAll();
+  Start(closed);
+  EXPECT_EQ(Value("/a/other"), "error");
+}
+
+TEST_F(MirrorStartTest, LatestTakesAnyEditButNoEmptyReplacement) {
+  Start();
+  for (const Records& edit : {Keys(0, 50, ValueOfSize(5000)), Keys(0, 50, ""),
+                              Records{{"/a/k", ""}, {"/a/other", ""}}, Keys(0, 2, "v")}) {
+    Commit(edit);
+    EXPECT_TRUE(ServesNewest());
+  }
+  ++incarnation_;
+  store_.clear();
+  Reload();
+  EXPECT_EQ(Value("/a/1000"), "v");
+}
+
+TEST_F(MirrorStartTest, GuardsPassTheSumOfSmallChanges) {
+  Add(Keys(0, 40, ValueOfSize(100)));
+  Start(Policy::FailStatic());
+  Replay(OneAtATime(Keys(40, 400, ValueOfSize(100))));
+  EXPECT_TRUE(ServesNewest()) << RejectionReason();
+  Replay(OneAtATime(Keys(0, 300, "")));
+  EXPECT_TRUE(ServesNewest()) << RejectionReason();
+}
+
+TEST_F(MirrorStartTest, GuardsNameTheOneLargeChangeOfAnAbsence) {
+  Add(Keys(0, 40, ValueOfSize(100)));
+  Start(Policy::FailStatic());
+  std::vector<Records> revisions = OneAtATime(Keys(40, 200, ValueOfSize(100)));
+  revisions[99] = Keys(0, 90, "");
+  const uint64_t mistake = revision_ + 100;
+  Replay(revisions);
+  EXPECT_THAT(RejectionReason(), testing::HasSubstr("undo " + std::to_string(mistake) + " /a/`"));
+  Commit(Keys(0, 90, ValueOfSize(100)));
+  EXPECT_TRUE(ServesNewest()) << RejectionReason();
+}
+
+TEST_F(MirrorStartTest, AFullSyncPassesDeletionsUnlessTheyWereSeenToBeOneChange) {
+  Add(Keys(0, 100, "v"));
+  Start(Policy::FailStatic());
+  ChangeWhileAway(Keys(0, 60, ""));
+  revision_ += 60;
+  Start(Policy::FailStatic());
+  EXPECT_TRUE(ServesNewest()) << RejectionReason();
+
+  Start(Policy::FailStatic());
+  Commit(Keys(60, 95, ""));
+  revision_ += 60;
+  Start(Policy::FailStatic());
+  EXPECT_FALSE(ServesNewest());
+  EXPECT_THAT(RejectionReason(), testing::HasSubstr("`holdfastctl history /a/`"));
+}
+
+}  // namespace
+}  // namespace holdfast::test
