@@ -274,7 +274,7 @@ absl::StatusOr<ApplyResult> ApplyWrite(const Command& command, const CallerPermi
                                        bool want_answer, const ApplyContext& context,
                                        MvccStore::Writer& writer, std::string* more_note) {
   // The notes of other writes are not parsed, because none of them has such a kind.
-  if (command.with_marks()) TellIfDecision(command.note(), context);
+  if (command.with_marks() || !PushReason(command).empty()) TellIfDecision(command.note(), context);
   if (context.rules == nullptr || rights.tables().state.level() < kStagedRollouts.cluster_version) {
     return ExecuteWrite(command, want_answer, writer);
   }

@@ -95,6 +95,13 @@ const std::string& PushReason(const Command& command) {
   return command.txn().holdfast_push();
 }
 
+void MarkIfPush(Command* command) {
+  if (PushReason(*command).empty() || command->staging() != command::v1::NOT_STAGING) return;
+  Note note;
+  note.set_kind(Note::PUSH);
+  note.AppendToString(command->mutable_note());
+}
+
 absl::Status MayPush(const CallerPermissions& permissions) {
   absl::Status verdict =
       permissions.CheckKeys(AccessMode::kWrite, storage::KeySpan::Of(kPushPermissionKey, ""));

@@ -35,6 +35,9 @@ void ForEachWrite(const command::v1::Command& command,
                   absl::FunctionRef<void(const storage::KeySpan&)> visit);
 // Returns the reason given for a push, or an empty string if the command is not a push.
 const std::string& PushReason(const command::v1::Command& command);
+// Gives the note of a push its kind, so that mirrors recognize a push under any prefix. Call it
+// before the command is proposed.
+void MarkIfPush(command::v1::Command* command);
 
 // Returns OK if the caller may push. Otherwise the PermissionDenied error names the permission to
 // grant.

@@ -5,6 +5,7 @@
 #include <vector>
 
 #include "protocol/key_attributes.h"
+#include "server/apply/apply_staging.h"
 #include "server/kv/exchange_request.h"
 #include "server/kv/exchange_stream.h"
 
@@ -140,6 +141,7 @@ void ExchangeStream::ProposeNow(const BatchPtr& batch, const Slots& asked, const
       continue;
     }
     command->set_note(note);
+    MarkIfPush(command);
     Sign(caller, command);
     commands.push_back(command);
     slots.push_back(slot);

@@ -12,6 +12,7 @@
 #include "base/check.h"
 #include "etcd/rpc.pb.h"
 #include "protocol/key_attributes.h"
+#include "server/apply/apply_staging.h"
 #include "server/apply/kv_validate.h"
 #include "server/kv/bounded_read.h"
 #include "server/kv/range_stream.h"
@@ -321,6 +322,7 @@ UnaryReactor* KvServiceImpl::ProposeWrite(CallContext* context, Command command,
   const absl::StatusOr<std::string> why = WhyOf(*context);
   if (!why.ok()) return FinishWith(context, ToGrpc(why.status()));
   command.set_note(EncodeWithTime(RevisionMetadataOf(*context, *why), member_.runtime->WallTime()));
+  MarkIfPush(&command);
   Sign(context->caller(), &command);
   UnaryReactor* reactor = context->DefaultReactor();
   AttributeGate* const gate = member_.admission->attribute_gate();

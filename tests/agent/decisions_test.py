@@ -62,6 +62,11 @@ class Decisions(AgentTest):
         self.push()
         self.assert_reverts_only_to(mirror, b"pushed")
 
+    def test_a_push_to_a_prefix_that_is_not_staged(self):
+        _, mirror = self.start(self.members[0].client)
+        self.ctl("put", "--push", "incident", KEY, "pushed")
+        self.assert_reverts_only_to(mirror, b"pushed")
+
     def test_a_push_through_an_agent(self):
         _, mirror = self.start(self.agent().address)
         self.push()
