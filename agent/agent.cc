@@ -79,6 +79,7 @@ absl::Status Agent::Serve(const Predecessor& predecessor) {
   if (!predecessor.exists()) {
     RestoreEventBuffers(directory_.TakeEventBuffers());
     authorizer_.LoadFromDisk();
+    if (engine_.mirrors() != nullptr) engine_.mirrors()->AwaitCluster();
   } else if (absl::Status status = TakeOverFrom(predecessor); !status.ok()) {
     return status;
   }

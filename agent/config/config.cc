@@ -262,8 +262,9 @@ std::string DescribeListener(const ListenerConfig& listener) {
 std::string DescribePrefix(const PrefixOptions& one, const PrefixConfig& settings) {
   constexpr std::array kRules = {"fail-static", "fail-closed", "fail-open", "never-stale"};
   const Policy& policy = one.policy;
-  std::string text = fmt::format("prefix {}: {}", base::EscapeForMessage(one.prefix),
-                                 kRules.at(static_cast<size_t>(policy.rule())));
+  std::string text =
+      fmt::format("prefix {}: {}", base::EscapeForMessage(one.prefix),
+                  !policy.quarantines() ? "latest" : kRules.at(static_cast<size_t>(policy.rule())));
   if (policy.rule() == Policy::Rule::kNeverStale) return text + "\n";
   if (policy.rule() != Policy::Rule::kFailStatic) {
     text += " after " + absl::FormatDuration(policy.max_age());

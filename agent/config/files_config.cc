@@ -81,7 +81,7 @@ void ParseFileDirectory(internal::ConfigFields& files, const std::vector<std::st
 std::string_view WhyFilesAreUnsupported(const PrefixOptions& prefix) {
   if (!prefix.prefix.ends_with('/')) return "needs a prefix that ends with a slash";
   if (prefix.policy.rule() != Policy::Rule::kFailStatic) {
-    return R"(needs the policy "fail-static", because files cannot expire)";
+    return R"(needs the policy "fail-static" or "latest", because files cannot expire)";
   }
   if (prefix.policy.memory_only() || prefix.policy.forget_when_denied().has_value()) {
     return R"(keeps the data on disk, which "memory_only" and "forget_when_denied" rule out)";

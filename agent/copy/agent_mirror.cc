@@ -11,6 +11,7 @@
 #include "base/strings.h"
 #include "base/user_text.h"
 #include "client/common/claim.h"
+#include "client/disk/cache_directory.h"
 
 namespace holdfast::agent {
 namespace {
@@ -86,7 +87,7 @@ bool IsOverSizeLimit(const internal::MirrorImpl& impl) {
 
 AgentMirror::AgentMirror(base::Runtime* runtime, const PrefixOptions& options,
                          const PrefixConfig& settings, internal::Engine* engine,
-                         internal::Scheduler* scheduler, WatchHub* hub)
+                         internal::Scheduler* scheduler, WatchHub* hub, const std::string& disk_dir)
     // An operator who sets a guard or a check wants the old data after a rejection (Agent R10).
     : keeps_deletions_(settings.workers_kv && !settings.validates() &&
                        options.policy.hold_if_deletes() >= 1 &&
@@ -98,6 +99,8 @@ AgentMirror::AgentMirror(base::Runtime* runtime, const PrefixOptions& options,
       scheduler_(*scheduler),
       hub_(*hub),
       topic_(hub->AddTopic(/*checked=*/settings.validates())),
+      writes_(on_disk() ? fmt::format("{}/{}.writes", disk_dir, internal::CacheStem(prefix()))
+                        : ""),
       catch_up_(
           {.scheduler = scheduler,
            .send_query = [this] { QueryRevision(); },
@@ -141,6 +144,23 @@ bool AgentMirror::ServesDeletedKeyIn(const KeySpan& keys) const {
   return is_deleted;
 }
 
+void AgentMirror::NoteLateWrite(const std::vector<KeySpan>& keys, int64_t revision) {
+  const uint64_t incarnation = observed_store().incarnation;
+  for (const KeySpan& written : keys) {
+    if (span_.Overlaps(written)) writes_.Add(written, incarnation, revision);
+  }
+  DropServedWrites(position());
+  writes_.Save().IgnoreError();  // The mirror reports a failing disk.
+}
+
+void AgentMirror::DropServedWrites(const Position& served) {
+  // The revision of a store that has been replaced says nothing about these writes.
+  const uint64_t incarnation = served.origin.store.incarnation;
+  const bool is_replaced = served.origin.forks != forks_ ||
+                           (loaded_incarnation_ != 0 && incarnation != loaded_incarnation_);
+  if (served.revision != 0 && !is_replaced) writes_.DropUpTo(incarnation, served.revision);
+}
+
 // Sends the revision query for CatchUp. It reads the prefix itself as a key, which the agent is
 // permitted to read and which costs a member one lookup.
 void AgentMirror::QueryRevision() {
@@ -179,6 +199,7 @@ void AgentMirror::OnLoaded(const v1::LoadHead& head) {
     LOG_WARN("{}: the store's history has diverged from this mirror; starting a full sync",
              base::EscapeForMessage(prefix()));
     ++forks_;
+    writes_.DropUpTo(head.incarnation(), INT64_MAX);
     const std::lock_guard lock(mutex_);
     kept_.clear();
   }
@@ -200,6 +221,7 @@ void AgentMirror::OnPublished(const MirrorSnapshot& records, const internal::Ver
     const std::lock_guard lock(mutex_);
     position_ = now;
   }
+  DropServedWrites(now);
   const internal::Dispatcher& dispatcher = engine_.dispatcher();
   const Freshness fresh =
       internal::FreshnessAccess::Make(info.claim, dispatcher.clock(), dispatcher.max_clock_slow());
@@ -283,7 +305,7 @@ AgentMirrors::AgentMirrors(base::Runtime* runtime, const Config& config, interna
     }
     if (settings.strict) policy.NoTrials();  // A proposed value is not linearizable.
     mirrors_.push_back(std::make_unique<AgentMirror>(runtime, config.client.prefixes[i], settings,
-                                                     engine, scheduler, &hub_));
+                                                     engine, scheduler, &hub_, options.disk_dir));
     const absl::Duration of_files =
         settings.files.has_value() ? settings.files->check_timeout : absl::ZeroDuration();
     if (settings.validates())

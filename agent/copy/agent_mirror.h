@@ -21,6 +21,7 @@
 #include "absl/status/statusor.h"
 #include "agent/config/config.h"
 #include "agent/copy/catch_up.h"
+#include "agent/copy/pending_writes.h"
 #include "agent/copy/watch_hub.h"
 #include "agent/files/file_keeper.h"
 #include "agent/key_span.h"
@@ -42,7 +43,8 @@ class AgentMirror final : public internal::MirrorTap {
   // runs this object's timers, and `hub` serves its watches. All arguments must outlive this
   // object.
   AgentMirror(base::Runtime* runtime, const PrefixOptions& options, const PrefixConfig& settings,
-              internal::Engine* engine, internal::Scheduler* scheduler, WatchHub* hub);
+              internal::Engine* engine, internal::Scheduler* scheduler, WatchHub* hub,
+              const std::string& disk_dir);
   // Connects this object to the library's mirror. Call it after the engine has opened its mirrors,
   // and before the first read.
   void Attach(internal::MirrorImpl* impl);
@@ -82,6 +84,11 @@ class AgentMirror final : public internal::MirrorTap {
   // is true (Agent R10). The keys of a rejected mass deletion do not count.
   bool ServesDeletedKeyIn(const KeySpan& keys) const;
 
+  // Records a write through this agent that the mirror has not reached in time (Agent R4).
+  void NoteLateWrite(const std::vector<KeySpan>& keys, int64_t revision);
+  // Returns true if the mirror still lacks such a write to one of `keys`.
+  bool LacksWriteTo(const std::vector<KeySpan>& keys) const { return writes_.Overlap(keys); }
+
   // Keeps `version`, a snapshot of the mirror, available to FindVersion, for a client that reads in
   // pages and will request the same revision again.
   void RetainVersion(const Read<MirrorSnapshot>& version);
@@ -118,6 +125,7 @@ class AgentMirror final : public internal::MirrorTap {
     Read<MirrorSnapshot> version;
     absl::Duration until;
   };
+  void DropServedWrites(const Position& served);
   void QueryRevision();
   void DropOldVersions();
 
@@ -129,6 +137,7 @@ class AgentMirror final : public internal::MirrorTap {
   WatchHub& hub_;
   WatchHub::Topic* const topic_;
   internal::MirrorImpl* impl_ = nullptr;
+  PendingWrites writes_;
   CatchUp catch_up_;
   std::unique_ptr<FileKeeper> files_;
   // These two describe the store from which the mirror was last loaded.

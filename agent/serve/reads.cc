@@ -229,7 +229,13 @@ void ReadCall::OnCatchUpDone(Verdict verdict) {
 }
 
 void ReadCall::ServeUnconfirmed(const absl::Status& if_strict) {
-  strict() ? call_->Reject(if_strict) : RespondFromMirror(/*confirmed=*/false);
+  if (strict()) return call_->Reject(if_strict);
+  if (plan_.serializable || !mirror_->LacksWriteTo(plan_.spans))
+    return RespondFromMirror(/*confirmed=*/false);
+  call_->Reject(absl::UnavailableError(fmt::format(
+      "holdfast: these keys were written through this agent, but its mirror of {} does not serve "
+      "that write: `holdfastctl clients` shows why, and a serializable read returns the older data",
+      base::EscapeForMessage(mirror_->prefix()))));
 }
 
 void ReadCall::ForwardToMember(bool or_mirror) {

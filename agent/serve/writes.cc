@@ -91,7 +91,8 @@ void WriteInSession(const AgentContext& agent, const Call& call, internal::Metho
 }
 
 void RespondWhenMirrored(const std::shared_ptr<Call>& call,
-                         const std::vector<AgentMirror*>& changed, const Reply& reply) {
+                         const std::vector<AgentMirror*>& changed,
+                         const std::vector<KeySpan>& written, const Reply& reply) {
   pb::CompactionResponse head;  // Every response begins with its header, like this type.
   if (changed.empty() || !reply.status.ok() || !Decode(reply.body, &head))
     return Relay(*call, reply);
@@ -99,7 +100,13 @@ void RespondWhenMirrored(const std::shared_ptr<Call>& call,
   const std::shared_ptr<const void> responder(nullptr,
                                               [call, reply](const void*) { Relay(*call, reply); });
   for (AgentMirror* const mirror : changed) {
-    mirror->catch_up().AwaitWrite(head.header().revision(), [responder](CatchUp::Verdict) {});
+    const int64_t revision = head.header().revision();
+    mirror->catch_up().AwaitWrite(
+        revision, [responder, mirror, written, revision](CatchUp::Verdict verdict) {
+          // A mirror that rejects a replaced store may be at a higher revision of the old one.
+          if (verdict != CatchUp::Verdict::kCurrent || mirror->impl().fresh().superseded())
+            mirror->NoteLateWrite(written, revision);
+        });
   }
 }
 
@@ -118,9 +125,8 @@ void Write(const AgentContext& agent, const std::shared_ptr<Call>& call,
     const auto touches = [&mirror](const KeySpan& keys) { return mirror->span().Overlaps(keys); };
     if (std::ranges::any_of(written, touches)) changed.push_back(mirror.get());
   }
-  OnReply then = [call, changed = std::move(changed)](const Reply& reply) {
-    RespondWhenMirrored(call, changed, reply);
-  };
+  OnReply then = [call, changed = std::move(changed), written = std::move(written)](
+                     const Reply& reply) { RespondWhenMirrored(call, changed, written, reply); };
   // A caller that sends a request id has its own write session. Also, a member has to learn which
   // stores the caller has seen, and the agent's session would name only the agent's.
   const server::CallContext& context = call->context();

@@ -80,7 +80,7 @@ class Checks(WithStore):
         agent = self.agent(prefix(check=check), prefix("/strict/", check=check, linearizable="strict"))
         client = agent.client()
         watch = client.watch("/config/")
-        bad = client.put_all({KEY: "bad", "/config/with-it": "1", "/strict/k": "bad"})
+        bad = self.store.put_all({KEY: "bad", "/config/with-it": "1", "/strict/k": "bad"})
         for name in ("/config/", "/strict/"):
             agent.await_log(f"rejected.*no bad values in {name}")
             eventually(lambda: client.local(name).consistency == "held")
@@ -102,6 +102,23 @@ class Checks(WithStore):
         for start in (self.first, bad):
             watch.ask(KEY, start_revision=start)
             self.assertGreater(watch.canceled().compact_revision, bad)
+
+    def test_a_linearizable_read_never_misses_a_write_through_the_agent(self) -> None:
+        agent = self.agent()
+        agent.await_disk(self.first)
+        client = agent.client()
+        client.put("/config/large", "x" * 5000)
+        for _ in range(2):
+            with self.refused("UNAVAILABLE", "written through this agent"):
+                client.get("/config/large")
+            self.assertEqual(client.get(KEY).value, "good")
+            self.assertEqual(client.local("/config/").values, {KEY: "good"})
+            agent.kill()
+            client = agent.start().client()
+        holdfastctl("--endpoints", self.member.client, "accept", "/config/")
+        eventually(lambda: "/config/large" in client.local("/config/").values)
+        self.kill_store()
+        self.assertEqual(client.get("/config/large").value, "x" * 5000)
 
     def test_a_rejected_update_stays_rejected_after_a_kill(self) -> None:
         agent = self.agent(prefix(check=self.rejecting_check()))
