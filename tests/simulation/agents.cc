@@ -27,11 +27,11 @@ std::string AgentFile(const World& world) {
       R"({{"endpoints": ["{}"], "disk_dir": "{}/cache", "name": "agent", {}
           "listen": [{{"address": "127.0.0.1:{}"}}{}],
           "prefixes": [{{"prefix": "{}", "hold_if_deletes": 1, "hold_if_grows": 1e9}},
-                       {{"prefix": "{}"}}, {{"prefix": "/kv/"{}}},
+                       {{"prefix": "{}", "policy": "latest"{}}}, {{"prefix": "/kv/"{}}},
                        {{"prefix": "{}", "workers_kv": true{}}}]}})",
       fmt::join(world.cluster.Endpoints(), R"(", ")"), world.agent.host->name,
       world.settings.auth ? login : "", kAgentPort, world.settings.auth ? by_token : "", kData,
-      kConfig, guards, kSessions, guards);
+      kConfig, guards, guards, kSessions, guards);
 }
 
 // Does what holdfast-agent's main() does, without signals and reloads.

@@ -255,8 +255,9 @@ void StartOnAgentHost(World& world, std::string_view stem, Dice dice,
 Case WithAgentHolds(const World& world, const Case& check, const std::string& range, Moment from,
                     Moment to) {
   return check
-      .When(InRange(range, kConfig) && world.guarded.Overlap(from - kDeliveryTime, to),
-            "behind-guard")
+      .Unless(!world.agent.guards_off && InRange(range, kConfig) &&
+                  world.guarded.Overlap(from - kDeliveryTime, to),
+              "its owner has set a guard, which the change exceeds")
       .When(world.StoreDuring(-kNever, to) == nullptr, "after-replacement");
 }
 

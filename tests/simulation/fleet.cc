@@ -49,7 +49,7 @@ class FleetProcess {
   bool Open(const std::string& name) {
     ClientOptions options = world_.LibraryOptions();
     options.name = name;
-    options.prefixes = {{kFleet}};
+    options.prefixes = {{kFleet, service_.has_guards ? Policy::FailStatic() : Policy::Latest()}};
     if (service_.harm == "reject" && service_.reads != "live")
       options.prefixes.front().policy.Validate(
           [this](const auto&, const MirrorSnapshot& after) { return Validate(after); });
@@ -65,7 +65,6 @@ class FleetProcess {
           });
       status = live_.status();
     }
-    machine_.has_started = true;
     const Case start = world_.IsHealthy(began_, Now())
                            ? Judge<"G17/service-cannot-start">()
                            : Judge<"G16/service-cannot-start">().Unless(
@@ -73,7 +72,6 @@ class FleetProcess {
     return start.Unless(fleet_.bad_data.Overlap(began_ - kWatchLag, Now()), kBadDataIsStored)
         .Unless(machine_.away.Overlap(began_, Now()) || world_.skips.Overlap(began_, Now()),
                 "its machine was suspended")
-        .When(fleet_.bad_data.count() > 0, "cached-mistake")
         .Expect(status.ok(), "{}", status.ToString());
   }
 
@@ -126,16 +124,16 @@ class FleetProcess {
     if (!value.empty()) read.values[service_.key] = value;
     if (fresh.proof() == Proof::kProven) read.age = fresh.MaxAge();
     const Moment due = is_first ? began_ - kWatchLag : Now() - kUpdateTime;
+    const bool reports_hold = service_.has_guards && fresh.superseded();
     const Case current = Judge<"G17/read-is-outdated">()
                              .Unless(!world_.IsHealthy(due, Now()), kDuringFault)
                              .Unless(fleet_.bad_data.Overlap(due, Now()), kBadDataIsStored)
                              .Unless(machine_.away.Overlap(std::max(due, began_), Now()),
                                      "its machine was suspended")
-                             .When(had_cache_ && Now() < began_ + kFreshWithin, "start-from-cache")
-                             .When(fleet_.large_edits.Overlap(due, Now()), "after-large-edit")
-                             .When(fleet_.returns.Overlap(due, Now()), "after-absence")
-                             .When(machine_.kills > 0, "after-kill")
-                             .When(machine_.was_harmed, "after-harm");
+                             .Unless(reports_hold && fleet_.large_edits.Overlap(due, Now()),
+                                     "its owner has chosen guards, and it reports their rejection")
+                             .Unless(reports_hold && (machine_.kills > 0 || machine_.was_harmed),
+                                     "its owner has chosen probation, and it reports a quarantine");
     read.requirements.push_back({.check = current, .time = due});
   }
 
@@ -144,7 +142,6 @@ class FleetProcess {
   FleetService& service_;
   FleetMachine& machine_;
   const Moment began_ = Now();
-  const bool had_cache_ = machine_.has_started;
   bool is_harmed_ = false;
   std::unique_ptr<Client> client_;
   absl::StatusOr<Live<int>> live_;
@@ -185,7 +182,8 @@ void DeployService(World& world, Dice dice, const StepOptions& options) {
                    .lifetime = options.Time("lifetime"),
                    .pause = options.Time("pause"),
                    .idle_parent = options.Flag("idle_parent"),
-                   .names_by_site = options.Flag("names_by_site")});
+                   .names_by_site = options.Flag("names_by_site"),
+                   .has_guards = options.Text("policy") == "fail-static"});
   LogStory("deploys {}", options.texts);
   for (int number = 0; number < options.Number("machines"); ++number) {
     FleetMachine& machine =

@@ -20,7 +20,6 @@ struct FleetMachine {
   Host* host = nullptr;
   std::vector<Process*> processes = {};  // Including those that have ended.
   bool is_stopped = false;
-  bool has_started = false;  // A process has opened its client, so there may be a cache.
   bool has_good_cache = false;
   bool was_harmed = false;
   int kills = 0;
@@ -43,6 +42,7 @@ struct FleetService {
   // Whether each machine also has a process that opens the configuration, but serves no requests.
   bool idle_parent = false;
   bool names_by_site = false;  // Its clients are named web-a and web-b instead of web-1 and web-2.
+  bool has_guards = false;     // Its policy is FailStatic instead of Latest.
   std::deque<FleetMachine> machines = {};
   // The processes that each value has harmed while it was not stored.
   std::map<std::string, std::set<int>> harmed_on_trial = {};
@@ -57,7 +57,6 @@ struct Fleet {
   std::vector<Moment> accidents;    // When a machine's processes were killed or suspended.
   Periods bad_data;                 // The store may hold data that harms a service.
   Periods large_edits;              // A large edit has not been approved yet.
-  Periods returns;                  // The same for the growth that a stopped machine has missed.
 
   // Returns null if there is no such service, or it has no machine.
   FleetMachine* FirstMachineOf(const std::string& service);

@@ -254,7 +254,6 @@ void ChangeFleet(World& world, Dice dice, const StepOptions& options) {
 void ReturnAfterGrowth(World& world, Dice dice, const StepOptions& options) {
   FleetChange change(world, "a");
   const std::string& service = options.Text("service");
-  const Periods::Scope period(world.fleet.returns);
   Spawn([&world, service, dice] {
     DisturbMachine(world, dice, {{{"service", service}, {"how", "stop"}, {"length", "20s"}}});
   });
@@ -270,7 +269,6 @@ void ReturnAfterGrowth(World& world, Dice dice, const StepOptions& options) {
     Sleep(kHealingTime);
   }
   Sleep(std::max(returns_at - Now(), absl::ZeroDuration()) + kObservationTime);
-  change.Approve();
 }
 
 }  // namespace holdfast::simulation

@@ -24,6 +24,7 @@ OptionTexts DrawService(const std::string& name, Dice& dice) {
                   {"machines", dice.Pick({"1", "1", "2", "3"})},
                   {"workers", dice.Pick({"1", "2"})},
                   {"harm", dice.Pick({"crash", "report"})},
+                  {"policy", dice.Pick({"fail-static", "latest"})},
                   {"key", dice.OneIn(4) ? "b" : "a"}});
   return options;
 }

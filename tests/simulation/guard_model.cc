@@ -106,6 +106,28 @@ size_t GuardModel::BytesOf(const Values& values) const {
 
 GuardVerdict GuardModel::Evaluate(const Timeline& timeline, int64_t revision,
                                   int64_t loaded) const {
+  GuardVerdict verdict = EvaluateAsOne(timeline, revision, loaded);
+  const int64_t from = served.back().revision;
+  if (verdict.may_pass || !timeline.Knows(from)) return verdict;
+  // A full sync hides the single changes.
+  if (from < loaded && !timeline.ValuesAt(prefix, revision).empty()) return kUndecidedVerdict;
+  // The update may pass if a mirror that was never away could have arrived there.
+  std::vector<GuardModel> mirrors = {*this};
+  for (const int64_t step : RevisionsFrom(timeline, prefix, from, revision)) {
+    const auto passing = std::ranges::find_if(
+        mirrors.rbegin(), mirrors.rend(),
+        [&](const GuardModel& one) { return one.EvaluateAsOne(timeline, step, loaded).may_pass; });
+    verdict.may_pass = passing != mirrors.rend();
+    if (!verdict.may_pass) continue;
+    GuardModel next = *passing;
+    next.served.push_back({timeline.ValuesAt(prefix, step), step});
+    mirrors.push_back(std::move(next));
+  }
+  return verdict;
+}
+
+GuardVerdict GuardModel::EvaluateAsOne(const Timeline& timeline, int64_t revision,
+                                       int64_t loaded) const {
   const ServedSnapshot& before = served.back();
   const GuardVerdict unapproved =
       Compare(*this, before.values, timeline.ValuesAt(prefix, revision));

@@ -1,7 +1,7 @@
 // A simple model of a mirror's deletion guard and growth guard, against which the simulation checks
 // real mirrors. The guards reject an update that deletes too many keys of a prefix or grows it too
 // much, until an operator approves it. The reader chooses both limits. The exceptions for small
-// prefixes and for repairs are those of "Bad updates" in docs/use/mirrors.md.
+// prefixes and for repairs are those of docs/use/guards.md.
 //
 // A mirror is a client's local copy of a prefix. In a full sync it loads the whole prefix again
 // instead of single changes. A snapshot has passed its probation once the process has served it for
@@ -60,6 +60,8 @@ struct GuardModel {
   // sync after revision `loaded`. `timeline` is the recorded history of the cluster's keys.
   // REQUIRES: `served` is not empty.
   GuardVerdict Evaluate(const Timeline& timeline, int64_t revision, int64_t loaded) const;
+  // The same, but as if the update were a single change.
+  GuardVerdict EvaluateAsOne(const Timeline& timeline, int64_t revision, int64_t loaded) const;
 };
 
 }  // namespace holdfast::simulation

@@ -79,7 +79,6 @@ class LoginService {
         .Unless(world_.StoreDuring(logins.disabling_at, Now()) == nullptr, kBetweenStores)
         .Unless(!has_refused_ && (logins.disabled_at > due || !world_.IsHealthy(due, Now())),
                 "the change of access may still be on its way")
-        .When(logins.host->read_only, "read-only-cache")
         .Expect(!status.ok(), "the account was disabled at {}", SecondsText(logins.disabled_at));
     has_refused_ = has_refused_ || absl::IsUnauthenticated(status);
   }

@@ -16,6 +16,7 @@
 #include "absl/time/clock.h"
 #include "base/rng.h"
 #include "base/strings.h"
+#include "client/status/mirror_log.h"
 #include "tests/simulation/plan.h"
 #include "tests/simulation/runner.h"
 #include "tests/simulation/scenario_runs.h"
@@ -276,4 +277,7 @@ int Main(int argc, char** argv) {
 }  // namespace holdfast::simulation
 
 // NOLINTNEXTLINE(bugprone-exception-escape): only if memory or the scratch directory fails
-int main(int argc, char** argv) { return holdfast::simulation::Main(argc, argv); }
+int main(int argc, char** argv) {
+  holdfast::internal::SetLogDescriptor(-1);
+  return holdfast::simulation::Main(argc, argv);
+}

@@ -338,10 +338,8 @@ class ServiceProcess {
   void CheckGatewayServes(const absl::Status& status) const {
     const Moment proven_at = previous_ != nullptr ? previous_->ended - previous_->age : -kNever;
     const bool is_too_old = Now() - proven_at > kGatewayAgeMax - kRequestInterval;
-    const Case check =
-        is_too_old ? Judge<"G17/fail-closed-mirror-fails-read">().When(
-                         proven_at < began_ && Now() < began_ + kFreshWithin, "start-from-cache")
-                   : Judge<"G16/fail-closed-mirror-fails-read">();
+    const Case check = is_too_old ? Judge<"G17/fail-closed-mirror-fails-read">()
+                                  : Judge<"G16/fail-closed-mirror-fails-read">();
     check
         .Unless(world_.invalid_credentials.Overlap(proven_at - kRevocationTime, Now()),
                 "its validator may reject the stored data")
@@ -379,10 +377,8 @@ class ServiceProcess {
                             .When(service_.host->booted_at > newest.ended, "after-power-cut");
     reading.requirements.push_back({.check = undone, .revision = newest.revision});
     if (!is_one_store || reading.revision >= newest.revision) service_.newest_read = &reading;
-    const Case delayed =
-        Judge<"G6/revocation-is-delayed">()
-            .Unless(!world_.IsHealthy(Now() - kRevocationTime, Now()), kDuringFault)
-            .When(Now() - began_ < kFreshWithin, "at-start");
+    const Case delayed = Judge<"G6/revocation-is-delayed">().Unless(
+        !world_.IsHealthy(Now() - kRevocationTime, Now()), kDuringFault);
     reading.requirements.push_back({.check = delayed, .time = Now() - kRevocationTime});
   }
 
@@ -451,8 +447,7 @@ Case CheckOfCatchingUp(const World& world, const Service& service) {
   const Case check = Judge<"G17/mirror-stays-behind">();
   if (service.kind == Service::Kind::kGateway) return check;
   return check
-      .When(count(Incident::Kind::kAccident) + std::ssize(service.harmed_by) > 1,
-            "after-two-failures")
+
       .When(count(Incident::Kind::kAccident) == 1, "after-one-accident")
       .When(count(Incident::Kind::kExitWithoutClose) > 0, "after-exit")
       .When(!service.harmed_by.empty(), "after-harm");
@@ -545,6 +540,15 @@ void SettleServices(World& world) {
     const bool hangs = world.settings.harm_kind == HarmKind::kHang && !service.harmed_by.empty();
     const Moment deadline = began + kRecoveryTime + kHangNoticedAfter * (hangs ? kCacheFiles : 0);
     while (!is_current() && Now() < deadline) Sleep(absl::Seconds(1));
+    // A second failure makes the probation that its owner has chosen hold a change for an hour.
+    const auto accidents = std::ranges::count_if(world.seen.incidents, [&](const Incident& one) {
+      return one.kind == Incident::Kind::kAccident && one.service == service.host->name;
+    });
+    if (!is_current() && accidents + std::ssize(service.harmed_by) > 1) {
+      world.has_approved = true;
+      world.Run({"accept", kConfig});
+      Sleep(2 * kFreshWithin);
+    }
     CheckOfCatchingUp(world, service)
         .Expect(is_current(), "{} does not serve the store's data as fresh", service.host->name);
     service.lifts_quarantine = true;

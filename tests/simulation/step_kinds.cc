@@ -67,7 +67,7 @@ const std::map<std::string_view, StepKind> kStepKinds = {
      {.with_options = DeployService,
       .options = "service=web machines=1 workers=1 key=a|b reads=always|live|at-start|never "
                  "harm=crash|exit|report|reject lifetime=inf pause=1s idle_parent=false|true "
-                 "names_by_site=false|true",
+                 "names_by_site=false|true policy=fail-static|latest",
       .needs = "fleet"}},
     {"DisableAccount", {.plain = DisableAccount, .needs = "accounts"}},
     {"DisturbMachine",
