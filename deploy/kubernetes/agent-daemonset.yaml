@@ -19,7 +19,7 @@ data:
         {"address": "0.0.0.0:2481", "serves": "health"}
       ],
       "disk_dir": "/var/lib/holdfast-agent/copies",
-      "prefixes": [{"prefix": "/config/", "policy": "fail-static"}]
+      "prefixes": [{"prefix": "/config/", "policy": "latest"}]
     }
 ---
 apiVersion: apps/v1

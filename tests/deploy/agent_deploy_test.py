@@ -176,7 +176,7 @@ class Systemd(WithAMember):
         self.write_settings(self.settings.replace('"policy"', '"polcy"'))
         self.assertFalse(self.reload())
         # This file is valid, but the new process never becomes ready with it (Agent H2).
-        self.write_settings(self.settings.replace('"fail-static"', '"fail-static", "check": ["/bin/false"]'))
+        self.write_settings(self.settings.replace('"latest"', '"latest", "check": ["/bin/false"]'))
         self.assertTrue(self.reload())
         self.agent.wait_for("RELOADING")
         ready = self.agent.wait_for("READY")
@@ -189,7 +189,7 @@ class Systemd(WithAMember):
         """With NotifyAccess=all, systemd would attribute a check's sd_notify to the service."""
         seen = f"{self.root}/seen"
         check = json.dumps(["/bin/sh", "-c", f"cat >/dev/null; (env; ls -l /proc/$$/fd) >>{seen}"])
-        self.write_settings(self.settings.replace('"fail-static"', f'"fail-static", "check": {check}'))
+        self.write_settings(self.settings.replace('"latest"', f'"latest", "check": {check}'))
         self.start_with_a_mirror()
         self.reload_and_check()
         with open(seen, encoding="utf-8") as file:
