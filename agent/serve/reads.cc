@@ -230,7 +230,8 @@ void ReadCall::OnCatchUpDone(Verdict verdict) {
 
 void ReadCall::ServeUnconfirmed(const absl::Status& if_strict) {
   if (strict()) return call_->Reject(if_strict);
-  if (plan_.serializable || !mirror_->LacksWriteTo(plan_.spans))
+  // Workers KV promises no linearizable reads.
+  if (plan_.serializable || is_workers_kv_read() || !mirror_->LacksWriteTo(plan_.spans))
     return RespondFromMirror(/*confirmed=*/false);
   call_->Reject(absl::UnavailableError(fmt::format(
       "holdfast: these keys were written through this agent, but its mirror of {} does not serve "

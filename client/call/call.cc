@@ -237,7 +237,7 @@ Call::MaybeVerdict Call::AfterRound(const Instant& now) {
     progress_.tried.reset();
     return PauseAfterRound();
   }
-  if (!refusal_.ok()) return RungOver(GiveUpReason::kNoAttemptsLeft);
+  if (!refusal_.ok() || spec_.one_round) return RungOver(GiveUpReason::kNoAttemptsLeft);
   // Members that answered "too old" or "behind" will say so again: waiting does not help.
   if (progress_.answered && !rung().linearizable) return RungOver(GiveUpReason::kNoAttemptsLeft);
   // Every endpoint was asked, and none has served anybody for long: waiting will not help.

@@ -87,6 +87,7 @@ struct CallSpec {
   bool strict = false;         // an agent's stale answer does not count for a linearizable one
   absl::Status invalid;        // not OK: the answer, without any try
   std::optional<size_t> first_endpoint;  // nullopt: the router chooses
+  bool one_round = false;                // It gives up once every endpoint has failed.
 
   // Of a write in a session: the stamp, made anew for each try, for what is acknowledged goes on.
   absl::AnyInvocable<Stamp()> stamp;

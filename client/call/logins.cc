@@ -47,7 +47,7 @@ bool Logins::has_secret() const {
   return login_.secret != nullptr;
 }
 
-void Logins::Renew(uint64_t rejected, std::optional<size_t> first, Done done) {
+void Logins::Renew(uint64_t rejected, std::optional<size_t> first, Done done, bool one_round) {
   // The file is read before taking the lock, because every call needs that lock.
   const absl::StatusOr<LoginSecret> read = ReadLoginSecret(credentials_);
   absl::ReleasableMutexLock lock(&mutex_);
@@ -65,7 +65,7 @@ void Logins::Renew(uint64_t rejected, std::optional<size_t> first, Done done) {
   if (waiting_.size() > 1) return;
   const LoginSecret login = login_;
   lock.Release();
-  SendLogin(login, first);
+  SendLogin(login, first, one_round);
 }
 
 bool Logins::UseSecretIfNew(const absl::StatusOr<LoginSecret>& read) {
@@ -93,7 +93,7 @@ std::optional<absl::Status> Logins::ResultWithoutLogin(const absl::StatusOr<Logi
   return absl::OkStatus();
 }
 
-void Logins::SendLogin(const LoginSecret& login, std::optional<size_t> first) {
+void Logins::SendLogin(const LoginSecret& login, std::optional<size_t> first, bool one_round) {
   CallSpec spec;
   spec.what = {.verb = "The login of", .key = ShortText(login.user)};
   spec.method = Method::kAuthenticate;
@@ -101,6 +101,7 @@ void Logins::SendLogin(const LoginSecret& login, std::optional<size_t> first) {
   spec.rungs = {{.linearizable = false}};
   spec.deadline = kDeadline;
   spec.first_endpoint = first;
+  spec.one_round = one_round;
   spec.encode = [login](const Rung&) {
     etcdserverpb::AuthenticateRequest request;
     request.set_name(login.user);

@@ -56,8 +56,8 @@ class Logins {
   IssuedToken current_token() const;
   // Gets a token to replace the one whose number is `rejected`, and tries the endpoint with the
   // index `first`, if given, before the others. `done` runs once, either inside this call or on the
-  // event loop's thread.
-  void Renew(uint64_t rejected, std::optional<size_t> first, Done done);
+  // event loop's thread. With `one_round`, a new login tries each endpoint only once.
+  void Renew(uint64_t rejected, std::optional<size_t> first, Done done, bool one_round = false);
   // Reports that the store has also rejected a token that was just obtained, which counts as a
   // failed login. `message` is the server's reason. Returns the error for the caller.
   absl::Status OnNewTokenRejected(const std::string& message);
@@ -76,7 +76,7 @@ class Logins {
   // Returns the result of Renew if it needs no request, or nullopt if it needs a login.
   std::optional<absl::Status> ResultWithoutLogin(const absl::StatusOr<LoginSecret>& read)
       ABSL_EXCLUSIVE_LOCKS_REQUIRED(mutex_);
-  void SendLogin(const LoginSecret& login, std::optional<size_t> first);
+  void SendLogin(const LoginSecret& login, std::optional<size_t> first, bool one_round = false);
   void OnLoginResponse(const absl::Status& status, AuthToken token);
   void SetToken(AuthToken token) ABSL_EXCLUSIVE_LOCKS_REQUIRED(mutex_);
   void BackOff(absl::Status why) ABSL_EXCLUSIVE_LOCKS_REQUIRED(mutex_);

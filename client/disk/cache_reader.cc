@@ -46,6 +46,7 @@ CacheReader::CacheReader(const std::string& dir, const std::vector<GenerationNam
   for (const GenerationName& name : files) {
     const auto header = ReadGenerationHeader(dir + "/" + FileNameOf(name));
     if (header.ok()) latest_wall_ = std::max(latest_wall_, header->claim.wall.now);
+    if (header.ok() && header->claim.wall.synchronized && !dated_) dated_ = *header;
   }
 }
 
@@ -53,12 +54,19 @@ Loaded CacheReader::Describe(GenerationContent content, bool is_good) const {
   const GenerationHeader& header = content.header;
   const bool has_side =
       side_ && side_->generation == TrialGeneration{header.number, content.digest};
+  // A file that was written just after a boot has no usable time, but is as fresh as an earlier
+  // one.
+  const bool inherits = !header.claim.wall.synchronized && dated_ &&
+                        dated_->store == header.store && dated_->number < header.number &&
+                        std::max(dated_->revision, dated_->claim.claim.revision) <= header.revision;
   Loaded loaded;
-  loaded.claim_now = [*this, own = header.claim, side = has_side ? side_->claim : header.claim,
-                      revision = header.revision] {
+  loaded.claim_now = [*this, inherits, own = header.claim,
+                      side = has_side ? side_->claim : header.claim, revision = header.revision] {
     const Claim older = ClaimNow(own, surroundings_, max_clock_slow_, latest_wall_);
     const Claim newer = ClaimNow(side, surroundings_, max_clock_slow_, latest_wall_);
     Claim claim = Better(newer, older, surroundings_.clock->Sample(), max_clock_slow_);
+    if (claim.proof == Proof::kUnknown && inherits)
+      claim = ClaimNow(dated_->claim, surroundings_, max_clock_slow_, latest_wall_);
     claim.revision = std::max(claim.revision, revision);
     claim.superseded = side.claim.superseded;
     return claim;
@@ -72,6 +80,19 @@ Loaded CacheReader::Describe(GenerationContent content, bool is_good) const {
   loaded.content = content.content;
   loaded.entries = std::move(content.entries);
   return loaded;
+}
+
+std::vector<Entry> CachedRecordsOf(const std::string& dir, const std::string& prefix,
+                                   const protocol::StoreId& store, std::string_view key) {
+  std::vector<Entry> records;
+  const CacheFiles files = ListCacheFiles(dir, CacheStem(prefix)).value_or(CacheFiles());
+  for (const GenerationName& name : files.generations) {
+    const auto file = ReadGenerationContent(dir + "/" + FileNameOf(name), /*with_entries=*/true);
+    if (!file.ok() || file->header.store != store) continue;
+    const auto found = std::ranges::find(file->entries, key, &Entry::key);
+    if (found != file->entries.end()) records.push_back(*found);
+  }
+  return records;
 }
 
 absl::Status ApplyJournal(Journal& journal, Loaded* loaded) {

@@ -36,9 +36,14 @@ class CacheReader {
   Surroundings surroundings_;
   double max_clock_slow_;
   std::optional<SideRecord> side_;
+  std::optional<GenerationHeader> dated_;  // The newest one with a synchronized wall clock.
   // A wall clock that is earlier than this was set back (Freshness 7).
   absl::Time latest_wall_ = absl::InfinitePast();
 };
+
+// Returns the records of `key` in the cache files of this prefix and store, the newest first.
+std::vector<Entry> CachedRecordsOf(const std::string& dir, const std::string& prefix,
+                                   const protocol::StoreId& store, std::string_view key);
 
 // Brings `loaded` up to the journal's newest snapshot.
 absl::Status ApplyJournal(Journal& journal, Loaded* loaded);

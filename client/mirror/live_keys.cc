@@ -25,8 +25,8 @@ bool LiveKeys::Add(const std::shared_ptr<LiveSlot>& live, const MirrorSnapshot& 
   // Drops the slots that no user holds any more.
   if (!validating) std::erase_if(slots_, [](const auto& known) { return known.use_count() == 1; });
   live->is_from_store = ContentOf(served, live->key) == live->content;
-  if (!live->is_from_store && live->default_value == nullptr && served.Find(live->key))
-    return false;
+  const bool stands_in = live->default_value != nullptr || live->is_from_cache_file;
+  if (!live->is_from_store && !stands_in && served.Find(live->key)) return false;
   slots_.push_back(live);
   RebuildValues(served);
   return true;

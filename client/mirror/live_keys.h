@@ -40,7 +40,8 @@ struct LiveSlot {
   AnyValue before_trial;  // Null if there was no such trial.
   // False while a default stands in for the store's value, which is not parsed yet.
   bool is_from_store = true;
-  Published value;  // The same value as `latest`, for readers on any thread.
+  bool is_from_cache_file = false;  // Its first value stands in for an invalid one.
+  Published value;                  // The same value as `latest`, for readers on any thread.
   // The value that a Policy::FailOpenAfter serves once the data is too old. May be null.
   AnyValue default_value;
   // Change callbacks. Scheduler thread only.

@@ -45,7 +45,8 @@ void MirrorSet::FirstAttempt() {
           std::lock_guard lock(self->told_mutex_);
           self->told_why_ = status;
         });
-      });
+      },
+      /*one_round=*/true);
 }
 
 Logins::IssuedToken MirrorSet::TakePass() {
@@ -95,6 +96,8 @@ void MirrorSet::OnFeedTurnedAway(Feed& feed, AuthWord word, const LoadEnd& end) 
   }
   if (std::ranges::all_of(feeds_,
                           [this](const Feed& one) { return one.turned_away_on == connection_; })) {
+    UpdateLinks(scheduler_->Now(), end.status);
+    if (word == AuthWord::kDenied) Report();  // The member must not go on listing them as live.
     return Break(end.status);
   }
   const absl::Duration now = scheduler_->Now();

@@ -93,6 +93,14 @@ void MirrorCallbacks::RecordUsedKeys(TrialUse* use) const {
   live_keys_.ForEachKey([use](std::string_view key) { use->MarkKeyUsed(key); });
 }
 
+std::string MirrorCallbacks::FirstKeyMissingIn(const MirrorSnapshot& records) const {
+  std::string missing;
+  live_keys_.ForEachKey([&](std::string_view key) {
+    if (missing.empty() && !records.Find(key)) missing = key;
+  });
+  return missing;
+}
+
 void MirrorCallbacks::Notify(const effect::Notify& change) {
   for (const auto& live : std::exchange(to_notify_, {})) {
     for (auto& callback : live->changed) callback(live->latest);

@@ -60,6 +60,8 @@ class MirrorCallbacks {
   // Marks in `use` the keys of a trial that the service's code receives: all of them if there is a
   // validator or a callback from Add, and otherwise those of the live values.
   void RecordUsedKeys(TrialUse* use) const;
+  // Returns the key of a live value that `records` lacks, or an empty string.
+  std::string FirstKeyMissingIn(const MirrorSnapshot& records) const;
 
   // Adds a callback that Notify calls for each change of the content.
   void Add(Mirror::Changed changed) { changed_.push_back(std::move(changed)); }

@@ -83,6 +83,7 @@ class MirrorImpl : public MirrorReader, public std::enable_shared_from_this<Mirr
   MirrorTap* tap() const { return options_.tap; }
   std::string problem() const { return tap() != nullptr ? tap()->Problem() : ""; }
   uint64_t override_of_agent() const { return core_.override_of_agent(); }
+  std::string DeletedLiveKey() const { return callbacks_.FirstKeyMissingIn(published_); }
   bool validating() const { return core_.is_validating(); }
   bool keeps_revocations() const { return core_.KeepsRevocations(); }
   bool awaits_acceptance() const { return core_.AwaitsApproval(); }
@@ -153,6 +154,8 @@ class MirrorImpl : public MirrorReader, public std::enable_shared_from_this<Mirr
   bool Register(const std::shared_ptr<LiveSlot>& live);
   // Returns a registered slot, or null. It may also make the mirror serve other data.
   std::shared_ptr<LiveSlot> TryAlternative(std::string_view key, const ParseAny& parse);
+  // Returns a registered slot with the last valid value that a cache file has, or null.
+  std::shared_ptr<LiveSlot> TryCacheFiles(std::string_view key, const ParseAny& parse);
 
   // The disk: mirror_disk.cc.
   void Run(const effect::RecordProbation& record);
@@ -188,7 +191,8 @@ class MirrorImpl : public MirrorReader, public std::enable_shared_from_this<Mirr
   std::unique_ptr<LastGood> files_;  // Null if there is no disk cache.
   DiskKeeper* keeper_ = nullptr;     // Also null after Close.
   size_t slot_ = 0;
-  std::optional<Export> inherited_;           // From Succeed until Begin.
+  std::string started_from_;         // The directory, if the mirror has started with a cache file.
+  std::optional<Export> inherited_;  // From Succeed until Begin.
   std::function<Claim()> estimate_age_;       // Of the loaded copy. May be null.
   bool follows_crashed_trial_ = false;        // Constant after the start.
   std::vector<std::string> rollout_records_;  // Of crashes that blame only a proposed change.

@@ -6,12 +6,15 @@
 #include <fmt/format.h>
 
 #include "base/strings.h"
+#include "client/disk/cache_reader.h"
 #include "client/mirror/mirror_impl.h"
 
 namespace holdfast::internal {
 namespace {
 
 constexpr int kOpenLiveTries = 20;
+// For this long after the start, a live value may begin with a value from an older cache file.
+constexpr absl::Duration kLateStart = absl::Minutes(1);
 
 }  // namespace
 
@@ -36,6 +39,10 @@ class MirrorImpl::LiveImpl : public LiveCore {
       return absl::NotFoundError(
           base::ToAbsl(fmt::format("\"{}\" does not exist any more", base::Printable(slot_->key))));
     }
+    if (now.value == nullptr && slot_->is_from_cache_file) {
+      now.value = Current();
+      fresh = mirror_->FreshnessWithoutAge(Source::kDisk);
+    }
     if (now.value == nullptr && slot_->default_value != nullptr) {
       now.value = slot_->default_value;
       fresh = mirror_->FreshnessWithoutAge(Source::kDefault);
@@ -56,6 +63,8 @@ class MirrorImpl::LiveImpl : public LiveCore {
         fresh = mirror_->FreshnessWithoutAge(Source::kOverride, &info);
       } else if (!info.usable) {
         fresh = mirror_->FreshnessWithoutAge(Source::kDefault);
+      } else if (slot_->is_from_cache_file && info.lives->Of(slot_.get()) == nullptr) {
+        fresh = mirror_->FreshnessWithoutAge(Source::kDisk);
       } else if (entry == nullptr) {
         fresh = mirror_->FreshnessWithoutAge(info.claim.source, &info);
       } else {
@@ -89,8 +98,9 @@ absl::StatusOr<std::shared_ptr<LiveCore>> MirrorImpl::OpenLive(std::string_view 
     absl::StatusOr<AnyValue> value =
         entry.has_value() ? parse(entry->value) : absl::NotFoundError("");
     if (!value.ok()) {
-      if (auto live = TryAlternative(key, parse))
-        return std::make_shared<LiveImpl>(shared_from_this(), std::move(live));
+      auto live = TryAlternative(key, parse);
+      if (live == nullptr && entry.has_value()) live = TryCacheFiles(key, parse);
+      if (live != nullptr) return std::make_shared<LiveImpl>(shared_from_this(), std::move(live));
       const char* const source = read->source() == Source::kDisk ? " (in the disk cache)" : "";
       return absl::Status(
           value.status().code(),
@@ -144,6 +154,27 @@ std::shared_ptr<LiveSlot> MirrorImpl::TryAlternative(std::string_view key, const
   });
   WaitStarted(policy().startup_wait());  // The first read then shows the rejection.
   return registered ? live : nullptr;
+}
+
+std::shared_ptr<LiveSlot> MirrorImpl::TryCacheFiles(std::string_view key, const ParseAny& parse) {
+  // Such a value has no age, so a policy with an age limit cannot serve it.
+  if (started_from_.empty() || policy().rule() != Policy::Rule::kFailStatic || IsInForkedChild() ||
+      options_.scheduler->Now() > started_at_ + kLateStart) {
+    return nullptr;
+  }
+  for (const Entry& entry : CachedRecordsOf(started_from_, prefix(), Info().store, key)) {
+    absl::StatusOr<AnyValue> value = parse(entry.value);
+    if (!value.ok()) continue;
+    std::shared_ptr<LiveSlot> live = MakeSlot(entry, parse, *std::move(value));
+    live->is_from_cache_file = true;
+    const bool registered = RunAndWait([&] {
+      Register(live);
+      disk_notice_ =
+          fmt::format("{} was invalid, so it began with an older value", base::Printable(key));
+    });
+    return registered ? live : nullptr;
+  }
+  return nullptr;
 }
 
 bool MirrorImpl::Register(const std::shared_ptr<LiveSlot>& live) {

@@ -59,12 +59,18 @@ absl::Status MirrorSet::Open() {
   return options_.hosting.start_empty ? absl::OkStatus() : AwaitFirstData();
 }
 
-void MirrorSet::ContinueStart(Feed& feed) {
-  if (std::cmp_greater_equal(feed.told_through, feed.member_revision)) {
+void MirrorSet::ContinueStart(Feed& feed, absl::Duration age) {
+  if (std::cmp_less(feed.told_through, feed.member_revision)) {
+    if (scheduler_->Now() >= feed.wanted_until)
+      Hurry(feed, static_cast<uint64_t>(feed.member_revision));
+  } else if (age > kFreshWithin && failed_attempts_ + 1 < options_.endpoints.size() &&
+             TimeLeftOf(feed.mirror->policy().cluster_wait()) > absl::ZeroDuration()) {
+    has_response_ = false;
+    Break(absl::UnavailableError("the member's data is old, so it may be cut off"),
+          /*by_choice=*/true);
+  } else {
     FinishStart(feed);
     if (feed.mirror->awaits_acceptance()) Report();
-  } else if (scheduler_->Now() >= feed.wanted_until) {
-    Hurry(feed, static_cast<uint64_t>(feed.member_revision));
   }
 }
 

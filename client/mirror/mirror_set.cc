@@ -596,10 +596,10 @@ void MirrorSet::OnBookmark(Feed& feed, const etcdserverpb::WatchBookmark& bookma
   NoteReportRequest(feed, bookmark);
   MarkAgainIfWanted(feed);
   UpdateLinks(now, absl::OkStatus());
-  if (feed.is_starting) ContinueStart(feed);
   const absl::Duration age =
       claim.extra + base::Elapsed(sent, options_.clock->Sample(), options_.max_clock_slow);
   ConsiderLeaving(feed, now, age > options_.timing.leave_when_older);
+  if (feed.is_starting && feed.live) ContinueStart(feed, claim.extra);
 }
 
 // A member that was cut off from its leader goes on answering, ever older. Another one may be

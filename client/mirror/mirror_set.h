@@ -196,7 +196,7 @@ class MirrorSet : public UplinkSink, public std::enable_shared_from_this<MirrorS
   absl::Duration TimeLeftOf(absl::Duration wait) const {
     return std::max(opened_at_ + wait - scheduler_->Now(), absl::ZeroDuration());
   }
-  void ContinueStart(Feed& feed);
+  void ContinueStart(Feed& feed, absl::Duration age);  // After a bookmark with this age.
   static void FinishStart(Feed& feed);
   static void StartFromCache(Feed& feed);  // If the mirror can serve.
   void UpdateLogs();

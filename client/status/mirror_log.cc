@@ -56,9 +56,13 @@ void MirrorLog::Update(const MirrorImpl& mirror, bool has_observer, std::string_
   report(mirror.disk_failing() ? "failing" : "",
          "has no usable disk cache, so a restart may need the cluster",
          base::Message(mirror.disk_failure()), "has a usable disk cache again");
-  report(mirror.disk_notice(), "has a problem with a file", mirror.disk_notice(), "");
+  report(mirror.disk_notice(), "reports from its disk cache", mirror.disk_notice(), "");
   report(status.denied.ok() ? "" : "denied", "is denied access", base::Message(status.denied),
          "has access again");
+  const std::string deleted =
+      status.fresh.source() == Source::kDefault ? "" : mirror.DeletedLiveKey();
+  report(deleted, "keeps the last value of a deleted key, which a restart will not have", deleted,
+         "has the keys of all live values again");
   const std::optional<RejectionCause> hold = mirror.rejection_cause();
   report(hold ? hold->ReasonName() : "",
          hold ? fmt::format("holds revision {} back {}", status.refused_revision,
@@ -70,7 +74,8 @@ void MirrorLog::Update(const MirrorImpl& mirror, bool has_observer, std::string_
   if (status.link == Link::kLive || status.link == Link::kExpired) {
     if (!has_age || mirror.RecordsFreshness().Within(kFreshWithin, Proof::kEstimated))
       fresh_at_ = now;
-    if (status.link == Link::kLive) link_problem = "no quorum has confirmed it";
+    if (status.link == Link::kLive)
+      link_problem = "its endpoint cannot prove that the data is current";
   }
   const bool is_stale = now - fresh_at_ >= kStaleAfter;
   const absl::Duration age = absl::Ceil(status.fresh.MaxAge(), absl::Seconds(1));

@@ -109,7 +109,7 @@ class Checks(WithStore):
         client = agent.client()
         client.put("/config/large", "x" * 5000)
         for _ in range(2):
-            with self.refused("UNAVAILABLE", "written through this agent"):
+            with self.refused("UNAVAILABLE", "holdfast: these keys were written through"):
                 client.get("/config/large")
             self.assertEqual(client.get(KEY).value, "good")
             self.assertEqual(client.local("/config/").values, {KEY: "good"})

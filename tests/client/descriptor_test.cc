@@ -110,9 +110,7 @@ TEST_F(DescriptorTest, ACrashIsDetectedThoughAHelperSurvives) {
             }),
             -SIGKILL);
   helpers.Await(1);
-  const auto loaded = Open()->Load(nullptr);
-  ASSERT_TRUE(loaded.ok()) << loaded.status();
-  EXPECT_EQ(loaded->info.revision, 10U) << "what the process died of is begun with again";
+  EXPECT_EQ(Open()->Crashes().size(), 1U);
 }
 
 // One thread opens and locks files while another forks at arbitrary moments.

@@ -765,6 +765,19 @@ TEST_F(LastGoodTest, ADamagedClaimMakesTheAgeLargerNeverSmaller) {
   }
 }
 
+TEST_F(LastGoodTest, AFileFromBeforeTheClockWasSetHasTheAgeOfAnEarlierOne) {
+  ASSERT_TRUE(Write(*Open(), kOld, InfoAt(10)).ok());
+  machine_.Reboot(absl::Minutes(1));
+  machine_.wall.synchronized = false;
+  ASSERT_TRUE(Write(*Open(), kNew, InfoAt(20)).ok());
+  machine_.Reboot(absl::Minutes(1));
+  machine_.wall.synchronized = true;
+  const auto loaded = Load();
+  EXPECT_EQ(RecordsOf(*loaded), kNew);
+  EXPECT_EQ(loaded->info.claim.proof, Proof::kEstimated);
+  EXPECT_GE(AgeOf(loaded->info.claim), absl::Minutes(2));
+}
+
 // ----------------------------------------------------------------------------- trials and suspects
 
 class TrialTest : public LastGoodTest {

@@ -101,6 +101,28 @@ TEST_F(MirrorStartTest, AParserFallsBackOnTheCacheAtEveryStart) {
   EXPECT_TRUE(ServesNewest());
 }
 
+TEST_F(MirrorStartTest, AParserFindsItsValueAfterAnotherProcessHasCachedAMistake) {
+  Start();
+  ChangeWhileAway({{"/a/k", "typo"}});
+  Start();
+  Start();
+  scheduler_->Advance(absl::Seconds(30));
+  EXPECT_EQ(OpenLive("/a/k"), "1");
+  Commit({{"/a/k", "2"}});
+  EXPECT_TRUE(ServesNewest());
+}
+
+TEST_F(MirrorStartTest, TheStartGoesOnToTheNextMemberIfOneIsCutOff) {
+  Start();
+  uplinks_->on_request = [this](Line& to, const WatchRequest& request) {
+    age_ = absl::Seconds(to.endpoint == "member0" ? 30 : 0);
+    if (request.has_holdfast_mark()) RespondToProbe(to, request);
+  };
+  Start(Policy::Latest().ClusterWait(absl::Hours(1)));
+  EXPECT_EQ(line().endpoint, "member1");
+  EXPECT_TRUE(mirror().fresh().Within(absl::Seconds(1)));
+}
+
 TEST_F(MirrorStartTest, ACachedMistakeDoesNotOutliveItsCorrection) {
   store_["/a/k"] = "typo";
   Start();

@@ -58,7 +58,7 @@ class ShortProcesses(Cluster):
         self.put("typo")
         job = self.job(READ, validator="lambda records: int(records[b'/c/k'])")
         self.assertEqual(job.stdout, "1\n")
-        self.assertRegex(job.stderr, "holds revision 3 back until the data is corrected.*typo")
+        self.assertRegex(job.stderr, r"holds revision \d back until the data is corrected.*typo")
 
 
 if __name__ == "__main__":

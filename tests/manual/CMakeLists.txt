@@ -5,7 +5,8 @@ holdfast_python_test(manual_page_test deploy REAL_TIME page_test.py ${CMAKE_BINA
 file(GLOB pages CONFIGURE_DEPENDS RELATIVE ${PROJECT_SOURCE_DIR}
   ${PROJECT_SOURCE_DIR}/docs/run/*.md ${PROJECT_SOURCE_DIR}/docs/use/*.md)
 # These pages have no example to run. labels_test fails when one of them gets one.
-list(REMOVE_ITEM pages docs/run/build.md docs/run/proxy.md docs/run/sizing.md docs/run/web-ui.md)
+list(REMOVE_ITEM pages docs/run/build.md docs/run/proxy.md docs/run/sizing.md docs/run/web-ui.md
+  docs/use/mirrors.md)
 foreach(page README.md docs/quickstart.md ${pages})
   string(REGEX REPLACE "^docs/|\\.md$" "" name ${page})
   string(MAKE_C_IDENTIFIER "examples_${name}" name)

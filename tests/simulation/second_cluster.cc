@@ -124,6 +124,8 @@ void ShareCacheWithStaging(World& world, Dice dice) {
   Host* const host = world.AddClientHost("shop", dice);
   LogStory("runs a program on {} against staging, and then against production", host->name);
   const bool has_cache = Shop(world, host, &staging.member()).HasRead("staging");
+  // Only a client that cannot reach its cluster starts from its cache.
+  for (const Member& member : world.cluster.machines()) SetLinkCut(member.host, host, true);
   Judge<"G18/other-cluster-supplies-data">()
       .Unless(!has_cache, "it has never had the data")
       .When(true, "shared-cache")

@@ -186,6 +186,11 @@ CommandResult World::RunAt(const std::string& endpoints,
   std::vector<std::string> shown(arguments.size());
   std::ranges::transform(arguments, shown.begin(), AbbreviateValue);
   LogStory("$ holdfastctl {}", fmt::join(shown, " "));
+  // These commands end a quarantine, so a service may then try its data again.
+  for (const char* word : {"accept", "--accept", "push", "--push", "undo", "rollback", "halt"}) {
+    if (std::ranges::count(arguments, word) == 0) continue;
+    for (Service& service : services) service.crashes.clear();
+  }
   CommandResult result = RunQuietly(arguments, endpoints);
   const std::string text(
       absl::StripAsciiWhitespace(result.output.empty() ? result.errors : result.output));

@@ -96,7 +96,9 @@ std::string MirrorGroupText(const Common& common, const WriteStatus::Group& grou
               ? " held an earlier change back, and will not serve this one until that ends"
               : " may hide this change behind an override, a trial or outdated files";
   if (!group.hold().empty()) text += fmt::format(" ({})", base::EscapeForMessage(group.hold()));
-  if (!group.why().empty()) text += ": " + base::EscapeForMessage(group.why(), 256);
+  if (!group.why().empty())
+    text +=
+        (group.why().starts_with("until ") ? " " : ": ") + base::EscapeForMessage(group.why(), 256);
   if (!IsHolding(group) || !group.awaits_accept()) return text + "\n";
   return fmt::format("{}\nholdfastctl: if the data is right, end the hold: {}\n", text,
                      group.has_prefix() ? SuggestedCommand(common, "accept", {group.prefix()})
