@@ -91,6 +91,11 @@ bool EndpointMonitor::ShouldAvoid(size_t endpoint) const {
   return unresponsive[endpoint] && unresponsive.count() < options_.endpoints.size();
 }
 
+bool EndpointMonitor::Responds(size_t endpoint) const {
+  const absl::MutexLock lock(&mutex_);
+  return record_.Distance(endpoint) < options_.endpoints.size();
+}
+
 size_t EndpointMonitor::Distance(size_t endpoint) const {
   return options_.prefer_nearest ? record_.Distance(endpoint) : 0;
 }

@@ -91,6 +91,7 @@ class EndpointMonitor final : public EndpointAdvice {
   std::optional<size_t> FindNearer(size_t current) override;
   // Returns a number that changes whenever new connections to the endpoint go to another address.
   uint64_t AddressVersion(size_t endpoint) const override;
+  bool Responds(size_t endpoint) const override;
 
   bool IsUnresponsive(size_t endpoint) const {
     return EndpointFlags(unresponsive_.load())[endpoint];

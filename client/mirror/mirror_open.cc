@@ -87,7 +87,9 @@ void MirrorSet::AwaitCluster() {
     const MirrorImpl& mirror = *feed.mirror;
     const absl::Duration wait = mirror.policy().cluster_wait();
     if (wait == absl::ZeroDuration() || mirror.expired().has_value()) continue;
-    if (!mirror.WaitStarted(TimeLeftOf(wait)) && has_response_)
+    if (mirror.WaitStarted(TimeLeftOf(wait))) continue;
+    // A distant member answers a probe long before a login and a sync are over.
+    if (has_response_ || (options_.monitor != nullptr && options_.monitor->Responds(endpoint_)))
       mirror.WaitStarted(TimeLeftOf(mirror.policy().startup_wait()));
   }
   is_opening_ = false;
@@ -123,9 +125,16 @@ absl::Status MirrorSet::AwaitFirstData() {
                     feed.mirror->files() == nullptr ? "none is configured" : "none was found")));
   }
   AwaitCluster();
-  scheduler_->Post([self = shared_from_this()] {
-    for (Feed& feed : self->feeds_) feed.mirror->Opened();
+  const auto logged = std::make_shared<absl::Notification>();
+  const bool has_waited = std::ranges::all_of(feeds_, [](const Feed& feed) {
+    return feed.mirror->policy().cluster_wait() > absl::ZeroDuration();
   });
+  scheduler_->Post([self = shared_from_this(), logged, has_waited] {
+    for (Feed& feed : self->feeds_) feed.mirror->Opened();
+    if (has_waited) self->UpdateLogs();
+    logged->Notify();
+  });
+  if (has_waited && options_.log != nullptr) logged->WaitForNotification();
   return absl::OkStatus();
 }
 

@@ -297,7 +297,7 @@ class MirrorSet : public UplinkSink, public std::enable_shared_from_this<MirrorS
   bool closed_ = false;
   std::unique_ptr<Uplink> uplink_;
   uint64_t connection_ = 0;
-  size_t endpoint_ = 0;
+  std::atomic<size_t> endpoint_ = 0;  // Also read by AwaitCluster.
   absl::Duration connected_at_;
   ReconnectSchedule turns_;
   bool etcd_ = false;            // this server has no bookmarks

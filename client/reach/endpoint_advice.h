@@ -35,6 +35,8 @@ class EndpointAdvice {
 
   // Returns true if the endpoint is silent and some other endpoint is not.
   virtual bool ShouldAvoid(size_t endpoint) const = 0;
+  // Returns true if the endpoint has responded to its last probe.
+  virtual bool Responds(size_t endpoint) const = 0;
   // Returns the nearest other endpoint that is not silent, or `endpoint` itself if there is none.
   virtual size_t AlternativeTo(size_t endpoint) const = 0;
   // Returns an endpoint that is so much nearer that it is worth leaving a working connection to
