@@ -141,6 +141,14 @@ TEST_F(AcceptTest, AnUndoApprovesOnlyItsOwnRevision) {
   EXPECT_TRUE(ServesNewestAfterPoll()) << RejectionReason();
 }
 
+TEST_F(AcceptTest, AnUndoneGrowthDoesNotLetAnEarlierOnePass) {
+  Begin();
+  Commit({{"/a/added", ValueOfSize(30'000)}});
+  Commit({{"/a/file", ValueOfSize(500'000)}});
+  Undo({{"/a/file", ValueOfSize(20'000)}});
+  EXPECT_FALSE(ServesNewestAfterPoll());
+}
+
 TEST_F(AcceptTest, AnApprovalMayArriveBeforeItsEvents) {
   Begin();
   Commit({{"/a/file", ValueOfSize(100'000)}});
