@@ -21,6 +21,8 @@ const std::map<std::string_view, std::string_view> kExpectedViolations = {
      "An orderly exit with an error does not count as a failure."},
     {"G9/harmful-change-stays/few-failures",
      "After a commit without a trial, one crash or hang is no reason to revert."},
+    {"G9/harmful-change-stays/idle-parent",
+     "Without probation, workers that crash before their first check-in cause no revert."},
     {"G9/harmful-change-stays/mirror-holds-updates",
      "Others pass a change while a service hangs or rejects updates."},
     {"G9/harmful-change-stays/read-at-start",
