@@ -72,8 +72,7 @@ uint64_t FirstHeldRevision(const Policy& policy, const Version& served, const Ve
   PrefixTotals now = {head.records.size(), BytesWithout(head.records, ignored)};
   for (const ApprovalTracker::Change& one : events.log()) {
     if (one.revision <= served.revision || ignored.contains(one.key)) continue;
-    // An approval is about a key's last state. An earlier, larger one must not hide other growth.
-    if (!events.IsApproved(one.key, one.revision + 1)) changes.push_back(&one);
+    changes.push_back(&one);
     if (current.try_emplace(one.key, one.bytes_in_build, one.is_temporary_in_build).second)
       now.Replace(BytesOf(head.records.Find(one.key)), one.bytes_in_build);
   }
@@ -88,7 +87,8 @@ uint64_t FirstHeldRevision(const Policy& policy, const Version& served, const Ve
     now.Replace(before.first, one.bytes);
     const auto [passed_bytes, was_temporary] = waiting.try_emplace(one.key, before).first->second;
     deleted.erase(one.key);
-    if (events.IsApproved(one.key, one.revision)) {
+    // An approval is about a key's last state. An earlier, larger one must not hide other growth.
+    if (events.IsApproved(one.key, one.revision) && !events.IsApproved(one.key, one.revision + 1)) {
       passed.Replace(passed_bytes, one.bytes);
       waiting.erase(one.key);
     } else if (passed_bytes && !one.bytes && !was_temporary) {
