@@ -138,11 +138,13 @@ void RevokeGuestInOutage(World& world, Dice dice) {
   BeginRevocation(world);
   ChangeAccess(world, {"user", "revoke-role", "guest", "reader"});
   Sleep(dice.Seconds(0, 3));
+  const bool loses_quorum = dice.OneIn(2);
   Isolate(world,
-          dice.OneIn(2) ? world.cluster.Members() : std::vector{dice.Pick(world.cluster.Members())},
+          loses_quorum ? world.cluster.Members() : std::vector{dice.Pick(world.cluster.Members())},
           dice.Seconds(15, 80));
-  // The time of the outage must not count toward kForgetTime.
-  Sleep(kForgetTime / 2);
+  // The time without a quorum must not count toward kForgetTime. One member may be cut off and back
+  // between two attempts of the mirror, while the others have proven the denial throughout.
+  if (loses_quorum) Sleep(kForgetTime / 2);
   Judge<"G5/mirror-forgets-in-outage">()
       .Unless(!was_allowed, "an earlier denial may still count")
       .Unless(disturbances != world.faults.count() + world.recoveries.count(),
