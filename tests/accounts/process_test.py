@@ -82,7 +82,7 @@ class Manual(Store):
                          if "holdfastctl" in line)
         program = "".join(code for section in sections for code in blocks(page, section, "python"))
         program = program.replace("127.0.0.1:2379", self.endpoints)
-        printed = blocks(page, "Try it")[-1].splitlines()[1:] + re.findall(r"(?m)^print.*# (.*)", program)
+        printed = blocks(page, "Try it")[-1].splitlines()[-2:] + re.findall(r"(?m)^print.*# (.*)", program)
         self.write("start.sh", script.encode())
         shell = self.spawn("sh -e start.sh", {"HOLDFAST_ENDPOINTS": self.endpoints})
         self.assertEqual(shell.wait(PATIENCE), 0, shell.stderr.read())
