@@ -54,6 +54,19 @@ lint_locks() {
   test_python tests/lint/thread_safety.py "$BUILD" $files
 }
 
+# tidy_file HEADER_FILTER FILE. A file that has passed with the same contents is not checked again,
+# so that correcting one finding does not cost a whole run.
+tidy_file() {
+  local unit=$2 stamp
+  stamp=$BUILD/tidy-passed/$( (clang-tidy --version && sha256sum .clang-tidy "$2") | sha256sum)
+  stamp=${stamp%  -}
+  [ ! -e "$stamp" ] || return 0
+  # A header has a command in the source that includes it alone (tests/headers).
+  [[ $2 != *.h ]] || unit=$APART/tests/headers/alone/$2.cc
+  clang-tidy -p "$APART" --quiet --warnings-as-errors='*' --header-filter="$1" "$unit" &&
+    touch "$stamp"
+}
+
 lint_tidy() {
   local files
   files=$(chosen_files newer-changed '\.(cc|h)$')
@@ -63,10 +76,10 @@ lint_tidy() {
   install_packages valgrind # tests/simulation/instructions.cc includes its header.
   [ ! -f "$APART/build.ninja" ] || flock "$APART/.lock" cmake "$APART" >/dev/null
   build_apart holdfast_api_files holdfast_bench_scripts
-  # A header has a command in the source that includes it alone (tests/headers).
-  sed "s|\(.*\.h\)$|$APART/tests/headers/alone/\1.cc|" <<<"$files" |
-    xargs -P "$(nproc)" -n 1 clang-tidy -p "$APART" --quiet --warnings-as-errors='*' \
-      --header-filter="/($(paste -sd'|' <<<"$files"))$"
+  mkdir -p "$BUILD/tidy-passed"
+  export -f tidy_file
+  APART=$APART BUILD=$BUILD xargs -P "$(nproc)" -n 1 bash -c 'tidy_file "$@"' - \
+    "/($(paste -sd'|' <<<"$files"))$" <<<"$files"
 }
 
 # Runs every part, also after one has failed.
