@@ -7,7 +7,7 @@ silence_test.py BUILD_DIR SOURCE_DIR [TEST...]
 import re
 import signal
 
-from agent.agents import AgentTest, holdfastctl, main
+from agent.agents import AgentTest, holdfastctl, main, prefix
 from agent.calls import fetch
 
 # This is less than the 10 s after which a mirror or gRPC's keepalive would notice the silence.
@@ -20,7 +20,9 @@ class SilentMember(AgentTest):
         self.start_store(3)
         self.store.put("/config/k", "1")
         self.store.put("/elsewhere", "1")
-        self.subject = self.agent(endpoint_choice="random")
+        # A starting mirror would leave a member that has no freshness proof yet, and forwarded
+        # calls would then use another member than the mirror.
+        self.subject = self.agent(prefix(cluster_wait="0s"), endpoint_choice="random")
         self.caller = self.client(self.subject.address)
 
     def stop_the_member_in_use(self) -> None:
