@@ -44,8 +44,10 @@ template <class Record>
 absl::StatusOr<Found<Record>> LookUp(const AccountSnapshot& snapshot, const std::string& key,
                                      const char* what) {
   if (snapshot.withdrawn != nullptr && snapshot.withdrawn->contains(key)) {
-    return absl::UnavailableError(fmt::format(
-        "the {} has changed in the store, and the agent has not accepted the change", what));
+    return absl::UnavailableError(
+        fmt::format("the {} has changed in the store, and this service or its agent has not "
+                    "accepted the change",
+                    what));
   }
   std::optional<EntryView> entry = snapshot.newer.records.Find(key);
   if (snapshot.newer.IsIntended(key) ||

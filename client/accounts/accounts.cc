@@ -4,6 +4,7 @@
 
 #include <algorithm>
 #include <atomic>
+#include <functional>
 #include <optional>
 #include <utility>
 
@@ -170,11 +171,9 @@ absl::StatusOr<std::unique_ptr<Accounts>> Accounts::Open(Client* client, std::st
   if (!mirror.ok()) return mirror.status();
   const absl::StatusOr<MirrorImpl*> signing = OwnMirrorOf(*client, signing_prefix);
   if (named && !signing.ok()) return signing.status();
-  (*mirror)->Adopt([prefix = std::string(prefix), share = (*mirror)->policy().hold_if_deletes()](
-                       const MirrorSnapshot& before, const MirrorSnapshot& after,
-                       const internal::ApprovedChanges& excused) {
-    return internal::CheckAccountLosses(prefix, share, before, after, excused);
-  });
+  (*mirror)->Adopt(std::bind_front(internal::CheckAccountLosses, std::string(prefix),
+                                   (*mirror)->policy().hold_if_deletes()),
+                   std::bind_front(internal::IsDeliberateChange, std::string(prefix)));
   if (signing.ok()) (*signing)->Adopt(internal::CheckSigningLosses);
   return std::unique_ptr<Accounts>(new Accounts(std::make_unique<Impl>(*mirror, signing)));
 }

@@ -113,6 +113,18 @@ bool RemovedOnPurpose(std::string_view prefix, std::string_view key, const Mirro
          is->mod_revision != before.Find(tombstone).value_or(EntryView()).mod_revision;
 }
 
+bool IsDeliberateChange(std::string_view prefix, std::string_view key, const MirrorSnapshot& before,
+                        const MirrorSnapshot& after) {
+  if (RemovedOnPurpose(prefix, key, before, after)) return true;
+  const std::optional<EntryView> is = after.Find(key);
+  if (!is.has_value()) return false;
+  if (key.starts_with(accounts::UserPath(prefix, "")))
+    return accounts::Parse<accounts::User>(*is).ok();
+  if (key.starts_with(accounts::ApiKeyPath(prefix, "")))
+    return accounts::Parse<accounts::ApiKey>(*is).ok();
+  return accounts::Parse<accounts::Signer>(*is).ok();
+}
+
 absl::Status CheckSigningLosses(const MirrorSnapshot& before, const MirrorSnapshot& after,
                                 const ApprovedChanges& approved_changes) {
   if (after.size() > 0 || CountKeysWith(before, approved_changes) == 0) return absl::OkStatus();

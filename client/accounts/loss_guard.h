@@ -31,4 +31,8 @@ absl::Status CheckSigningLosses(const MirrorSnapshot& before, const MirrorSnapsh
 bool RemovedOnPurpose(std::string_view prefix, std::string_view key, const MirrorSnapshot& before,
                       const MirrorSnapshot& after);
 
+// Returns true if the record at `key` is valid in `after`, or was removed on purpose.
+bool IsDeliberateChange(std::string_view prefix, std::string_view key, const MirrorSnapshot& before,
+                        const MirrorSnapshot& after);
+
 }  // namespace holdfast::internal

@@ -108,9 +108,11 @@ absl::Status ApplyJournal(Journal& journal, Loaded* loaded) {
     }
     if (change.other_history || change.after.revision >= loaded->withdrawn_until) {
       loaded->withdrawn.clear();
+      loaded->enforced.clear();
     }
     loaded->withdrawn.insert(loaded->withdrawn.end(), change.withdrawn.begin(),
                              change.withdrawn.end());
+    loaded->enforced.insert(loaded->enforced.end(), change.enforced.begin(), change.enforced.end());
     if (change.rejected_revision != 0) loaded->withdrawn_until = change.rejected_revision;
     info.store = change.after.store;
     info.revision = change.after.revision;

@@ -30,7 +30,8 @@ std::string EncodeChange(const JournalChange& change) {
   out.U64(change.rejected_revision);
   out.U32(static_cast<uint32_t>(change.put.size()));
   for (const Entry& entry : change.put) EncodeEntry(entry, attributes, out);
-  for (const auto* const keys : {&change.deleted, &change.withdrawn}) {
+  for (const auto* const keys : {&change.deleted, &change.withdrawn, &change.enforced}) {
+    if (keys == &change.enforced && keys->empty()) break;
     out.U32(static_cast<uint32_t>(keys->size()));
     for (const std::string& key : *keys) out.Text(key);
   }
@@ -49,7 +50,8 @@ std::optional<JournalChange> DecodeChange(std::string_view bytes) {
   for (uint32_t left = in.U32(); left > 0 && in.ok(); --left) {
     change.put.push_back(DecodeEntry(in, format == kJournalFormatWithAttributes).ToEntry());
   }
-  for (auto* const keys : {&change.deleted, &change.withdrawn}) {
+  for (auto* const keys : {&change.deleted, &change.withdrawn, &change.enforced}) {
+    if (keys == &change.enforced && in.at_end()) break;
     for (uint32_t left = in.U32(); left > 0 && in.ok(); --left) keys->emplace_back(in.Text());
   }
   return in.ok() ? std::optional(std::move(change)) : std::nullopt;

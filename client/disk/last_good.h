@@ -89,6 +89,7 @@ struct Loaded {
   bool has_journal = false;
   // Keys that are not to be served before this revision is.
   std::vector<std::string> withdrawn;
+  std::vector<std::string> enforced;  // See JournalChange.
   uint64_t withdrawn_until = 0;
   // Computes info.claim again, which helps once the wall clock is synchronized. May be null.
   std::function<Claim()> claim_now;

@@ -28,6 +28,10 @@ using ApprovedChanges = std::map<std::string, ApprovedChange, std::less<>>;
 // served, and otherwise the reason. It treats `before` as if `approved` were applied to it.
 using Guard = std::function<absl::Status(const MirrorSnapshot& before, const MirrorSnapshot& after,
                                          const ApprovedChanges& approved)>;
+// Returns true if the change of `key` from `before` to `after` takes effect for the reader even
+// while its Guard rejects the update, and so may be a revocation. `before` has the key.
+using TakesEffect = std::function<bool(std::string_view key, const MirrorSnapshot& before,
+                                       const MirrorSnapshot& after)>;
 
 // Returns the size of the key, value and metadata, or nullopt if there is no entry.
 inline std::optional<size_t> BytesOf(const std::optional<EntryView>& entry) {

@@ -64,7 +64,7 @@ class MirrorImpl : public MirrorReader, public std::enable_shared_from_this<Mirr
   void MarkAccepted(uint64_t revision);
   void MarkBad(std::string_view why);
   void ReportHealth(const absl::Status& health);
-  void Adopt(Guard guard);
+  void Adopt(Guard guard, TakesEffect takes_effect = nullptr);
   // All live values are open, so a mirror that has started from disk need not wait for more.
   void EndGrace();
   // Whether an earlier process has crashed during a trial.

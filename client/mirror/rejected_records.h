@@ -25,9 +25,12 @@ struct RejectedRecords {
   // For the agent's mirrors: the keys that the first rejected revision deleted, if it deleted
   // several and was rejected by itself. May be null.
   std::shared_ptr<const std::set<std::string, std::less<>>> mass_deletion = nullptr;
+  // The keys whose changes have taken effect already, possibly before a restart. May be null.
+  std::shared_ptr<const std::set<std::string, std::less<>>> enforced = nullptr;
 
   bool IsIntended(const std::string& key) const {
-    return intended != nullptr && intended->contains(key);
+    return (intended != nullptr && intended->contains(key)) ||
+           (enforced != nullptr && enforced->contains(key));
   }
 };
 

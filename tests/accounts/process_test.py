@@ -261,6 +261,39 @@ class Services(Store):
         self.ctl("accounts approve")
         self.assertEqual(self.client.scan("/accounts/removed/").entries, [])
 
+    def revoke_behind_a_mass_deletion(self, **policy) -> None:
+        prefixes = [{"prefix": "/accounts/", "cluster_wait": "1h", **policy}]
+        revoked = ["away", "disabled", "removed", "deleted"]
+        names = [*revoked, *(f"u{i}" for i in range(9))]
+        self.write("users", "".join(f"{name}:{HASH}\n" for name in names).encode())
+        self.run_accounts("import users")
+        self.open(prefixes)
+        self.client.close()
+        self.ctl("del --prefix /accounts/users/u")
+        self.ctl("accounts disable away")
+        self.open(prefixes)
+        for words in ("accounts disable disabled", "accounts remove removed",
+                      "del /accounts/users/deleted"):
+            self.ctl(words)
+        revision = self.client.put("/accounts/seen", "").revision
+        mirror = self.client.mirror("/accounts/")
+        eventually(lambda: mirror.status()["refused_revision"] == revision)
+        for why in ["is disabled|was removed"] * 2 + ["has changed in the store"] * 2:
+            self.client.close()
+            if "store" in why:
+                self.members[0].kill()
+            self.open(prefixes)
+            self.login()
+            self.login("u1")
+            for name in revoked:
+                self.refused(why, self.login, name)
+
+    def test_no_restart_undoes_a_revocation_behind_a_mass_deletion(self) -> None:
+        self.revoke_behind_a_mass_deletion(policy="latest")
+
+    def test_no_restart_undoes_a_revocation_under_fail_closed(self) -> None:
+        self.revoke_behind_a_mass_deletion(policy="fail-closed", max_age="1h")
+
     def test_a_call_in_flight_survives_close(self) -> None:
         self.open()
         client, mirror = self.client, self.client.mirror("/accounts/")

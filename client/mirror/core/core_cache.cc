@@ -46,7 +46,8 @@ void MirrorCore::StartWithCacheFile(const Loaded& copy, const Version& bare) {
   state_ = State::kServing;
   cache_.NoteLoaded(copy, served());
   proofs_.SetFromDisk(copy.info.claim);
-  if (KeepsDeletions()) withdrawal_.Restore(copy);
+  if (KeepsDeletions()) withdrawal_.Restore(copy.withdrawn, copy.withdrawn_until);
+  enforced_.Restore(copy.enforced, copy.withdrawn_until);
   guards_.snapshot_history().Restore(env_.now, copy.info.held_before);
   probation_.Begin(copy, bare, env_.now);
   guards_.set_holding(copy.info.claim.superseded && !copy.has_journal);
@@ -98,6 +99,25 @@ bool MirrorCore::Journal(std::optional<JournalChange> change) {
   return true;
 }
 
+// The rejected records are only in memory, so a restart would undo the revocations among them.
+void MirrorCore::JournalEnforcedChanges() {
+  if (takes_effect_ == nullptr || !has_records() || !head().SameHistory(served())) return;
+  std::vector<std::string> keys;
+  const StoreRecords before = served().store_records();
+  const StoreRecords after = head().store_records();
+  before.ForEachChangedKey(after, [&](std::string_view key) {
+    const std::optional<EntryView> was = before.Find(key);
+    if (!was.has_value() || was->value == after.Find(key).value_or(EntryView()).value) return;
+    if (rejected_records_.IsIntended(std::string(key)) ||
+        takes_effect_(key, served().records, head().records))
+      keys.emplace_back(key);
+  });
+  std::optional<JournalChange> change =
+      enforced_.Withdraw(served(), head().revision, std::move(keys));
+  if (change.has_value()) change->enforced.swap(change->withdrawn);
+  Journal(std::move(change));
+}
+
 bool MirrorCore::JournalChangeTo(const Version& next) {
   return has_cache_ && has_records() && (KeepsRevocations() || KeepsDeletions()) &&
          Journal(JournalChangeBetween(served(), next));
@@ -119,7 +139,8 @@ GenerationInfo MirrorCore::DescribeServed() const {
 std::optional<MirrorCore::CacheFile> MirrorCore::TakeCacheFile() {
   CHECK(effects_.empty());
   if (!cache_.TakeWriteRequest() || !MayCacheServed() || withdrawal_.ForbidsCacheFile() ||
-      cache_.Holds(served()) || cache_.WasLoaded(served()) || startup_.cached.has_value()) {
+      enforced_.ForbidsCacheFile() || cache_.Holds(served()) || cache_.WasLoaded(served()) ||
+      startup_.cached.has_value()) {
     return std::nullopt;
   }
   cache_.NoteAttempt(env_.now);

@@ -18,7 +18,10 @@ bool MirrorCore::HasStarted() const {
 
 void MirrorCore::EndGracePeriod() {
   if (!std::exchange(startup_.is_in_grace, false)) return;
-  if (std::exchange(startup_.cached, std::nullopt).has_value()) cache_.RequestWrite();
+  if (const auto cached = std::exchange(startup_.cached, std::nullopt)) {
+    enforced_.EndAt(*cached, served());
+    cache_.RequestWrite();
+  }
   guards_.OnServed();
 }
 
@@ -53,8 +56,10 @@ void MirrorCore::ReturnToCache(std::string_view key) {
     withdrawn = withdrawal_.WithdrawChanges(*cached, newer, /*is_the_cause=*/false);
   }
   if (auto back = KeepsDeletions() ? JournalChangeBetween(newer, *cached) : std::nullopt) {
-    back->rejected_revision = newer.revision;
+    back->rejected_revision =
+        std::max(newer.revision, enforced_.keys() ? enforced_.until_revision() : 0);
     back->withdrawn = withdrawn.value_or(JournalChange()).withdrawn;
+    if (const auto& keys = enforced_.keys()) back->enforced.assign(keys->begin(), keys->end());
     Journal(std::move(back));
   }
   versions_.ServeAgain(*cached);
@@ -64,7 +69,8 @@ void MirrorCore::ReturnToCache(std::string_view key) {
   PublishOlder(newer.records);
 }
 
-void MirrorCore::Adopt(Guard rule) {
+void MirrorCore::Adopt(Guard rule, TakesEffect takes_effect) {
+  takes_effect_ = std::move(takes_effect);
   guards_.Adopt(std::move(rule));
   // The rule has not seen the update with which this process started.
   const Version* const cached = CachedAlternative();
@@ -74,10 +80,10 @@ void MirrorCore::Adopt(Guard rule) {
     Journal(JournalChangeBetween(*startup_.cached, served()));
   }
   if (quarantine_.Clear()) Emit(effect::ForgetCrashes{});
-  if (withdrawal_.Clear()) Publish();
   EndProbation();
   if (rejection_.is_active()) validation_.ExamineAgain();
   EndGracePeriod();
+  if (withdrawal_.Clear() || enforced_.keys() != nullptr) Publish();
   Review();
 }
 

@@ -101,7 +101,7 @@ void MirrorCore::LeaveServedHistory() {
 
 // The served records equal the head's, so they take over its revision and history.
 void MirrorCore::ConfirmServed() {
-  withdrawal_.EndAt(served(), head());
+  EndWithdrawals(head());
   versions_.Serve(head());
   Publish();
 }
@@ -251,6 +251,12 @@ void MirrorCore::Reject(uint64_t revision, const RejectionCause& cause) {
   Emit(effect::ReportRejection{revision, cause, is_new});
 }
 
+void MirrorCore::EndWithdrawals(const Version& next) {
+  withdrawal_.EndAt(served(), next);
+  // In the grace period, an adopter may still return to the cached data.
+  if (!startup_.cached.has_value()) enforced_.EndAt(served(), next);
+}
+
 void MirrorCore::EndRejection() {
   validation_.ResetRetryPause();
   guards_.set_holding(false);
@@ -277,7 +283,7 @@ void MirrorCore::Accept(const Version& version) {
       served().store_records().Digest() == version.store_records().Digest()) {
     cache_.Renumber(served().build, version.build);
   }
-  withdrawal_.EndAt(served(), version);
+  EndWithdrawals(version);
   versions_.Serve(version);
   if (is_another_history) LeaveServedHistory();
   if (const std::optional<Claim>& claim = proofs_.OfCandidate(version.build)) {
@@ -317,7 +323,10 @@ void MirrorCore::Publish(effect::LiveSource live_source) {
   const Version& version = served();
   Claim claim = proofs_.served();
   claim.source = version.from_disk ? Source::kDisk : Source::kMirror;
-  const auto withdrawn = withdrawal_.KeysWith(overrides_.withdrawn_by_agent());
+  auto withdrawn = withdrawal_.KeysWith(overrides_.withdrawn_by_agent());
+  const bool has_enforced_changes = rejection_.is_active() && head().SameHistory(served()) &&
+                                    head().revision >= enforced_.until_revision();
+  if (guards_.is_adopted() && !has_enforced_changes) withdrawn = enforced_.KeysWith(withdrawn);
   Emit(effect::Publish{.records = version.records,
                        .info = {.revision = version.revision,
                                 .store = version.store,
@@ -338,6 +347,8 @@ void MirrorCore::EmitRejectedRecords() {
   if (rejection_.is_active() && guards_.is_adopted()) {
     rejected_records_ =
         RejectedRecordsForAdopter(rejected_records_, head(), guards_.adopted_rule());
+    JournalEnforcedChanges();
+    rejected_records_.enforced = enforced_.keys();
   } else if (rejection_.is_active() && options_.serves_other_programs &&
              head().SameHistory(served())) {
     rejected_records_ = RejectedRecordsForAgent(rejected_records_, head(), served());
@@ -414,6 +425,7 @@ void MirrorCore::DropRecords() {
   proofs_.ForgetHead();
   proofs_.ForgetServed();
   withdrawal_.Clear();
+  enforced_.Clear();
   guards_.snapshot_history().Restore(env_.now, {});
   probation_.Clear();
   quarantine_.Clear();

@@ -222,7 +222,7 @@ class MirrorCore {
   void NoteTrialUse(size_t unused_keys);
   // Lets a reader such as Accounts replace the guards with `rule`. This ends probation permanently,
   // because that reader survives any data, and going back could restore revoked permissions.
-  void Adopt(Guard rule);
+  void Adopt(Guard rule, TakesEffect takes_effect = nullptr);
   // Ends the current trial, and declines all further ones.
   void EndTrialsPermanently();
 
@@ -242,7 +242,10 @@ class MirrorCore {
   void OnWriteFailed();
   // Reports that the keys that may no longer be served could not be recorded on disk. No cache file
   // is written while that lasts.
-  void OnWithdrawalUnrecorded() { withdrawal_.NoteUnrecorded(); }
+  void OnWithdrawalUnrecorded() {
+    withdrawal_.NoteUnrecorded();
+    enforced_.NoteUnrecorded();
+  }
 
   // Queries.
 
@@ -316,6 +319,7 @@ class MirrorCore {
   void Reject(const Version& version, const RejectionCause& cause);
   void Reject(uint64_t revision, const RejectionCause& cause);
   void EndRejection();
+  void EndWithdrawals(const Version& next);
   void Publish(effect::LiveSource live_source = effect::LiveSource::kUnchanged);
   void EmitRejectedRecords();
   void ApplyOverride(const Override& file);
@@ -347,6 +351,7 @@ class MirrorCore {
   void OnGood(uint64_t revision);
   bool Journal(std::optional<JournalChange> change);
   bool JournalChangeTo(const Version& next);
+  void JournalEnforcedChanges();
   bool MayCacheServed() const;
   GenerationInfo DescribeServed() const;
   void RecordFreshnessProof();
@@ -364,6 +369,10 @@ class MirrorCore {
   Validation validation_;
   Rejection rejection_;
   Withdrawal withdrawal_;
+  // The keys whose rejected changes the adopter has acted on, in this process or an earlier one.
+  // They are withdrawn whenever `rejected_records_` lacks those changes.
+  Withdrawal enforced_;
+  TakesEffect takes_effect_;
   RejectedRecords rejected_records_;
   Overrides overrides_;
   Probation probation_;

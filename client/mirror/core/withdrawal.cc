@@ -1,5 +1,6 @@
 #include "client/mirror/core/withdrawal.h"
 
+#include <algorithm>
 #include <utility>
 
 namespace holdfast::internal {
@@ -72,10 +73,18 @@ std::optional<JournalChange> Withdrawal::Add(JournalChange change) {
   return change;
 }
 
-void Withdrawal::Restore(const Loaded& copy) {
-  if (copy.withdrawn.empty()) return;
-  keys_ = std::make_shared<WithdrawnKeys>(copy.withdrawn.begin(), copy.withdrawn.end());
-  until_revision_ = copy.withdrawn_until;
+std::optional<JournalChange> Withdrawal::Withdraw(const Version& served, uint64_t revision,
+                                                  std::vector<std::string> keys) {
+  std::erase_if(keys, [this](const std::string& key) { return Contains(key); });
+  JournalChange change = RejectionAt(served, std::max(revision, keys_ ? until_revision_ : 0));
+  change.withdrawn = std::move(keys);
+  return Add(std::move(change));
+}
+
+void Withdrawal::Restore(const std::vector<std::string>& keys, uint64_t revision) {
+  if (keys.empty()) return;
+  keys_ = std::make_shared<WithdrawnKeys>(keys.begin(), keys.end());
+  until_revision_ = revision;
 }
 
 void Withdrawal::EndAt(const Version& served, const Version& next) {

@@ -16,6 +16,7 @@
 #include <memory>
 #include <optional>
 #include <string>
+#include <vector>
 
 #include "client/disk/journal.h"
 #include "client/disk/last_good.h"
@@ -38,8 +39,12 @@ class Withdrawal {
   // Withdraws all keys, after a full sync that was too large to be examined. `revision` is the
   // revision of that sync, which the mirror must reach to end the withdrawal.
   std::optional<JournalChange> WithdrawAll(const Version& served, uint64_t revision);
-  // Withdraws the keys that the disk cache lists as withdrawn, when the mirror starts from it.
-  void Restore(const Loaded& copy);
+  // Withdraws these keys until the mirror reaches `revision`.
+  std::optional<JournalChange> Withdraw(const Version& served, uint64_t revision,
+                                        std::vector<std::string> keys);
+  // The same for the keys that the disk cache lists, when the mirror starts from it.
+  void Restore(const std::vector<std::string>& keys, uint64_t revision);
+  uint64_t until_revision() const { return until_revision_; }
   // Call this when `next` is about to replace `served`. It ends the withdrawal if `next` includes
   // the waiting changes or belongs to another history.
   void EndAt(const Version& served, const Version& next);
