@@ -142,6 +142,14 @@ TEST_F(MirrorStartTest, AGuardDoesNotKeepAServiceFromStarting) {
   EXPECT_TRUE(ServesNewest());
 }
 
+TEST_F(MirrorStartTest, AParserDoesNotLiftAGuardThatOnlyTheServiceMayLift) {
+  Start(Policy::FailStatic());
+  ChangeWhileAway({{"/a/new", "1"}, {"/a/large", ValueOfSize(10'000)}});
+  Start(Policy::FailStatic().IgnoreAccept());
+  EXPECT_EQ(OpenLive("/a/new"), "error");
+  EXPECT_FALSE(ServesNewest());
+}
+
 TEST_F(MirrorStartTest, FallingBackUndoesNoRevocation) {
   const Policy closed = Policy::FailClosedAfter(absl::Hours(1));
   Start(closed);

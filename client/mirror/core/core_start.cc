@@ -33,7 +33,8 @@ const Version* MirrorCore::CachedAlternative() const {
 }
 
 std::optional<MirrorCore::Alternative> MirrorCore::AlternativeFor(std::string_view key) const {
-  const bool is_held = startup_.is_in_grace && rejection_.cause().EndsByApproval();
+  const bool is_held =
+      startup_.is_in_grace && rejection_.cause().EndsByApproval() && !policy().ignore_accept();
   const Version* const other = is_held ? &head() : CachedAlternative();
   const auto entry = other != nullptr ? other->records.Find(key) : std::nullopt;
   if (!entry.has_value()) return std::nullopt;
