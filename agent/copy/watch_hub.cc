@@ -310,7 +310,8 @@ void WatchHub::Stream::ServeNext() {
     bookmark->set_override_id(buffer.override_id());
     bookmark->set_rollouts(watch.topic->rollouts_);
     v1::BookmarkExtension extension;
-    extension.set_report_revision(watch.topic->report_revision);
+    // The cluster knows this mirror only by its reports, so one is due as soon as it connects.
+    extension.set_report_revision(std::max<uint64_t>(watch.topic->report_revision, 1));
     bookmark->MergeFromString(extension.SerializeAsString());
     if (watch.behind || fresh.proof() == Proof::kUnknown) continue;
     const int64_t age_us =

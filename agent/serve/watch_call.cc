@@ -12,6 +12,7 @@
 #include "agent/store/member_call.h"
 #include "base/strings.h"
 #include "client/call/outcome.h"
+#include "client/mirror/uplink.h"
 #include "wire/etcd/call_terms.h"
 #include "wire/etcd/cancel_reason.h"
 #include "wire/etcd/etcd_errors.h"
@@ -22,6 +23,8 @@ namespace {
 using etcdserverpb::WatchCreateRequest;
 using etcdserverpb::WatchRequest;
 using etcdserverpb::WatchResponse;
+
+constexpr absl::Duration kLeavingReportTimeout = absl::Seconds(5);
 
 // The nonce of the agent's own freshness probe, which asks how far a member has served a watch of a
 // mirrored prefix.
@@ -78,7 +81,7 @@ class WatchCall : public OnStrand<WatchCall> {
   void OnWritten(bool ok);
   void OnRequest(const std::optional<grpc::ByteBuffer>& bytes);
   void End(const grpc::Status& status);
-  void OnCallerCancelled() { End(grpc::Status::CANCELLED); }
+  void OnCallerCancelled();
 
   void Create();
   void OnAuthorized(const absl::Status& verdict);
@@ -204,6 +207,20 @@ void WatchCall::Cancel(int64_t id) {
   local_->Push(std::move(response));
   CancelAtMember(id);
   DropUpstreamIfIdle();
+}
+
+// No member sees this stream end, so writers would go on waiting for the caller's mirrors.
+void WatchCall::OnCallerCancelled() {
+  if (const auto id = Find(envelope_.metadata, internal::kClientIdKey); id && !ended()) {
+    v1::ReportRequest report;
+    report.set_client_id(std::string(*id));
+    report.set_leaving(true);
+    Envelope envelope = envelope_;
+    envelope.path = "/holdfast.v1.Mirror/Report";
+    envelope.deadline = agent_.runtime.Now() + kLeavingReportTimeout;
+    MemberCall::Start(&agent_.members, std::move(envelope), Encode(report), [](const Reply&) {});
+  }
+  End(grpc::Status::CANCELLED);
 }
 
 void WatchCall::End(const grpc::Status& status) {

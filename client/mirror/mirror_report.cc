@@ -80,6 +80,7 @@ void MirrorSet::Report() {
     feed.mirror->FillReport(report.add_prefixes());
     const v1::PrefixReport& sent = *report.prefixes().rbegin();
     feed.reported = feed.mirror->link() == Link::kLive && !sent.overlaid() ? sent.revision() : 0;
+    if (feed.live) feed.reported = std::max<uint64_t>(feed.reported, 1);  // An agent asks for this.
     feed.problem_reported = feed.mirror->problem();
     report.mutable_prefixes()->rbegin()->set_problem(feed.problem_reported);
     feed.refusals_reported = feed.mirror->refusals_seen();

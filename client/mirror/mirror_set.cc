@@ -126,6 +126,7 @@ void MirrorSet::Attempt() {
   asked_at_.reset();
   if (options_.monitor != nullptr) address_version_ = options_.monitor->AddressVersion(endpoint_);
   uplink_ = uplinks_->Connect(endpoint, connection_, weak_from_this());
+  uplink_->UseClientId(client_id_);
   pass_ = TakePass();
   for (Feed& feed : feeds_) feed.heard = connected_at_;
   LoadNext();

@@ -113,7 +113,8 @@ class WatchCall : public grpc::ClientBidiReactor<WatchRequest, WatchResponse>,
             std::weak_ptr<UplinkSink> sink, std::shared_ptr<Stubs> stubs)
       : delivery_(std::move(scheduler), connection, std::move(sink)), stubs_(std::move(stubs)) {}
 
-  void Start(const AuthToken& token) {
+  void Start(const AuthToken& token, const std::string& client_id) {
+    if (!client_id.empty()) context_.AddMetadata(kClientIdKey, client_id);
     AddToken(token, context_);
     self_ = shared_from_this();
     stubs_->watch.async()->Watch(&context_, this);
@@ -415,6 +416,7 @@ class GrpcUplink : public Uplink {
   }
 
   void UseToken(AuthToken token) override { token_ = std::move(token); }
+  void UseClientId(const std::string& id) override { client_id_ = id; }
 
   void Load(size_t feed, const v1::LoadRequest& request, const std::string& klass) override {
     auto call = std::make_shared<LoadCall>(scheduler_, connection_, feed, sink_, stubs_, request);
@@ -426,7 +428,7 @@ class GrpcUplink : public Uplink {
   void Watch(const WatchRequest& request) override {
     if (watch_ == nullptr) {
       watch_ = std::make_shared<WatchCall>(scheduler_, connection_, sink_, stubs_);
-      watch_->Start(token_);
+      watch_->Start(token_, client_id_);
     }
     watch_->Send(request);
   }
@@ -497,6 +499,7 @@ class GrpcUplink : public Uplink {
   const std::shared_ptr<grpc::Channel> channel_;
   const std::shared_ptr<Stubs> stubs_;
   AuthToken token_;
+  std::string client_id_;
   std::shared_ptr<WatchCall> watch_;
   std::vector<std::weak_ptr<LoadCall>> loads_;
 };

@@ -54,6 +54,8 @@ class Uplink {
 
   // For what is begun from now on.
   virtual void UseToken(AuthToken token) = 0;
+  // The watch stream names this id, so that an agent can tell the cluster when the client has gone.
+  virtual void UseClientId(const std::string& /*id*/) {}
   // One load of a feed at a time. A server without the Mirror service (etcd) is read by pages
   // instead: the head then has no incarnation.
   virtual void Load(size_t feed, const v1::LoadRequest& request, const std::string& klass) = 0;
@@ -81,6 +83,8 @@ class UplinkFactory {
 inline constexpr size_t kUplinkBacklogMax = size_t{16} << 20;
 // No answer to a load's next part for so long: it has failed.
 inline constexpr absl::Duration kLoadSilenceMax = absl::Seconds(10);
+
+inline constexpr char kClientIdKey[] = "holdfast-client-id";
 
 // Connections by gRPC.
 std::unique_ptr<UplinkFactory> MakeGrpcUplinks(std::shared_ptr<Scheduler> scheduler);

@@ -126,11 +126,13 @@ class Served(Changes):
         self.write("agent.json", json.dumps({"endpoints": self.endpoints.split(","), "listen": [{"address": agent}],
                                              "disk_dir": "agent", "prefixes": [{"prefix": "/c/"}]}).encode())
         self.spawn("holdfast-agent --config agent.json")
-        self.service(client={"endpoints": [agent], "disk_dir": "agent.json/cache"})
+        service = self.service(client={"endpoints": [agent], "disk_dir": "agent.json/cache"})
         eventually(lambda: "(no disk cache)" in self.ctl("clients"), "the service's first report")
         # The limit is below the time between two regular reports.
         self.assertIn("served by 2 of 2", self.told(f"--endpoints {agent} put /c/a 1 --wait-served=12s"))
         self.assertEqual([one["name"] for one in self.json("clients")["clients"] if one["prefixes"][0].get("disk_failing")], ["shop"])
+        service.kill()
+        self.assertIn("served by 1 of 1", self.told("put /c/a 2 --wait-served=12s"))
 
     def test_a_user_learns_nothing_of_keys_that_it_may_not_read(self):
         self.serve(program="holdfastd --audit-log audit")
