@@ -81,7 +81,7 @@ class MirrorImpl : public MirrorReader, public std::enable_shared_from_this<Mirr
   Position position();
   const protocol::StoreId& store() const { return core_.head().store; }
   MirrorTap* tap() const { return options_.tap; }
-  std::string problem() const { return tap() != nullptr ? tap()->Problem() : ""; }
+  std::string problem() const;
   uint64_t override_of_agent() const { return core_.override_of_agent(); }
   std::string DeletedLiveKey() const { return callbacks_.FirstKeyMissingIn(published_); }
   bool validating() const { return core_.is_validating(); }

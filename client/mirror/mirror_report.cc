@@ -13,6 +13,12 @@ constexpr absl::Duration kReportSoon = absl::Seconds(1);
 
 }  // namespace
 
+std::string MirrorImpl::problem() const {
+  if (tap() != nullptr) return tap()->Problem();
+  const std::string key = core_.has_records() ? DeletedLiveKey() : "";
+  return key.empty() ? "" : "it cannot restart without the deleted key " + base::Printable(key);
+}
+
 void MirrorImpl::FillReport(v1::PrefixReport* report) const {
   const MirrorStatus now = status();
   report->set_prefix(prefix());

@@ -52,8 +52,14 @@ MirrorGroup GroupOfOne(const v1::PrefixReport& mirror, const v1::WriteQuery& que
   one.set_deletes(mirror.has_limits() ? mirror.limits().deletes() : kAssumedDeletes);
   one.set_growth(mirror.has_limits() ? mirror.limits().growth() : kAssumedGrowth);
   one.set_guarded(one.deletes() < 1 || one.growth() != 0 || mirror.revocations());
+  // A revision is rejected as a whole, so a mistake in one key would hold a revocation in another.
+  const bool may_hold_revocation =
+      mirror.revocations() &&
+      (query.ranges_size() > 1 ||
+       std::ranges::any_of(query.ranges(), [](auto& one) { return !one.range_end().empty(); }));
   one.set_at_risk(mirror.has_limits() &&
-                  mirror.bytes() + query.written_bytes() > mirror.limits().max_bytes());
+                  (may_hold_revocation ||
+                   mirror.bytes() + query.written_bytes() > mirror.limits().max_bytes()));
   return one;
 }
 

@@ -26,11 +26,12 @@ class Served(Changes):
             revision = self.put(prefix + key, "on")
         self.await_applied(revision, *self.members)
 
-    def service(self, prefix="/c/", client=None, **policy):
+    def service(self, prefix="/c/", client=None, live=None, **policy):
         """Starts a process with a mirror, by default on the last member."""
         options = dict(name="shop", endpoints=[self.members[-1].client], disk_dir="cache",
                        prefixes=[dict(prefix=prefix, startup_wait="60s", **policy)]) | (client or {})
         self.write("service.py", f"import holdfast\nclient = holdfast.Client(**{options!r})\n"
+                                 f"live = {live!r} and client.live({live!r}, int)\n"
                                  "from harness.waiting import eventually\n"
                                  f"eventually(lambda: client.mirror({prefix!r}).status()['link'] == 'live')\n"
                                  "print('ready', flush=True)\ninput()".encode())
@@ -65,6 +66,25 @@ class Served(Changes):
         self.service()
         self.ctl(f"put /c/large {LARGE} --wait-served", NOT_SERVED)
         self.assertEqual(self.told("del /c/large"), "")
+
+    def test_a_revocation_that_waits_behind_a_typo_is_told_at_once(self):
+        self.serve()
+        self.fill()
+        self.put("/c/n", "1")
+        self.service(live="/c/n", policy="fail-closed", max_age="1h")
+        self.ctl("put /c/n 2 --wait-served")
+        self.write("c.json", b'{"n": "typo"}')
+        self.assertIn("held this change back (validator)",
+                      self.told("apply /c/ c.json --prune --yes"))
+
+    def test_the_deletion_of_a_key_that_a_service_needs_is_not_served(self):
+        self.serve()
+        self.put("/c/n", "1")
+        self.service(live="/c/n", policy="latest")
+        why = "it cannot restart without the deleted key /c/n"
+        self.assertIn(why, self.told("del /c/n --wait-served", NOT_SERVED))
+        self.assertIn(f"({why})", self.ctl("clients"))
+        self.assertIn("served by 1 of 1", self.told("put /c/n 2 --wait-served"))
 
     def test_mirrors_without_guards_cause_no_warning(self):
         self.serve()

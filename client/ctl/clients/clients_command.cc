@@ -62,7 +62,8 @@ std::vector<std::string> LinesOf(const Reporter& client) {
                               : fmt::format("{} ({})", prefix.refused_revision(),
                                             base::EscapeForMessage(prefix.refused_why(), 256));
     if (!prefix.problem().empty())
-      refused += fmt::format(" (its files: {})", base::EscapeForMessage(prefix.problem(), 256));
+      refused += fmt::format(" ({}{})", report.has_callers() ? "its files: " : "",
+                             base::EscapeForMessage(prefix.problem(), 256));
     if (prefix.disk_failing()) refused += " (no disk cache)";
     lines.push_back(
         fmt::format("{}, {}, {}, {}, {}, {}, {}", who,

@@ -94,7 +94,8 @@ std::string MirrorGroupText(const Common& common, const WriteStatus::Group& grou
   text += group.state() == WriteStatus::HELD ? " held this change back"
           : IsHolding(group)
               ? " held an earlier change back, and will not serve this one until that ends"
-              : " may hide this change behind an override, a trial or outdated files";
+          : group.why().empty() ? " may hide this change behind an override or a trial"
+                                : " may not be using this change";
   if (!group.hold().empty()) text += fmt::format(" ({})", base::EscapeForMessage(group.hold()));
   if (!group.why().empty())
     text +=
