@@ -10,9 +10,10 @@ add_library(holdfast_agent STATIC
   config/check_program.cc config/commented_json.cc config/config.cc config/files_config.cc
   files/file_directory.cc files/file_keeper.cc
   start/directory.cc start/handoff_state.cc start/graceful_reload.cc start/inheritance.cc
-  copy/catch_up.cc copy/pending_writes.cc copy/agent_mirror.cc copy/local_read.cc copy/event_buffer.cc copy/watch_hub.cc
-  store/envelope.cc store/member_call.cc store/member_client.cc store/token_authorizer.cc store/time_keeper.cc
-  store/permission_file.cc store/permission_cache.cc store/forward_watchdog.cc serve/load.cc start/first_process.cc
+  copy/catch_up.cc copy/pending_writes.cc copy/agent_mirror.cc copy/local_read.cc
+  copy/event_buffer.cc copy/watch_hub.cc store/envelope.cc store/member_call.cc
+  store/member_client.cc store/token_authorizer.cc store/time_keeper.cc store/permission_file.cc
+  store/permission_cache.cc store/forward_watchdog.cc serve/load.cc start/first_process.cc
   serve/call.cc serve/endless_streams.cc serve/forward.cc serve/reads.cc serve/routes.cc
   serve/mark_bad.cc serve/watch_call.cc serve/writes.cc
   serve/workers_kv_backend.cc serve/listener.cc start/sockets.cc agent.cc)

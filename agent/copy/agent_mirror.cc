@@ -150,7 +150,7 @@ void AgentMirror::NoteLateWrite(const std::vector<KeySpan>& keys, int64_t revisi
     if (span_.Overlaps(written)) writes_.Add(written, incarnation, revision);
   }
   DropServedWrites(position());
-  writes_.Save().IgnoreError();  // The mirror reports a failing disk.
+  writes_.Save();
 }
 
 void AgentMirror::DropServedWrites(const Position& served) {

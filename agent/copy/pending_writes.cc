@@ -3,6 +3,8 @@
 #include <algorithm>
 #include <utility>
 
+#include "base/log.h"
+#include "base/strings.h"
 #include "client/disk/byte_codec.h"
 #include "client/disk/record_log.h"
 
@@ -11,12 +13,21 @@ namespace {
 
 constexpr uint8_t kPendingWriteFormat = 1;
 
+void WarnOfLostWrites(const absl::Status& why) {
+  LOG_WARN("while an update is rejected, reads may miss writes from before a restart: {}",
+           base::Message(why));
+}
+
 }  // namespace
 
 PendingWrites::PendingWrites(std::string path) : path_(std::move(path)) {
   if (path_.empty()) return;
   const auto content = internal::RecordLog(path_).Read();
-  if (!content.ok()) return;
+  if (!content.ok()) {
+    WarnOfLostWrites(content.status());
+    return;
+  }
+  if (content->damaged) WarnOfLostWrites(absl::DataLossError(path_ + " is damaged"));
   for (const std::string& record : content->records) {
     internal::ByteDecoder in(record);
     if (in.U8() != kPendingWriteFormat) continue;
@@ -51,8 +62,8 @@ bool PendingWrites::Overlap(const std::vector<KeySpan>& keys) const {
   });
 }
 
-absl::Status PendingWrites::Save() {
-  if (path_.empty()) return absl::OkStatus();
+void PendingWrites::Save() {
+  if (path_.empty()) return;
   const std::lock_guard file_lock(file_mutex_);
   std::vector<std::string> records;
   for (const std::lock_guard lock(mutex_); const Write& write : writes_) {
@@ -64,7 +75,8 @@ absl::Status PendingWrites::Save() {
     out.U64(static_cast<uint64_t>(write.revision));
     records.push_back(out.Take());
   }
-  return internal::RecordLog(path_).Replace(records);
+  const absl::Status status = internal::RecordLog(path_).Replace(records);
+  if (!std::exchange(is_failing_, !status.ok()) && !status.ok()) WarnOfLostWrites(status);
 }
 
 }  // namespace holdfast::agent

@@ -27,8 +27,8 @@ class PendingWrites {
   // Drops the writes up to this revision, and those of other histories, which a restore has ended.
   void DropUpTo(uint64_t incarnation, int64_t revision);
   bool Overlap(const std::vector<KeySpan>& keys) const;
-  // Replaces the file, without fsync.
-  absl::Status Save();
+  // Replaces the file, without fsync. A failure is logged.
+  void Save();
 
  private:
   struct Write {
@@ -38,7 +38,8 @@ class PendingWrites {
   };
 
   const std::string path_;
-  std::mutex file_mutex_;  // Taken before `mutex_`, so that reads never wait for the disk.
+  std::mutex file_mutex_;    // Taken before `mutex_`, so that reads never wait for the disk.
+  bool is_failing_ = false;  // Guarded by `file_mutex_`.
   mutable std::mutex mutex_;
   std::vector<Write> writes_;
 };
