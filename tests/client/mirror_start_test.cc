@@ -1,8 +1,13 @@
 // Tests what a mirror serves at its start, and after the changes of an absence (G17).
 #include <gmock/gmock.h>
 
+#include <sys/mman.h>
+#include <unistd.h>
+
+#include <array>
 #include <thread>
 
+#include "client/status/mirror_log.h"
 #include "tests/client/accept_fixture.h"
 
 namespace holdfast::test {
@@ -163,6 +168,41 @@ TEST_F(MirrorStartTest, FallingBackUndoesNoRevocation) {
   RefuseAll();
   Start(closed);
   EXPECT_EQ(Value("/a/other"), "error");
+}
+
+TEST_F(MirrorStartTest, TheLogNamesAProblemOnceAMinuteAndSaysWhenItEnds) {
+  using testing::HasSubstr;
+  Start(Policy::Latest().MaxBytes(1000));
+  internal::MirrorLog log;
+  const auto logged = [&] {
+    const int file = memfd_create("log", 0);
+    internal::SetLogDescriptor(file);
+    log.Update(mirror(), /*has_observer=*/false, "refused", scheduler_->Now());
+    internal::SetLogDescriptor(STDERR_FILENO);
+    std::array<char, 4096> text = {};
+    EXPECT_GE(pread(file, text.data(), text.size() - 1, 0), 0);
+    close(file);
+    return std::string(text.data());
+  };
+  EXPECT_EQ(logged(), "");
+  Commit({{"/a/large", ValueOfSize(2000)}});
+  EXPECT_THAT(logged(), HasSubstr("holds revision"));
+  EXPECT_EQ(logged(), "");
+  Commit({{"/a/large", ""}});
+  EXPECT_THAT(logged(), HasSubstr("accepts updates again"));
+  Commit({{"/a/large", ValueOfSize(2000)}});
+  EXPECT_EQ(logged(), "");
+  scheduler_->Advance(internal::MirrorLog::kInterval);
+  EXPECT_THAT(logged(), HasSubstr("holds revision"));
+  Commit({{"/a/large", ""}});
+
+  const auto serve = std::exchange(uplinks_->on_load, nullptr);
+  FailWatch(line(), absl::UnavailableError("gone"));
+  scheduler_->Advance(internal::MirrorLog::kInterval);
+  EXPECT_THAT(logged(), HasSubstr("is stale"));
+  uplinks_->on_load = serve;
+  scheduler_->Advance(internal::MirrorLog::kInterval);
+  EXPECT_THAT(logged(), HasSubstr("follows the cluster again"));
 }
 
 TEST_F(MirrorStartTest, LatestTakesAnyEditButNoEmptyReplacement) {
