@@ -70,7 +70,9 @@ class LiveKeys {
   bool ChangedIn(const MirrorSnapshot& records) const;
   bool empty() const { return slots_.empty(); }
   void ForEachKey(absl::FunctionRef<void(std::string_view key)> visit) const {
-    for (const auto& live : slots_) visit(live->key);
+    for (const auto& live : slots_) {
+      if (live.use_count() > 1) visit(live->key);  // Otherwise the service has dropped it.
+    }
   }
   // Returns the keys for a validation run, which identifies them by index. No slot may be removed
   // until that run has returned its verdict.
