@@ -20,6 +20,7 @@
 #include "absl/status/statusor.h"
 #include "absl/synchronization/mutex.h"
 #include "storage/history/history_files.h"
+#include "storage/mvcc/empty_spans.h"
 #include "storage/mvcc/mvcc_record_cache.h"
 #include "storage/mvcc/mvcc_store.h"
 #include "storage/mvcc/mvcc_write_buffer.h"
@@ -119,6 +120,7 @@ class Database {
   bool has_key_index() const { return has_key_index_; }
   void EnableKeyIndex() { has_key_index_ = true; }
   PageCounts& page_counts() const { return page_counts_; }
+  EmptySpans& empty_spans() const { return empty_spans_; }
 
   // Store S8.
   int64_t RoomForDeleted() const { return room_for_deleted_ ? room_for_deleted_() : INT64_MAX; }
@@ -157,6 +159,7 @@ class Database {
   std::unique_ptr<RecordCache> records_;
   bool has_key_index_ = false;
   mutable PageCounts page_counts_;
+  mutable EmptySpans empty_spans_;
   std::string dir_;
   std::function<int64_t()> room_for_deleted_;
   std::atomic<int64_t> last_dropping_revision_ = 0;

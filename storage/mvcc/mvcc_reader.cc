@@ -386,7 +386,11 @@ bool RecordCursor::Next() {
       status_ = RecordReader::StoppedByMeter();
       return false;
     }
-    OpenAt(span_.begin, ColumnFamilyCursor::Access::kCached);
+    // From the range's beginning on, because a seek also steps over what RocksDB itself has
+    // deleted.
+    crossed_.begin = crossed_.end = span_.begin;
+    CrossKnownSpan(span_.begin);
+    OpenAt(crossed_.end, ColumnFamilyCursor::Access::kCached);
   } else if (keys_->Valid()) {
     keys_->Step();
   }
@@ -394,16 +398,51 @@ bool RecordCursor::Next() {
     bulk_ = true;
     OpenAt(std::string(key()), ColumnFamilyCursor::Access::kBulk);
   }
-  for (; keys_->Valid(); keys_->Step()) {
+  while (keys_->Valid()) {
     const absl::StatusOr<bool> exists = ReadKey();
     if (!exists.ok()) {
       status_ = exists.status();
       return false;
     }
+    if (is_newest_ && !found_.record.live) {
+      PassDeleted();
+      continue;
+    }
+    if (!crossed_.end.empty()) ReportCrossed();
     if (*exists && found_.record.live) return true;
+    keys_->Step();
   }
   status_ = ToStatus(keys_->status(), "cannot read a range");
+  if (status_.ok()) ReportCrossed();
   return false;
+}
+
+void RecordCursor::PassDeleted() {
+  if (crossed_.end.empty()) crossed_.begin = key();
+  crossed_.end.assign(key()).push_back('\0');
+  crossed_.since = std::max(crossed_.since, found_.record.mod.main);
+  if (++crossing_steps_ % kStepsBetweenSkips == 0 && CrossKnownSpan(key())) {
+    keys_->Seek(crossed_.end);
+  } else {
+    keys_->Step();
+  }
+}
+
+bool RecordCursor::CrossKnownSpan(std::string_view key) {
+  const auto known =
+      reader_.sight_.database->empty_spans().Find(key, std::min(at_, reader_.revision_));
+  if (!known.has_value()) return false;
+  crossed_.end = known->end;
+  if (span_.kind == KeySpan::Kind::kBounded && span_.end < known->end) crossed_.end = span_.end;
+  crossed_.since = std::max(crossed_.since, known->since);
+  return true;
+}
+
+void RecordCursor::ReportCrossed() {
+  if (std::exchange(crossing_steps_, 0) >= kStepsWorthReporting)
+    reader_.sight_.database->empty_spans().Add(crossed_, reader_.revision_);
+  crossed_.end.clear();
+  crossed_.since = 0;
 }
 
 absl::StatusOr<bool> RecordCursor::ReadKey() {
@@ -413,7 +452,8 @@ absl::StatusOr<bool> RecordCursor::ReadKey() {
   if (!reader_.Spend(RecordReader::kStepWork + found_.bytes.size())) {
     return RecordReader::StoppedByMeter();
   }
-  if (found_.record.mod.main <= at_) return true;
+  is_newest_ = found_.record.mod.main <= at_;
+  if (is_newest_) return true;
   return keys_->in_buffer() ? reader_.FindAnyAt(HashedKey(key()), at_, &found_)
                             : reader_.WalkBack(at_, &found_);
 }

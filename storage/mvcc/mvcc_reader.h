@@ -153,7 +153,17 @@ class RecordCursor {
   // Store D4: a scan that has read this much goes on in bulk.
   static constexpr size_t kCachedBytesMax = size_t{1} << 20;
 
+  // Store K5: among deleted keys, a scan looks for a known empty span after this many steps.
+  static constexpr size_t kStepsBetweenSkips = 4;
+  // It reports the span that it has crossed if that took this many.
+  static constexpr size_t kStepsWorthReporting = 64;
+
   void OpenAt(std::string_view key, ColumnFamilyCursor::Access access);
+  // Moves past the deleted key at hand, and possibly many more.
+  void PassDeleted();
+  // Adds the known empty span that contains `key` to `crossed_`. Returns false if there is none.
+  bool CrossKnownSpan(std::string_view key);
+  void ReportCrossed();
   // The record of the key at hand as of at_. False: it had none.
   absl::StatusOr<bool> ReadKey();
 
@@ -163,7 +173,12 @@ class RecordCursor {
   std::unique_ptr<ColumnFamilyCursor> keys_;  // from the first Next() on
   size_t bytes_read_ = 0;
   bool bulk_ = false;
+  EmptySpans::Span
+      crossed_;  // The deleted keys since the last other one. No end if there are none.
+  size_t crossing_steps_ = 0;
   FoundRecord found_;
+  bool is_newest_ = false;  // The key of `found_` has no later record.
+
   absl::Status status_;
 };
 

@@ -35,7 +35,9 @@ RocksWriter::RocksWriter(Database& database, FoldPipeline& folds)
 }
 
 RocksWriter::~RocksWriter() {
-  if (written_) layers_->front()->Abandon(next_.number);
+  if (!written_) return;
+  layers_->front()->Abandon(next_.number);
+  database_.empty_spans().Clear();  // They may rest on the abandoned deletions.
 }
 
 void RocksWriter::UseSegments() {
@@ -147,6 +149,7 @@ absl::Status RocksWriter::Put(std::string_view key, std::string_view value, int6
   if (lives && prev != nullptr) {
     FillKeyValue(key, old, /*with_value=*/true, &prev->emplace());
   }
+  if (!lives) database_.empty_spans().NoteCreation(key, mod.main);
   Record record;
   record.live = true;
   record.mod = mod;
