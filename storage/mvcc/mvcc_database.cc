@@ -497,12 +497,23 @@ absl::Status Database::RewriteFiles(std::atomic<bool>* stop) {
 uint64_t Database::HistoryBytes(int64_t from_revision) const {
   const HistoryKey first = EncodeHistoryKey({from_revision, 0});
   const HistoryKey end = EncodeHistoryKey({INT64_MAX, 0});
-  const rocksdb::Range range{rocksdb::Slice(AsView(first)), rocksdb::Slice(AsView(end))};
+  return ApproximateBytes(ColumnFamily::kHistory, AsView(first), AsView(end));
+}
+
+uint64_t Database::MetaBytes(int64_t from_revision) const {
+  // The notes follow the leases' keys, the newest first.
+  return ApproximateBytes(ColumnFamily::kMeta, {&kUserMetaPrefix, 1},
+                          EncodeNotesKey(from_revision));
+}
+
+uint64_t Database::ApproximateBytes(ColumnFamily family, std::string_view begin,
+                                    std::string_view end) const {
+  const rocksdb::Range range{rocksdb::Slice(begin), rocksdb::Slice(end)};
   rocksdb::SizeApproximationOptions options;
   options.include_memtables = true;
   uint64_t bytes = 0;
   // It fails for options that ask for nothing, and for no other reason.
-  CHECK(db_->GetApproximateSizes(options, history_, &range, 1, &bytes).ok());
+  CHECK(db_->GetApproximateSizes(options, handle(family), &range, 1, &bytes).ok());
   return bytes;
 }
 
@@ -510,12 +521,6 @@ rocksdb::LevelMetaData Database::Level0() const {
   rocksdb::ColumnFamilyMetaData family;
   db_->GetColumnFamilyMetaData(current_, &family);
   return family.levels.front();
-}
-
-// Of files that overlap, RocksDB's estimate counts only one.
-uint64_t Database::LiveFileBytes() const {
-  return std::min(SumProperty(rocksdb::DB::Properties::kEstimateLiveDataSize) + Level0().size,
-                  SumProperty(rocksdb::DB::Properties::kLiveSstFilesSize));
 }
 
 uint64_t Database::LeftoverBytes() const {

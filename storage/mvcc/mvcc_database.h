@@ -96,8 +96,9 @@ class Database {
   uint64_t HistoryBytes(int64_t from_revision) const;
   // Of all column families together.
   uint64_t SumProperty(const std::string& name) const;
-  // An estimate of the live data in the files. It includes overwritten records in level 0.
-  uint64_t LiveFileBytes() const;
+  // The approximate size of the state machine's records, such as leases and sessions, and of the
+  // notes from this revision on.
+  uint64_t MetaBytes(int64_t from_revision) const;
   // The size of the files that a run with large compactions has left in level 0, until the
   // compaction that is due at this start has merged them.
   uint64_t LeftoverBytes() const;
@@ -139,6 +140,8 @@ class Database {
   absl::Status CheckContents(AppliedState* applied);
   absl::Status WriteFormat();
   rocksdb::LevelMetaData Level0() const;
+  uint64_t ApproximateBytes(ColumnFamily family, std::string_view begin,
+                            std::string_view end) const;
   absl::Status RecoverSegments(const AppliedState& applied);
   absl::Status CopySegments(const std::string& dir, const HistoryEnd& end,
                             int64_t compact_revision);

@@ -100,6 +100,8 @@ class FoldBatch {
     if (database_.has_key_index()) {
       RecordStatus(PutKeyIndexRevision(database_, to_.applied.revision, &batch_));
     }
+    if (to_.live.has_value())
+      RecordStatus(batch_.Put(meta, kLiveCountKey, to_.live->Encode(to_.applied.revision)));
     const int64_t dropped = std::min(database_.last_dropping_revision(), to_.applied.revision);
     if (dropped > to_.applied.compact_revision) {
       std::string bytes;
@@ -142,14 +144,16 @@ PinnedState::PinnedState(Database& database, const CommitState& committed,
 
 PinnedState::~PinnedState() { database_.horizon().RemoveView(committed_.applied.compact_revision); }
 
-FoldPipeline::FoldPipeline(Database& database, const AppliedState& applied, size_t buffer_bytes)
+FoldPipeline::FoldPipeline(Database& database, const AppliedState& applied, size_t buffer_bytes,
+                           std::optional<LiveCount> live)
     : database_(database),
       buffer_bytes_(buffer_bytes),
       buffers_(std::make_shared<const WriteBuffers>(1, std::make_shared<WriteBuffer>())),
       snapshot_(TakeSnapshot()) {
   progress_.newest = {.applied = applied,
                       .history_end = database.history_end_at_open(),
-                      .expiry = database.expiry_at_open()};
+                      .expiry = database.expiry_at_open(),
+                      .live = live};
   progress_.folded = progress_.newest;
   // Use a real thread even in a simulation, because it waits for RocksDB, whose threads are always
   // real.

@@ -12,6 +12,7 @@
 #include <cstdint>
 #include <deque>
 #include <memory>
+#include <optional>
 
 #include <rocksdb/db.h>
 
@@ -20,6 +21,7 @@
 #include "absl/synchronization/mutex.h"
 #include "base/runtime.h"
 #include "storage/history/history_codec.h"
+#include "storage/mvcc/live_count.h"
 #include "storage/mvcc/mvcc_database.h"
 #include "storage/mvcc/mvcc_merged_view.h"
 #include "storage/mvcc/mvcc_store.h"
@@ -34,6 +36,7 @@ struct CommitState {
   AppliedState applied;     // The last applied Raft entry, the revision and the compact revision.
   HistoryEnd history_end;   // Where the valid events end in the segment files outside RocksDB.
   ExpiryState expiry = {};  // How many keys have an expiry, and a lower bound on the earliest.
+  std::optional<LiveCount> live = std::nullopt;  // Unknown if a record could not be read.
   // The bytes added to write buffers since the store was opened: in total, and for the column
   // family `history`.
   uint64_t bytes = 0;
@@ -76,7 +79,8 @@ class FoldPipeline {
 
   // `applied` is the state that `database` holds. `database` must outlive this object and have no
   // other writer. A buffer is sealed when it reaches `buffer_bytes`.
-  FoldPipeline(Database& database, const AppliedState& applied, size_t buffer_bytes);
+  FoldPipeline(Database& database, const AppliedState& applied, size_t buffer_bytes,
+               std::optional<LiveCount> live = std::nullopt);
   // Folds all remaining commits. A failure is only logged, because the next start replays the Raft
   // log.
   // REQUIRES: no result of Pin() is still held.

@@ -38,8 +38,8 @@ namespace {
 class RocksMvccStore : public MvccStore {
  public:
   RocksMvccStore(std::unique_ptr<mvcc::Database> database, const AppliedState& applied,
-                 size_t layer_bytes)
-      : database_(std::move(database)), folds_(*database_, applied, layer_bytes) {}
+                 size_t layer_bytes, std::optional<mvcc::LiveCount> live)
+      : database_(std::move(database)), folds_(*database_, applied, layer_bytes, live) {}
 
   AppliedState applied() const override { return folds_.progress().newest.applied; }
 
@@ -103,16 +103,21 @@ class RocksMvccStore : public MvccStore {
     // In this order, a compaction in between cannot raise the result.
     const uint64_t leftover = database_->LeftoverBytes();
     const uint64_t files = database_->SumProperty(rocksdb::DB::Properties::kLiveSstFilesSize);
-    return files - std::min(files, leftover) +
-           database_->SumProperty(rocksdb::DB::Properties::kCurSizeAllMemTables) + UnfoldedBytes() +
-           mvcc::SegmentBytes(*pinned, pinned->committed().applied.compact_revision + 1);
+    uint64_t bytes = files - std::min(files, leftover) +
+                     database_->SumProperty(rocksdb::DB::Properties::kCurSizeAllMemTables) +
+                     UnfoldedBytes();
+    const int64_t kept_from = pinned->committed().applied.compact_revision + 1;
+    // Store K6: compressed files can be smaller than their live data.
+    if (const auto& live = pinned->committed().live) {
+      bytes =
+          std::min(bytes, live->BytesWithOverhead() + database_->MetaBytes(kept_from) +
+                              database_->HistoryBytes(kept_from) + UnfoldedHistoryBytes(kept_from));
+    }
+    return bytes + mvcc::SegmentBytes(*pinned, kept_from);
   }
 
-  uint64_t in_use_bytes() const override {
-    return database_->LiveFileBytes() +
-           database_->SumProperty(rocksdb::DB::Properties::kCurSizeActiveMemTable) +
-           UnfoldedBytes() + mvcc::SegmentBytes(*folds_.Pin(), 0);
-  }
+  // etcd's is never 0, and its tools divide by it.
+  uint64_t in_use_bytes() const override { return std::max<uint64_t>(current_bytes(), 1); }
 
   uint64_t history_bytes(int64_t from_revision) const override {
     return database_->HistoryBytes(from_revision) + UnfoldedHistoryBytes(from_revision) +
@@ -149,7 +154,13 @@ absl::StatusOr<std::unique_ptr<MvccStore>> MvccStore::Open(const Options& option
       !indexed.ok()) {
     LOG_WARN("{}. Counting keys is slower until the next start", base::Message(indexed));
   }
-  return std::make_unique<RocksMvccStore>(*std::move(database), applied, options.layer_bytes);
+  const absl::StatusOr<mvcc::LiveCount> live = mvcc::LoadLiveCount(**database, applied.revision);
+  if (!live.ok()) {
+    LOG_WARN("{}. Deleted records count toward the quota until the next start",
+             base::Message(live.status()));
+  }
+  return std::make_unique<RocksMvccStore>(*std::move(database), applied, options.layer_bytes,
+                                          live.ok() ? std::optional(*live) : std::nullopt);
 }
 
 }  // namespace holdfast::storage

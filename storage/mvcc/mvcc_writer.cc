@@ -159,6 +159,10 @@ absl::Status RocksWriter::Put(std::string_view key, std::string_view value, int6
   record.expires = attributes.expires;
   record.metadata = attributes.metadata;
   record.value = value;
+  if (next_.live.has_value()) {
+    if (lives) next_.live->Remove(key, old);
+    next_.live->Add(key, record);
+  }
   Schedule(key, lives ? old.expires : 0, attributes.expires);
   Attach(key, lives ? old.lease : 0, lease);
   existed ? Append(hashed, record, previous_.bytes, old.position) : Append(hashed, record, {}, 0);
@@ -176,6 +180,7 @@ void RocksWriter::Attach(std::string_view key, int64_t from_lease, int64_t to_le
 }
 
 void RocksWriter::Delete(const HashedKey& key, const Record& old, std::string_view previous) {
+  if (next_.live.has_value()) next_.live->Remove(key.key, old);
   Attach(key.key, old.lease, 0);
   Schedule(key.key, old.expires, 0);
   Record tombstone;

@@ -42,6 +42,17 @@ class Quota(OperatorTest):
         self.assertIn("is healthy", self.ctl("endpoint", "health"))
         self.assertEqual(self.contents(self.member), {"/config/other": "1", "/config/again": "1"})
 
+    def test_it_holds_90_percent_under_overwrites_and_deletes(self):
+        quota, size = 16 << 20, 20_000
+        self.start_store(1, f"--quota-backend-bytes={quota}")
+        keys = quota * 9 // 10 // size + 1
+        for i in range(3 * keys):
+            if i >= keys:
+                self.store.ask("DeleteRange", key=b"/%d" % (i - keys))
+                self.store.ask("Put", key=b"/%d" % (i - keys // 2), value=os.urandom(size))
+            self.store.ask("Put", key=b"/%d" % i, value=os.urandom(size))
+        self.assertEqual(self.ctl("alarm", "list"), "")
+
     def test_compact_needs_a_revision_or_all(self):
         self.start_store(1)
         revision = [self.store.put("k", str(i)) for i in range(3)][1]

@@ -1,4 +1,4 @@
-// Tests that deleted keys cost neither time nor quota (Store K5, K6).
+// Tests that deleted keys do not slow scans down, and that skipping them hides no key (Store K5).
 #include <fmt/format.h>
 #include <gtest/gtest.h>
 

@@ -202,6 +202,43 @@ TEST_F(KeyIndexTest, DeletedKeysLeaveTheIndexOnceTheyAreCompacted) {
   EXPECT_EQ(IndexEntries(), 2) << "one key, and its block";
 }
 
+TEST_F(KeyIndexTest, TheLiveCountIsExactWhicheverReleaseWroteTheStore) {
+  base::Rng rng(TestSeed());
+  const auto change = [&rng](MvccStore::Writer& writer) {
+    writer.UseAttributes();
+    for (int i = 0; i < 50; ++i) {
+      const std::string text(rng.Below(100), 'v');
+      const Attributes attributes = {static_cast<int64_t>(rng.Below(3)), text};
+      writer.BeginRevision();
+      ASSERT_TRUE(writer.Put(Key(rng.Below(60)), text, 0, attributes, nullptr).ok());
+      writer.EndRevision();
+    }
+    MustDelete(writer, Key(rng.Below(60)));
+    MustDelete(writer, Key(rng.Below(60)), Key(rng.Below(60)));
+    writer.BeginRevision();
+    ASSERT_TRUE(writer.Expire(1, SIZE_MAX, SIZE_MAX).ok());
+    writer.EndRevision();
+  };
+  for (int round = 0; round < 8; ++round) {
+    if (round % 3 == 1) WithoutIndex(change);
+    Reopen();
+    change(*store_->NewWriter());  // This is never committed.
+    {
+      const auto writer = store_->NewWriter();
+      change(*writer);
+      MustCommit(*writer, ++index_);
+    }
+    const RangeResult all = Read({.key = "k", .range_end = "l", .sum_bytes = true});
+    store_.reset();
+    AppliedState applied;
+    const auto database = mvcc::Database::Open(options_, &applied).value();
+    std::string stored;
+    ASSERT_TRUE(database->db()->Get({}, database->meta(), mvcc::kLiveCountKey, &stored).ok());
+    const mvcc::LiveCount expected = {all.kvs.size(), static_cast<uint64_t>(all.bytes)};
+    EXPECT_EQ(stored, expected.Encode(applied.revision));
+  }
+}
+
 TEST_F(KeyIndexTest, TheMeterStopsAWalkThroughOldVersions) {
   {
     const auto writer = store_->NewWriter();
