@@ -2,6 +2,7 @@
 
 #include <algorithm>
 
+#include "base/log.h"
 #include "server/metrics/metrics.h"
 
 namespace holdfast::server {
@@ -46,13 +47,41 @@ void Maintenance::RegisterMetrics(MetricsRegistry* registry) {
 void Maintenance::OnServing(const std::vector<Url>& /*bound*/,
                             const std::shared_ptr<LocalChannel>& /*self*/) {
   compactor_ = std::make_unique<Compactor>(member_, compaction_, &history_);
+  reclaimer_.emplace(member_.runtime, ReclaimSchedule::kInterval, [this] { ReclaimIfDue(); });
+}
+
+void Maintenance::ReclaimIfDue() {
+  const std::shared_ptr<storage::MvccStore> store = member_.machine->store();
+  const auto measure = [&] {
+    const DiskSpace disk = ReadDiskSpace(data_dir_).value_or(DiskSpace());
+    const uint64_t reserve =
+        std::max(ReserveOf(space_, disk.total_bytes), ReserveOf({}, disk.total_bytes));
+    const storage::AppliedState applied = store->applied();
+    return ReclaimSchedule::State{
+        .now = member_.runtime->Now(),
+        .file_bytes = store->disk_bytes(),
+        .in_use_bytes = store->in_use_bytes(),
+        .spare_bytes = disk.free_bytes - std::min(disk.free_bytes, reserve),
+        .revision = applied.revision,
+        .compact_revision = applied.compact_revision};
+  };
+  const ReclaimSchedule::State before = measure();
+  if (!reclaim_schedule_.IsDue(before)) return;
+  if (const absl::Status status = store->Defragment(&stopping_); !status.ok())
+    return member_.on_fatal(status);
+  const ReclaimSchedule::State after = measure();
+  reclaim_schedule_.NoteRewritten(after);
+  LOG_INFO("defragmented the store from {} to {} MiB", before.file_bytes >> 20,
+           after.file_bytes >> 20);
 }
 
 void Maintenance::Stop() {
+  stopping_ = true;
   space_guard_.Stop();
   if (compactor_ != nullptr) compactor_->Stop();
   divergence_checker_.Stop();
   service_.Stop();
+  reclaimer_.reset();  // Last, because it may be waiting for a defragmentation of the service.
 }
 
 }  // namespace holdfast::server

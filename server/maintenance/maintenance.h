@@ -2,16 +2,20 @@
 // between the members, and etcd's Maintenance service.
 #pragma once
 
+#include <atomic>
 #include <functional>
 #include <memory>
+#include <optional>
 #include <string>
 #include <vector>
 
+#include "base/timer.h"
 #include "replication/raft_node.h"
 #include "server/apply/state_machine.h"
 #include "server/maintenance/compactor.h"
 #include "server/maintenance/divergence_checker.h"
 #include "server/maintenance/maintenance_service.h"
+#include "server/maintenance/reclaim_schedule.h"
 #include "server/maintenance/space_guard.h"
 #include "server/request/admission.h"
 #include "server/request/request_pipeline.h"
@@ -52,6 +56,8 @@ class Maintenance : public Component {
   int64_t history_horizon() const { return history_.horizon; }
 
  private:
+  void ReclaimIfDue();
+
   const SpaceLimits space_;
   const std::string data_dir_;
   const Compactor::Options compaction_;
@@ -63,6 +69,9 @@ class Maintenance : public Component {
   SpaceGuard space_guard_;
   std::unique_ptr<Compactor> compactor_;  // Created once clients can connect.
   MaintenanceService service_;
+  ReclaimSchedule reclaim_schedule_;
+  std::atomic<bool> stopping_ = false;
+  std::optional<base::Ticker> reclaimer_;
 };
 
 }  // namespace holdfast::server

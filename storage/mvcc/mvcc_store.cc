@@ -2,6 +2,7 @@
 
 #include <algorithm>
 #include <atomic>
+#include <mutex>
 #include <utility>
 
 #include "base/log.h"
@@ -81,6 +82,7 @@ class RocksMvccStore : public MvccStore {
   }
 
   absl::Status Defragment(std::atomic<bool>* stop) override {
+    const std::lock_guard one_at_a_time(defragment_mutex_);
     if (absl::Status status = Flush().status(); !status.ok()) return status;
     while (FreeSpace(Pace::kAtOnce)) {
     }
@@ -141,6 +143,7 @@ class RocksMvccStore : public MvccStore {
 
   const std::unique_ptr<mvcc::Database> database_;
   mvcc::FoldPipeline folds_;
+  std::mutex defragment_mutex_;
 };
 
 }  // namespace
