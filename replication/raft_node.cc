@@ -47,6 +47,8 @@ constexpr size_t kMaxInlineBytes = size_t{16} << 10;
 // writers are at work, and inputs that wait for the raft thread's turn together share its work:
 // taken one by one they make rounds smaller, unless the core gathers them itself.
 constexpr uint64_t kMaxLoneEntries = 4;
+// The `catch_up_entries` may take a quarter of `snapshot_log_bytes`, or this if it is more.
+constexpr uint64_t kLogTailBytesMin = uint64_t{4} << 20;
 constexpr absl::Duration kUrgentProbeEvery = absl::Milliseconds(20);
 constexpr absl::Duration kRecordEvery = absl::Seconds(1);
 
@@ -212,6 +214,7 @@ class RaftNodeImpl final : public SteppedNode {
   uint64_t log_bytes_at_flush_ = 0;
   bool flushing_ = false;
   LogRetention log_hold_;
+  LogTail log_tail_{std::max(options_.snapshot_log_bytes / 4, kLogTailBytesMin)};
   // Being made or sent: the log keeps what follows them. At most one a peer and term.
   std::map<std::pair<NodeId, Term>, Index> snapshots_out_;
   const Membership bootstrap_;
@@ -630,7 +633,12 @@ void RaftNodeImpl::Carry(Ready ready) {
     placement_->OnWrite(ready.append.seq, now_.boot_ns);
   }
   if (!ready.append.empty()) log_worker_.Append(std::move(ready.append));
-  if (!ready.apply.empty()) apply_worker_.Apply(std::move(ready.apply));
+  if (!ready.apply.empty()) {
+    uint64_t bytes = 0;
+    for (const EntryRef& entry : ready.apply) bytes += entry->payload.size();
+    log_tail_.Add(ready.apply.back()->index, bytes);
+    apply_worker_.Apply(std::move(ready.apply));
+  }
   if (ready.round_confirmed) {
     tracker_.OnRoundConfirmed(ready.round_confirmed->round, ready.round_confirmed->index,
                               core_.applied());
@@ -778,8 +786,9 @@ void RaftNodeImpl::CompactLog(Index flushed) {
   flushing_ = false;
   log_bytes_at_flush_ = log_->disk_bytes();
   flushed_ = std::max(flushed_, flushed);
-  Index to = std::min(flushed_, core_.applied());
-  to = to.value > options_.catch_up_entries ? to - options_.catch_up_entries : Index(0);
+  const Index unneeded = std::min(flushed_, core_.applied());
+  Index to = unneeded - std::min(unneeded.value, options_.catch_up_entries);
+  to = std::clamp(log_tail_.begins_after(), to, unneeded);
   for (const auto& [sending, index] : snapshots_out_) to = std::min(to, index);
   to = log_hold_.TruncationLimit(to, core_.log().mark_index(), log_bytes_at_flush_,
                                  core_.progress());

@@ -4,6 +4,7 @@
 #include <unistd.h>
 
 #include <algorithm>
+#include <bit>
 #include <utility>
 
 #include "absl/synchronization/mutex.h"
@@ -26,6 +27,21 @@ namespace {
 constexpr int kTicksPerHeartbeat = 10;
 constexpr absl::Duration kReplayWaitMax = absl::Seconds(1);
 constexpr absl::Duration kReplayPoll = absl::Milliseconds(2);
+
+// The log takes about twice this size, with its tail and its spare segments.
+uint64_t LogBytesFor(const Config& config) {
+  constexpr uint64_t kDiskDivisor = 16;
+  const uint64_t disk = ReadDiskSpace(config.data_dir).value_or(DiskSpace()).total_bytes;
+  if (disk == 0 || config.log_bytes > Config().log_bytes) return config.log_bytes;
+  return std::min(config.log_bytes, disk / kDiskDivisor);
+}
+
+// The log is freed in whole segments.
+uint64_t LogSegmentBytesFor(const Config& config) {
+  constexpr uint64_t kBytesMin = uint64_t{4} << 20;
+  return std::clamp(std::bit_floor(LogBytesFor(config) / 4), kBytesMin,
+                    storage::SegmentedLog::Options().segment_bytes);
+}
 
 storage::MvccStore::Options StoreOptionsWith(const StoreMemory& memory) {
   return {.dir = {},
@@ -127,8 +143,8 @@ absl::Status Replica::OpenMachine() {
 absl::Status Replica::OpenLog() {
   const Config& config = options_.config;
   const auto open = [this] {
-    absl::StatusOr<std::unique_ptr<storage::LogStore>> log =
-        storage::SegmentedLog::Open({.dir = data_dir_->log_dir()});
+    absl::StatusOr<std::unique_ptr<storage::LogStore>> log = storage::SegmentedLog::Open(
+        {.dir = data_dir_->log_dir(), .segment_bytes = LogSegmentBytesFor(options_.config)});
     if (!log.ok()) return storage::Annotate(log.status(), "cannot open the Raft log");
     log_ = *std::move(log);
     return absl::OkStatus();
@@ -230,7 +246,7 @@ absl::Status Replica::OpenNode() {
   options.boot = options_.runtime->RandomNonZero();
   options.placement.emplace().priority = config.leader_priority;
   options.snapshot_count = config.snapshot_count;
-  options.snapshot_log_bytes = config.log_bytes;
+  options.snapshot_log_bytes = LogBytesFor(config);
   freshness_file_ = std::make_unique<raft::FreshnessFile>(data_dir_->freshness_record_path());
   options.freshness_record = freshness_file_.get();
   options.on_fatal = options_.on_fatal;
