@@ -1,7 +1,7 @@
 // Appends events (puts and deletes) to the store's history, which is a sequence of segment files.
 // It assigns each event its position, a byte offset in the whole history. It decides where segments
 // end, and where blocks end, which are the runs of entries that RocksDB indexes with one key each.
-// Everything is buffered until the commit calls Write() (Store S2, S3). A record is the encoded
+// Everything is buffered until the writer calls Write() (Store S2, S3). A record is the encoded
 // state of a key after an event.
 //
 // Not thread-safe.
@@ -47,6 +47,8 @@ class HistoryAppender {
   // empty. `previous_position` is the position of that record, or 0 if there is none to point to.
   void Append(std::string_view key, std::string_view record, std::string_view previous,
               uint64_t previous_position);
+
+  size_t buffered_bytes() const { return pending_.size(); }
 
   // What the commit must store in RocksDB: the completed blocks, each with the revision of its last
   // event, and the new end of the history.

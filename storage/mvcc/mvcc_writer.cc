@@ -15,6 +15,9 @@ namespace {
 constexpr size_t kKnownMetaBytesMax = size_t{2} << 20;
 constexpr size_t kKnownMetaOverhead = 96;  // two strings and a slot
 
+// A commit writes its events early beyond this, so that a deletion does not hold all its values.
+constexpr size_t kBufferedEventBytesMax = size_t{2} << 20;
+
 // Fewer keys are looked up one by one: there is nothing to share.
 constexpr size_t kPrefetchKeysMin = 2;
 
@@ -38,6 +41,10 @@ RocksWriter::~RocksWriter() {
   if (!written_) return;
   layers_->front()->Abandon(next_.number);
   database_.empty_spans().Clear();  // They may rest on the abandoned deletions.
+  // No other writer could append after those events. The next start ignores them (Store S3).
+  if (next_.history_end.tail.end != folds_.progress().newest.history_end.tail.end)
+    database_.Fail(absl::AbortedError("a commit was abandoned after it had written history"))
+        .IgnoreError();
 }
 
 void RocksWriter::UseSegments() {
@@ -109,7 +116,12 @@ void RocksWriter::Append(const HashedKey& key, Record record, std::string_view p
     previous = {};
     database_.NoteDropped(record.mod.main);
   }
-  if (appender_.has_value()) return appender_->Append(key.key, bytes, previous, previous_position);
+  if (appender_.has_value()) {
+    appender_->Append(key.key, bytes, previous, previous_position);
+    if (appender_->buffered_bytes() >= kBufferedEventBytesMax)
+      WriteSegments().IgnoreError();  // The store has then failed, and Commit reports that.
+    return;
+  }
   std::array<char, kVarintBytesMax> key_size;
   std::array<char, kVarintBytesMax> record_size;
   AddToHistory(record.mod, {{key_size.data(), EncodeVarint(key.key.size(), key_size.data())},
@@ -310,6 +322,7 @@ absl::Status RocksWriter::ScanLeaseKeys(int64_t lease, std::string_view from, st
 
 absl::Status RocksWriter::WriteSegments() {
   if (!appender_.has_value()) return absl::OkStatus();
+  if (absl::Status failure = database_.failure(); !failure.ok()) return failure;
   const absl::StatusOr<HistoryAppender::WriteResult> written = appender_->Write();
   if (!written.ok()) return database_.Fail(Annotate(written.status(), "cannot write the history"));
   for (const auto& [last, block] : written->blocks) AddToHistory(last, {EncodeHistoryBlock(block)});

@@ -2,6 +2,7 @@
 #include <fmt/format.h>
 #include <gtest/gtest.h>
 
+#include <algorithm>
 #include <atomic>
 #include <deque>
 #include <map>
@@ -72,6 +73,33 @@ TEST_F(DeletedKeysTest, AnAbandonedDeletionHidesNothing) {
   writer_.reset();
   writer_ = store_->NewWriter();
   EXPECT_EQ(MustRange(*writer_, AllKeys()).count, 200);
+}
+
+TEST_F(DeletedKeysTest, ALargeDeletionIsAtomicAlthoughItsHistoryIsWrittenInPieces) {
+  const auto reopen = [this] {
+    writer_.reset();
+    store_.reset();
+    store_ = MustOpen(dir_.store());
+    writer_ = store_->NewWriter();
+  };
+  std::string value(100'000, '\0');
+  for (char& c : value) c = static_cast<char>(rng_.Next());
+  writer_->UseSegments();
+  for (int i = 0; i < 70; ++i) MustPut(*writer_, Key(i), value);
+  Commit();
+  RangeOptions before = AllKeys();
+  before.revision = writer_->revision();
+  for (int attempt = 0; attempt < 2; ++attempt) {
+    reopen();
+    const uint64_t bytes = store_->disk_bytes();
+    ASSERT_EQ(MustDelete(*writer_, "k", "l"), 70);
+    EXPECT_GT(store_->disk_bytes(), bytes + 40 * value.size());
+    EXPECT_EQ(MustRange(*store_->NewView(), AllKeys()).count, 70);
+  }
+  Commit();
+  reopen();
+  EXPECT_EQ(MustRange(*writer_, AllKeys()).count, 0);
+  EXPECT_EQ(std::ranges::count(MustRange(*writer_, before).kvs, value, &KeyValue::value), 70);
 }
 
 TEST_F(DeletedKeysTest, ScansAreRightAtEveryRevisionAndInEveryView) {
