@@ -27,6 +27,8 @@ std::optional<size_t> CgroupMemory(const std::string& root) {
   for (std::string line; std::getline(groups, line);) {
     if (line.starts_with("0::/")) {
       read_with_ancestors("/sys/fs/cgroup", line.substr(3), "/memory.max");
+      // Above this one, the kernel slows the process down until it is of no use.
+      read_with_ancestors("/sys/fs/cgroup", line.substr(3), "/memory.high");
     } else if (const size_t at = line.find(kVersion1); at != std::string::npos) {
       read_with_ancestors("/sys/fs/cgroup/memory", line.substr(at + kVersion1.size() - 1),
                           "/memory.limit_in_bytes");

@@ -245,6 +245,8 @@ absl::Status Replica::OpenNode() {
   options.seed = options_.runtime->Random();
   options.boot = options_.runtime->RandomNonZero();
   options.placement.emplace().priority = config.leader_priority;
+  options.core.max_unapplied_bytes =
+      std::min(options.core.max_unapplied_bytes, DivideWorkMemory(config).log_entries);
   options.snapshot_count = config.snapshot_count;
   options.snapshot_log_bytes = LogBytesFor(config);
   freshness_file_ = std::make_unique<raft::FreshnessFile>(data_dir_->freshness_record_path());

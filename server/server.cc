@@ -17,6 +17,7 @@
 #include "server/auth/operator_files.h"
 #include "server/changes/changes_service.h"
 #include "server/concurrency/coordination.h"
+#include "server/config/store_memory.h"
 #include "server/config/version.h"
 #include "server/expiry/expiry.h"
 #include "server/expiry/part_sweeper.h"
@@ -101,6 +102,7 @@ class ServerImpl : public Server {
   const Config config_;
   const std::function<void()> on_removed_;
   const DescriptorPlan descriptors_;
+  const WorkMemory memory_ = DivideWorkMemory(config_);
 
   // In the order of their creation; stopped the other way round, and destroyed when nothing runs.
   std::unique_ptr<MemberTls> tls_;
@@ -281,7 +283,11 @@ void ServerImpl::MakeComponents(const absl::StatusOr<std::string>& root_hash) {
   const auto own_store = [this] { return replica_->store(); };
   auto* const board = Add<RolloutCache>();
   const ClientTable::Options clients;
-  Add<Watching>(WatchHub::Options{.max_request_bytes = config_.max_request_bytes,
+  WatchLimits watches;
+  for (size_t* const bytes : {&watches.pending_bytes, &watches.recent_bytes, &watches.total_bytes})
+    *bytes = std::min(*bytes, memory_.watch_queue);
+  Add<Watching>(WatchHub::Options{.limits = watches,
+                                  .max_request_bytes = config_.max_request_bytes,
                                   .progress_interval = config_.watch_progress_interval,
                                   .election_timeout = config_.election_timeout,
                                   .fence = [this] { return member_.admission->CheckTrust(); },
@@ -331,6 +337,8 @@ void ServerImpl::MakeComponents(const absl::StatusOr<std::string>& root_hash) {
   Add<PartSweeper>();
   Add<KeyValues>(KeyValues::Options{.max_txn_ops = config_.max_txn_ops,
                                     .max_request_bytes = config_.max_request_bytes,
+                                    .response_memory = memory_.response,
+                                    .responses_memory = memory_.responses,
                                     .session_ttl = config_.session_ttl,
                                     .election_timeout = config_.election_timeout});
   Add<OverviewService>(OverviewService::Options{
@@ -404,6 +412,7 @@ absl::Status ServerImpl::OpenClientPort() {
       .max_request_bytes = config_.max_request_bytes,
       .max_request_fields =
           std::max<size_t>(kRequestFieldsMax, kFieldsPerTxnOp * config_.max_txn_ops),
+      .memory_bytes = memory_.connections,
       .health = HealthOf(),
       .rpc_metrics = metrics_->rpcs(),
       .metrics = metrics_->registry(),

@@ -63,4 +63,22 @@ StoreMemory DivideStoreMemory(const Config& config) {
   return DivideStoreMemory(config, DefaultStoreMemory(machine_bytes, base::CgroupMemory()));
 }
 
+WorkMemory DivideWorkMemory(uint64_t store_budget, std::optional<uint64_t> limit) {
+  if (!limit.has_value()) return {};
+  // With less, a value of Workers KV (25 MiB) could not be read.
+  constexpr uint64_t kWorkBytesMin = 128 * kMebibyte;
+  constexpr uint64_t kProgramBytes = 64 * kMebibyte;
+  const uint64_t taken = std::min(*limit, store_budget + kProgramBytes);
+  const uint64_t sixteenth = std::max(*limit - taken, kWorkBytesMin) / 16;
+  return {.response = 4 * sixteenth,
+          .responses = 5 * sixteenth,
+          .connections = 6 * sixteenth,
+          .watch_queue = sixteenth,
+          .log_entries = 2 * sixteenth};
+}
+
+WorkMemory DivideWorkMemory(const Config& config) {
+  return DivideWorkMemory(DivideStoreMemory(config).budget, base::CgroupMemory());
+}
+
 }  // namespace holdfast::server

@@ -1,4 +1,4 @@
-// The memory budget of a member's store, and how it is divided (docs/run/sizing.md#memory).
+// How a member divides its memory between its store and its other work (docs/run/sizing.md#memory).
 //
 // All values are upper limits, in bytes. The caches and buffers allocate memory only as data
 // arrives.
@@ -33,5 +33,20 @@ StoreMemory DivideStoreMemory(const Config& config, uint64_t default_budget);
 
 // The same, with the default budget for this machine.
 StoreMemory DivideStoreMemory(const Config& config);
+
+// What a memory limit leaves for the work outside the store. Each part also has a limit of its own,
+// and the lower one applies.
+struct WorkMemory {
+  uint64_t response = UINT64_MAX;     // The keys and values of one read.
+  uint64_t responses = UINT64_MAX;    // Those of all large reads together.
+  uint64_t connections = UINT64_MAX;  // Requests, and responses that are not sent yet.
+  uint64_t watch_queue = UINT64_MAX;  // Each of the three stages in which events wait.
+  uint64_t log_entries = UINT64_MAX;  // Committed entries of the Raft log.
+};
+
+// Divides what `limit` leaves beside the store's budget.
+WorkMemory DivideWorkMemory(uint64_t store_budget, std::optional<uint64_t> limit);
+// The same, for this process's cgroup.
+WorkMemory DivideWorkMemory(const Config& config);
 
 }  // namespace holdfast::server

@@ -58,6 +58,7 @@ class ClientPort {
     std::function<std::optional<HttpResponse>(const HttpRequest&)> files = nullptr;
     size_t max_request_bytes = 0;
     size_t max_request_fields = kRequestFieldsMax;
+    size_t memory_bytes = SIZE_MAX;  // Lowers the limits on the memory of all connections.
     HealthSources health;
     RpcMetrics* rpc_metrics = nullptr;  // null: calls are not counted; outlives the port
     // The page of /metrics; null: there is none. Outlives the port.

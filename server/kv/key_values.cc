@@ -1,10 +1,26 @@
 #include "server/kv/key_values.h"
 
+#include <algorithm>
+
 namespace holdfast::server {
+namespace {
+
+KvService::Options KvServiceOptionsOf(const KeyValues::Options& options) {
+  // A record is held as a KeyValue and then as a Protobuf message, each with its strings.
+  constexpr size_t kRecordOverheadBytes = 256;
+  KvService::Options kv = {.max_txn_ops = options.max_txn_ops,
+                           .max_request_bytes = options.max_request_bytes};
+  if (options.responses_memory >= kv.max_answers_bytes) return kv;
+  kv.max_answer_bytes = std::min(kv.max_answer_bytes, options.response_memory);
+  kv.max_answers_bytes = options.responses_memory;
+  kv.record_overhead_bytes = kRecordOverheadBytes;
+  return kv;
+}
+
+}  // namespace
 
 KeyValues::KeyValues(const MemberContext& member, const Options& options)
-    : kv_(KvService::Create(member, {.max_txn_ops = options.max_txn_ops,
-                                     .max_request_bytes = options.max_request_bytes})),
+    : kv_(KvService::Create(member, KvServiceOptionsOf(options))),
       exchange_(ExchangeService::Create(
           member,
           {.max_txn_ops = options.max_txn_ops, .max_request_bytes = options.max_request_bytes},

@@ -25,6 +25,9 @@ class KeyValues : public Component {
     // etcd's --max-txn-ops and --max-request-bytes. A request beyond either is rejected.
     size_t max_txn_ops = 128;
     size_t max_request_bytes = size_t{1536} * 1024;
+    // What the memory limit allows for the response of one read, and for those of all reads.
+    size_t response_memory = SIZE_MAX;
+    size_t responses_memory = SIZE_MAX;
     // A write session expires once it has gone unused for this long.
     absl::Duration session_ttl = absl::Hours(1);
     // Raft's election timeout. The clock by which sessions expire advances only while a quorum has

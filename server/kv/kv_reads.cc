@@ -174,10 +174,20 @@ absl::Status KvReads::ReadOn(const storage::MvccStore::View& view, const RangeRe
       request.sort_target() == RangeRequest::KEY) {
     range.page_bytes = SIZE_MAX;
   }
-  storage::RangeResult result;
-  if (absl::Status status = view.Range(range, &result); !status.ok()) {
-    return ReadErrorForClient(status, options_.max_answer_bytes);
+  const size_t overhead = options_.record_overhead_bytes;
+  if (overhead > 0 && IsScan(request)) {
+    const auto too_many = static_cast<int64_t>(options_.max_answer_bytes / overhead) + 1;
+    if (range.limit <= 0 || range.limit > too_many) range.limit = too_many;
   }
+  storage::RangeResult result;
+  absl::Status status = view.Range(range, &result);
+  if (const size_t added = overhead * result.kvs.size(); added > 0) {
+    size_t bytes = added;
+    for (const storage::KeyValue& kv : result.kvs) bytes += AnswerBytes(kv);
+    if (bytes > options_.max_answer_bytes || (take && !take(added)))
+      status = absl::ResourceExhaustedError("");
+  }
+  if (!status.ok()) return ReadErrorForClient(status, options_.max_answer_bytes);
   FillRangeResponse(std::move(result), response);
   if (!request.holdfast_epoch()) return absl::OkStatus();
   const absl::StatusOr<uint64_t> epoch = member_.machine->EpochOf(

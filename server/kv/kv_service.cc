@@ -66,6 +66,7 @@ class KvServiceImpl : public KvService, public RpcService {
         member_(member),
         reads_(member, {.max_answer_bytes = options.max_answer_bytes,
                         .max_answers_bytes = options.max_answers_bytes,
+                        .record_overhead_bytes = options.record_overhead_bytes,
                         .short_read_work = options.short_read_work,
                         .scan_threads = options.scan_threads,
                         .max_waiting_scans = options.max_waiting_scans}),

@@ -60,6 +60,8 @@ class KvService {
     size_t max_answer_bytes = size_t{512} << 20;
     // Of all long reads under way together. They wait for nothing: beyond it ResourceExhausted.
     size_t max_answers_bytes = size_t{768} << 20;
+    // What each record of a Range counts toward those two, in addition to its bytes.
+    size_t record_overhead_bytes = 0;
     // About what one part of a RangeStream holds.
     size_t stream_part_bytes = size_t{1} << 20;
     size_t short_read_work = KvReads::kShortReadWork;

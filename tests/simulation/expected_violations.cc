@@ -63,8 +63,6 @@ const std::map<std::string_view, std::string_view> kExpectedViolations = {
     {"G18/other-cluster-supplies-data/reused-address",
      "A mirror loads from any cluster at one of its addresses."},
     {"G18/other-cluster-supplies-data/shared-cache", "A cache is not bound to its cluster."},
-    {"G19/member-outgrows-its-memory/in-delete", "A deletion holds all deleted values in memory."},
-    {"G19/member-outgrows-its-memory/in-list", "Responses are outside the memory budget."},
     {"G19/one-disk-stops-all", "Any member raises NOSPACE for all, and the alarm stays."},
     {"G19/one-writer-stops-all", "All writers share one quota."},
     {"G19/recent-history-is-erased/by-one-disk", "Any member that lacks space compacts for all."},

@@ -50,6 +50,8 @@ TEST(StoreMemoryTest, TheLimitIsTheLowestOfTheCgroupAndItsAncestors) {
   EXPECT_EQ(base::CgroupMemory(root), 900);
   write("sys/fs/cgroup/memory.max", "800");
   EXPECT_EQ(base::CgroupMemory(root), 800);
+  write("sys/fs/cgroup/pods/one/memory.high", "700");
+  EXPECT_EQ(base::CgroupMemory(root), 700);
 
   write("proc/self/cgroup", "5:cpu:/other\n4:memory:/docker/one");
   write("sys/fs/cgroup/memory/memory.limit_in_bytes", "2000");
@@ -73,6 +75,18 @@ TEST(StoreMemoryTest, ThePartsAddUpToAnyBudget) {
     EXPECT_LE(memory.record_cache, budget);
     // Larger memtables would count toward the quota, and might not fit into the disk reserve.
     EXPECT_LE(memory.memtables, 32 * kOneMebibyte);
+  }
+}
+
+TEST(StoreMemoryTest, TheStoreAndTheOtherWorkShareOneLimit) {
+  EXPECT_EQ(DivideWorkMemory(kOneMebibyte, std::nullopt).response, UINT64_MAX);
+  for (uint64_t limit = 256 * kOneMebibyte; limit < INT64_MAX; limit += limit / 3) {
+    const uint64_t store = DefaultStoreMemory(UINT64_MAX, limit);
+    const WorkMemory work = DivideWorkMemory(store, limit);
+    EXPECT_LE(store + work.responses + work.connections + 3 * work.watch_queue + work.log_entries,
+              limit - 64 * kOneMebibyte);
+    EXPECT_GE(work.response, 32 * kOneMebibyte);
+    EXPECT_GT(work.connections, work.responses) << "an admitted response must not be shed";
   }
 }
 
