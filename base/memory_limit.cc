@@ -7,7 +7,9 @@
 
 namespace holdfast::base {
 
-std::optional<size_t> CgroupMemory(const std::string& root) {
+namespace {
+
+std::optional<size_t> LowestCgroupLimit(const std::string& root, bool with_high) {
   std::optional<size_t> lowest;
   const auto read_limit = [&](const std::string& file) {
     size_t bytes = 0;
@@ -27,8 +29,7 @@ std::optional<size_t> CgroupMemory(const std::string& root) {
   for (std::string line; std::getline(groups, line);) {
     if (line.starts_with("0::/")) {
       read_with_ancestors("/sys/fs/cgroup", line.substr(3), "/memory.max");
-      // Above this one, the kernel slows the process down until it is of no use.
-      read_with_ancestors("/sys/fs/cgroup", line.substr(3), "/memory.high");
+      if (with_high) read_with_ancestors("/sys/fs/cgroup", line.substr(3), "/memory.high");
     } else if (const size_t at = line.find(kVersion1); at != std::string::npos) {
       read_with_ancestors("/sys/fs/cgroup/memory", line.substr(at + kVersion1.size() - 1),
                           "/memory.limit_in_bytes");
@@ -36,5 +37,13 @@ std::optional<size_t> CgroupMemory(const std::string& root) {
   }
   return lowest;
 }
+
+}  // namespace
+
+std::optional<size_t> CgroupMemory(const std::string& root) {
+  return LowestCgroupLimit(root, /*with_high=*/true);
+}
+
+std::optional<size_t> CgroupHardMemory() { return LowestCgroupLimit("", /*with_high=*/false); }
 
 }  // namespace holdfast::base

@@ -1,4 +1,4 @@
-// Finds out how much memory this process may use before the kernel kills it.
+// Finds out how much memory this process may use before the kernel throttles or kills it.
 #pragma once
 
 #include <cstddef>
@@ -10,5 +10,7 @@ namespace holdfast::base {
 // Returns the lowest memory limit, in bytes, of this process's cgroup and its ancestors, or nullopt
 // if there is none. Tests pass a directory as `root`, which replaces the root of the file system.
 std::optional<size_t> CgroupMemory(const std::string& root = "");
+// The same without `memory.high`, above which the kernel only throttles the process.
+std::optional<size_t> CgroupHardMemory();
 
 }  // namespace holdfast::base

@@ -361,7 +361,8 @@ absl::StatusOr<Config> LoadConfig(const std::string& path) {
   const absl::StatusOr<std::string> bytes =
       internal::ReadNamedFile(path, kConfigBytesMax, "the agent's configuration file");
   const std::string name = base::EscapeForMessage(path, path.size());
-  if (bytes.ok()) return ParseConfig(*bytes, name, base::CgroupMemory());
+  // The limit makes the agent reject data, which is worse than being throttled.
+  if (bytes.ok()) return ParseConfig(*bytes, name, base::CgroupHardMemory());
   return absl::InvalidArgumentError(fmt::format("{}: {}", name, base::Message(bytes.status())));
 }
 
