@@ -148,9 +148,6 @@ absl::Status ClientPort::StartHttp2(const Options& options, const HttpServer::Op
   http2.limits.max_message_bytes = http.max_body_bytes;
   http2.limits.max_request_fields = options.max_request_fields;
   http2.limits.max_bytes = std::min(http2.limits.max_bytes, options.memory_bytes);
-  // A busy connection is thus paused before the total would have it closed.
-  http2.limits.max_connection_bytes =
-      std::min(http2.limits.max_connection_bytes, options.memory_bytes / 2);
   http2.rejections = &counts_->rejections;
   http2.loops = LoopsForThisMachine();
   absl::StatusOr<std::unique_ptr<Http2Server>> started = Http2Server::Start(http2);

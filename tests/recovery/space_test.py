@@ -68,17 +68,36 @@ class Quota(OperatorTest):
 class Disk(OperatorTest):
     """Runs the member on a small file system that exists only in its own mount namespace."""
 
-    def start_on_small_disk(self, megabytes: int, *flags: str) -> None:
+    def start_on_small_disk(self, megabytes: int, *flags: str, setup: str = "") -> None:
         if run("unshare", "-rm", "true").returncode != 0:
             self.skipTest("this machine allows no mount namespace")
         self.member = self.new_member("a")
         self.members = [self.member]
         self.member.data.mkdir()
         wrapper = self.script("holdfastd", f"""exec /usr/bin/unshare -rm /bin/sh -c \\
-            '/bin/mount -t tmpfs -o size={megabytes}m none {self.member.data} && exec "$0" "$@"' {NEW} "$@" """)
+            '/bin/mount -t tmpfs -o size={megabytes}m none {self.member.data} {setup} && exec "$0" "$@"' {NEW} "$@" """)
         self.member.start(wrapper, *flags)
         self.member.await_log("has format 3")
         self.store = self.client(self.member.client)
+
+    def test_a_small_container_refuses_large_lists_and_frees_deleted_values(self):
+        cgroup = "/sys/fs/cgroup"
+        self.start_on_small_disk(1024, setup=(
+            f"&& /bin/mount -t tmpfs none {cgroup} && /bin/mkdir {cgroup}/memory "
+            f"&& echo {256 << 20} > {cgroup}/memory/memory.limit_in_bytes"))
+        for i in range(40):
+            self.store.ask("Put", key=b"a%d" % i, value=os.urandom(1_000_000))
+        for first in range(0, 140_000, 128):
+            self.store.ask("Txn", success=[{"request_put": {"key": b"b%d" % i}}
+                                           for i in range(first, first + 128)])
+        for begin, end in (b"a", b"b"), (b"b", b"c"):
+            with self.refused("RESOURCE_EXHAUSTED", "holdfast: the answer is larger than"):
+                self.store.ask("Range", key=begin, range_end=end)
+            self.assertTrue(self.store.ask("Range", key=begin, range_end=end, limit=2).body.more)
+        self.store.ask("DeleteRange", key=b"a", range_end=b"c")
+        self.store.put("/last", "1")
+        self.ctl("compact", "--all")
+        eventually(lambda: self.store.ask("Status").body.dbSize < 10 << 20)
 
     def test_the_end_of_a_lease_does_not_fill_it(self):
         self.start_on_small_disk(640, "--disk-reserve-bytes=200MiB")
