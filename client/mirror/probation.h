@@ -20,6 +20,7 @@
 #include <optional>
 
 #include "absl/time/time.h"
+#include "client/disk/last_good.h"
 #include "client/disk/trial_file.h"
 #include "client/mirror/version.h"
 
