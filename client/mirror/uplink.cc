@@ -444,9 +444,7 @@ class GrpcUplink : public Uplink {
         start, request, kUnaryDeadline,
         [sink = sink_, connection = connection_](const absl::StatusOr<v1::ReportResponse>& answer) {
           const auto to = sink.lock();
-          if (to != nullptr && answer.ok() && answer->accepted_size() > 0) {
-            to->OnReportAnswer(connection, *answer);
-          }
+          if (to != nullptr && answer.ok()) to->OnReportAnswer(connection, *answer);
         });
   }
 

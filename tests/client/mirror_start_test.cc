@@ -201,6 +201,7 @@ TEST_F(MirrorStartTest, TheLogNamesAProblemOnceAMinuteAndSaysWhenItEnds) {
   scheduler_->Advance(internal::MirrorLog::kInterval);
   EXPECT_THAT(logged(), HasSubstr("is stale"));
   uplinks_->on_load = serve;
+  FailWatch(line(), absl::UnavailableError("gone"));
   scheduler_->Advance(internal::MirrorLog::kInterval);
   EXPECT_THAT(logged(), HasSubstr("follows the cluster again"));
 }
