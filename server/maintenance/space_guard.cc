@@ -93,7 +93,7 @@ int64_t RoomForDeleted(const SpaceLimits& limits, const std::optional<DiskSpace>
   return static_cast<int64_t>(disk->free_bytes) - (reserve - reserve / kReservePart);
 }
 
-class SpaceGuard::Impl {
+class SpaceGuard::Impl : public ApplyListener {
  public:
   Impl(const MemberContext& member, std::string data_dir, const SpaceLimits& limits,
        Defragment defragment, const std::atomic<uint64_t>* counted_history)
@@ -103,12 +103,13 @@ class SpaceGuard::Impl {
         limits_(limits),
         defragment_(std::move(defragment)),
         ticker_(member_.runtime, kInterval, [this] { Tick(); }) {
+    if (limits_.quota_bytes > 0) member_.machine->AddListener(this);
     member_.admission->OnNoSpace([this] {
       proposal_->due = true;
       Raise();
     });
   }
-  ~Impl() { member_.admission->OnNoSpace(nullptr); }
+  ~Impl() override { member_.admission->OnNoSpace(nullptr); }
   Impl(const Impl&) = delete;
   Impl& operator=(const Impl&) = delete;
 
@@ -121,6 +122,14 @@ class SpaceGuard::Impl {
     Tick();
   }
   bool alarm_is_due() const { return proposal_->due; }
+
+  // Admission charges each request as if it added data. Near the quota, overwrites would use up the
+  // room before the next tick, so it is measured again after each batch.
+  void OnApplied(const storage::AppliedState& /*state*/, const ApplyEffects& /*effects*/,
+                 bool /*events*/) override {
+    if (is_near_quota_)
+      member_.admission->SetRoom(RoomForRequests(limits_, std::nullopt, CountedBytes()));
+  }
 
  private:
   // Shared with the pipeline's callback, which may come after Stop.
@@ -144,6 +153,11 @@ class SpaceGuard::Impl {
     const int64_t room = RoomLeft(limits, disk, store_bytes);
     const std::optional<std::string> shortage = Shortage(limits, disk, store_bytes);
     member_.admission->SetRoom(RoomForRequests(limits, disk, store_bytes));
+    // More than is written between two ticks. A disk with less room needs the cautious charge.
+    constexpr int64_t kNearBytes = int64_t{64} << 20;
+    is_near_quota_ = RoomLeft(limits, std::nullopt, store_bytes) < kNearBytes &&
+                     RoomLeft({.reserve_bytes = limits.reserve_bytes}, disk, 0) >
+                         Admission::kCopiesStored * kNearBytes;
     member_.admission->SetShortOfSpace(shortage.has_value());
     const bool refused = member_.admission->TakeRefusedForRoom();
     if (shortage.has_value() != short_) {
@@ -272,6 +286,7 @@ class SpaceGuard::Impl {
   bool blind_ = false;
   bool short_ = false;
   bool refused_ = false;  // a request did not fit before the last look
+  std::atomic<bool> is_near_quota_ = false;
   std::mutex raising_;
   absl::Duration retry_at_ = -absl::InfiniteDuration();  // under raising_
   base::Ticker ticker_;                                  // last: it uses everything above
