@@ -263,12 +263,14 @@ class Services(Store):
 
     def revoke_behind_a_mass_deletion(self, **policy) -> None:
         prefixes = [{"prefix": "/accounts/", "cluster_wait": "1h", **policy}]
-        revoked = ["away", "disabled", "removed", "deleted"]
-        names = [*revoked, *(f"u{i}" for i in range(9))]
+        revoked = ["away", "disabled", "removed", "deleted", "before", "u0"]
+        names = [*revoked, *(f"u{i}" for i in range(1, 9))]
         self.write("users", "".join(f"{name}:{HASH}\n" for name in names).encode())
         self.run_accounts("import users")
         self.open(prefixes)
         self.client.close()
+        self.ctl("del /accounts/users/before")
+        self.ctl("accounts disable u0")
         self.ctl("del --prefix /accounts/users/u")
         self.ctl("accounts disable away")
         self.open(prefixes)

@@ -63,6 +63,7 @@ class ChangeGuards {
   // needed.
   void OnServed();
   uint64_t newest_approval() const { return approvals_.newest_approval(); }
+  const ApprovalTracker& events() const { return approvals_; }
   // Whether a guard has rejected a change after the served data, also in an earlier process. A full
   // sync, which hides the single changes, must not end that rejection.
   bool is_holding() const { return is_holding_; }

@@ -345,8 +345,8 @@ void MirrorCore::Publish(effect::LiveSource live_source) {
 
 void MirrorCore::EmitRejectedRecords() {
   if (rejection_.is_active() && guards_.is_adopted()) {
-    rejected_records_ =
-        RejectedRecordsForAdopter(rejected_records_, head(), guards_.adopted_rule());
+    rejected_records_ = RejectedRecordsForAdopter(rejected_records_, head(), served(),
+                                                  guards_.adopted_rule(), guards_.events());
     JournalEnforcedChanges();
     rejected_records_.enforced = enforced_.keys();
   } else if (rejection_.is_active() && options_.serves_other_programs &&

@@ -1,7 +1,9 @@
 #include "client/mirror/core/track_rejected.h"
 
 #include <algorithm>
+#include <map>
 #include <utility>
+#include <vector>
 
 #include "client/versions/version_store.h"
 
@@ -25,19 +27,51 @@ std::shared_ptr<const Keys> MassDeletion(const MirrorSnapshot& before,
   return std::ranges::count_if(*deleted, is_whole) > 1 ? deleted : nullptr;
 }
 
+// Returns the served keys that were changed after `since` by other revisions than the mass changes.
+// Those are the largest revision, and any that only deletes keys, unless it deletes just one.
+std::vector<std::string_view> KeysOfSmallChanges(const ApprovalTracker& events, uint64_t since,
+                                                 const Version& served) {
+  struct Revision {
+    std::vector<std::string_view> keys;
+    bool puts = false;
+  };
+  std::map<uint64_t, Revision> revisions;
+  size_t largest = 0;
+  for (const ApprovalTracker::Change& one : events.log()) {
+    if (one.revision <= since) continue;
+    Revision& revision = revisions[one.revision];
+    revision.puts |= one.bytes.has_value();
+    if (served.records.Find(one.key).has_value()) revision.keys.push_back(one.key);
+    largest = std::max(largest, revision.keys.size());
+  }
+  std::vector<std::string_view> keys;
+  for (const auto& [number, revision] : revisions) {
+    if (revision.keys.size() < largest && (revision.puts || revision.keys.size() == 1))
+      keys.insert(keys.end(), revision.keys.begin(), revision.keys.end());
+  }
+  return keys;
+}
+
 }  // namespace
 
 RejectedRecords RejectedRecordsForAdopter(const RejectedRecords& last, const Version& head,
-                                          const Guard& rule) {
+                                          const Version& served, const Guard& rule,
+                                          const ApprovalTracker& events) {
   RejectedRecords next = {.records = head.records, .intended = last.intended};
-  if (last.records.revision() == 0 || !rule(last.records, head.records, {}).ok()) return next;
   auto intended = std::make_shared<std::set<std::string>>();
   if (last.intended != nullptr) *intended = *last.intended;
-  VersionStore::Diff(last.records, head.records, SIZE_MAX,
-                     [&](std::string_view key, const EntryView* was, const EntryView*) {
-                       if (was != nullptr && intended->size() < RejectedRecords::kIntendedKeysMax)
-                         intended->emplace(key);
-                     });
+  const auto add = [&intended](std::string_view key) {
+    if (intended->size() < RejectedRecords::kIntendedKeysMax) intended->emplace(key);
+  };
+  if (last.records.revision() != 0 && rule(last.records, head.records, {}).ok()) {
+    VersionStore::Diff(last.records, head.records, SIZE_MAX,
+                       [&](std::string_view key, const EntryView* was, const EntryView*) {
+                         if (was != nullptr) add(key);
+                       });
+  } else if (head.SameHistory(served)) {
+    const uint64_t since = std::max(last.records.revision(), served.revision);
+    std::ranges::for_each(KeysOfSmallChanges(events, since, served), add);
+  }
   next.intended = std::move(intended);
   return next;
 }

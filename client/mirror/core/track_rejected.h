@@ -6,6 +6,7 @@
 // empty.
 #pragma once
 
+#include "client/mirror/approval_tracker.h"
 #include "client/mirror/approved_changes.h"
 #include "client/mirror/rejected_records.h"
 #include "client/mirror/version.h"
@@ -15,9 +16,10 @@ namespace holdfast::internal {
 // Returns the head's records. If the step from `last` to `head` would have passed `rule` by itself,
 // the keys that it has changed or deleted are added to `intended`, up to
 // RejectedRecords::kIntendedKeysMax (4096). Those changes are assumed not to be part of the bad
-// one.
+// one. If the step fails and had several revisions, the same applies to its small `events`.
 RejectedRecords RejectedRecordsForAdopter(const RejectedRecords& last, const Version& head,
-                                          const Guard& rule);
+                                          const Version& served, const Guard& rule,
+                                          const ApprovalTracker& events);
 // Returns the head's records. If the first rejected revision has deleted several keys of `served`,
 // the version that readers see, `mass_deletion` lists them until they are written again.
 RejectedRecords RejectedRecordsForAgent(const RejectedRecords& last, const Version& head,
