@@ -14,6 +14,7 @@
 #include "base/strings.h"
 #include "client/call/dispatcher.h"
 #include "client/call/grpc_use.h"
+#include "client/call/page_size.h"
 #include "client/call/rollout_calls.h"
 #include "client/call/session.h"
 #include "client/call/wire.h"
@@ -594,10 +595,11 @@ class ScanJob : public std::enable_shared_from_this<ScanJob<ImplType>> {
         what_(What("Scan", prefix)),
         options_(options),
         done_(std::move(done)),
-        query_(RangeQuery::Prefix(prefix)) {}
+        query_(RangeQuery::Prefix(prefix)) {
+    query_.limit = kFirstPage;
+  }
 
   void Start() {
-    query_.limit = kFirstPage;
     impl_->Range(what_, query_, options_, [self = this->shared_from_this()](auto page) {
       if (page.ok()) {
         self->fresh_ = page->fresh;
@@ -609,6 +611,8 @@ class ScanJob : public std::enable_shared_from_this<ScanJob<ImplType>> {
 
  private:
   void OnPage(Result<RangeResult> page) {
+    if (internal::ShrinkPage(page.status(), &query_.limit))
+      return entries_.empty() ? Start() : ReadLaterPage();
     if (!page.ok()) return std::move(done_)(page.status());
     // The count of the first page is of the whole range; later pages count from their own start.
     const int64_t all = static_cast<int64_t>(entries_.size()) + page->value.count;
@@ -633,6 +637,10 @@ class ScanJob : public std::enable_shared_from_this<ScanJob<ImplType>> {
     query_.revision = fresh_.revision();
     const int64_t entry_bytes = bytes_ / static_cast<int64_t>(entries_.size()) + 1;
     query_.limit = std::clamp<int64_t>(kPageBytesAimed / entry_bytes, 1, kPageMax);
+    ReadLaterPage();
+  }
+
+  void ReadLaterPage() {
     const absl::Duration left =
         options_.deadline() - absl::FromChrono(std::chrono::steady_clock::now() - start_);
     impl_->NextPage(

@@ -14,6 +14,7 @@
 #include "absl/strings/match.h"
 #include "base/strings.h"
 #include "base/user_text.h"
+#include "client/call/page_size.h"
 #include "client/ctl/changes/changes_text.h"
 #include "client/ctl/clients/served.h"
 #include "client/ctl/keys/txn_script.h"
@@ -184,10 +185,15 @@ Result<RangeResult> ReadPages(Client& client, const GetArgs& args, absl::Duratio
   ReadOptions options = args.consistency;
   options.Deadline(timeout);
   Read<RangeResult> all;
+  int64_t page_keys = kPage;
   for (bool first = true;; first = false) {
     const int64_t left = args.limit == 0 ? kPage : args.limit - std::ssize(all.value.entries);
-    query.limit = std::min(left, kPage);
+    query.limit = std::min(left, page_keys);
     auto page = client.Range(query, options);
+    while (internal::ShrinkPage(page.status(), &query.limit)) {
+      page_keys = query.limit;
+      page = client.Range(query, options);
+    }
     if (!page.ok()) return page.status();
     if (first) {
       all.fresh = page->fresh;

@@ -86,7 +86,7 @@ class Disk(OperatorTest):
             f"&& /bin/mount -t tmpfs none {cgroup} && /bin/mkdir {cgroup}/memory "
             f"&& echo {256 << 20} > {cgroup}/memory/memory.limit_in_bytes"))
         for i in range(40):
-            self.store.ask("Put", key=b"a%d" % i, value=os.urandom(1_000_000))
+            self.store.ask("Put", key=b"a/%d" % i, value=os.urandom(1_000_000))
         for first in range(0, 140_000, 128):
             self.store.ask("Txn", success=[{"request_put": {"key": b"b%d" % i}}
                                            for i in range(first, first + 128)])
@@ -94,6 +94,9 @@ class Disk(OperatorTest):
             with self.refused("RESOURCE_EXHAUSTED", "holdfast: the answer is larger than"):
                 self.store.ask("Range", key=begin, range_end=end)
             self.assertTrue(self.store.ask("Range", key=begin, range_end=end, limit=2).body.more)
+        self.assertEqual(len(json.loads(self.ctl("get", "--prefix", "a", "-w", "json"))["kvs"]), 40)
+        self.ctl("export", "a/", str(self.folder / "exported"))
+        self.assertEqual(len(list((self.folder / "exported").glob("[0-9]*"))), 40)
         self.store.ask("DeleteRange", key=b"a", range_end=b"c")
         self.store.put("/last", "1")
         self.ctl("compact", "--all")
