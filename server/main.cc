@@ -21,6 +21,7 @@
 #include "absl/synchronization/mutex.h"
 #include "base/log.h"
 #include "base/log_queue.h"
+#include "base/memory_limit.h"
 #include "base/runtime.h"
 #include "base/standard_output.h"
 #include "base/strings.h"
@@ -37,6 +38,8 @@ extern "C" {
 // By default it would also give blocks of 8 MiB back at once, and every fold and every large
 // response would pay for fresh pages.
 const char* malloc_conf = "background_thread:true,max_background_threads:1,oversize_threshold:0";
+// Null in a build that has another allocator.
+[[gnu::weak]] int mallctl(const char* name, void* old, size_t* old_size, void* value, size_t size);
 }
 
 namespace holdfast::server {
@@ -148,6 +151,16 @@ class Signals {
   ServiceManager* const manager_;
 };
 
+// jemalloc keeps freed memory for 10 s, separately for each group of threads. In a small container
+// that alone exceeds the limit. Call this before other threads exist.
+void FitAllocatorToMemoryLimit() {
+  constexpr size_t kSmallLimitBytes = size_t{1} << 30;
+  if (mallctl == nullptr || base::CgroupMemory().value_or(SIZE_MAX) >= kSmallLimitBytes) return;
+  ssize_t milliseconds = 0;
+  for (const char* const name : {"arena.0.dirty_decay_ms", "arenas.dirty_decay_ms"})
+    mallctl(name, nullptr, nullptr, &milliseconds, sizeof(milliseconds));
+}
+
 // Where a start may wait for others, it says for whom.
 std::string StartingText(const Config& config) {
   const absl::StatusOr<std::optional<DataDir::Owner>> owner = DataDir::ReadOwner(config.data_dir);
@@ -169,6 +182,7 @@ int Run(const CommandLine& line) {
     fprintf(stderr, "holdfastd: %s\n", std::string(base::Message(status)).c_str());
     return kExitUsage;
   }
+  FitAllocatorToMemoryLimit();
   base::StartLogQueue();
   const GrpcLog grpc_log;
   signals.Watch();
