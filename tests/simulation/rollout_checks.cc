@@ -364,10 +364,10 @@ class RolloutChecker {
         .When(CountIncidents({kRestart, kExitWithoutClose}, began, rollout.ended_at) > 2,
               "repeated-restarts")
         .When(RepeatsStoppedChange(rollout), "repeats-stopped-change")
-        .When(CountIncidents({kAccident}, -kNever, rollout.ended_at) > 1, "after-two-kills")
         .When(world_.guarded.Overlap(rollout.proposed_at, rollout.ended_at), "behind-guard")
         .When(world_.settings.harm_kind == HarmKind::kHang && FollowsHarm(rollout, ""),
               "after-hang")
+        .When(CountIncidents({kAccident}, -kNever, rollout.ended_at) > 1, "after-two-kills")
         .When(world_.overrides.Overlap(earlier, rollout.ended_at), "beside-override")
         .When(MeetsFault(rollout), "during-fault")
         .When(FollowsHarm(rollout, ""), "after-harm")
