@@ -2,6 +2,7 @@
 // nothing.
 #include <fmt/format.h>
 
+#include "base/rng.h"
 #include "tests/process/process_util.h"
 
 namespace holdfast {
@@ -24,7 +25,10 @@ TEST(DiskFull, StopsTheMemberAndLosesNothing) {
                 .exit_code,
             0);
   auto client = OpenClient((*cluster)->Endpoints());
-  const std::string value(256 * 1024, 'v');
+  std::string value(256 * 1024, 'v');
+  base::Rng rng(1);
+  for (char& c : value) c = static_cast<char>(rng.Next());  // So that it is not compressed.
+
   int acked = 0;
   // 150 MiB cannot hold this many.
   for (; acked < 2000; ++acked) {

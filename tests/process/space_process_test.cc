@@ -85,9 +85,11 @@ TEST(Space, AQuotaIsForTheWholeClusterWhoeverIsAsked) {
   MemberApi one(cluster->endpoint(0));
   MemberApi two(cluster->endpoint(1));
   const std::string value(100'000, 'v');
+  int keys = 0;
   EXPECT_TRUE(Eventually([&] {
-    return one.Put("/q", value).error_message() == kNoSpaceText &&
-           two.Put("/q", value).error_message() == kNoSpaceText;
+    const std::string key = "/q" + std::to_string(++keys);
+    return one.Put(key, value).error_message() == kNoSpaceText &&
+           two.Put(key, value).error_message() == kNoSpaceText;
   }));
   EXPECT_TRUE(Eventually([&] { return !two.Alarms().empty(); }));
   etcdserverpb::StatusResponse status;
