@@ -599,8 +599,11 @@ class ScanJob : public std::enable_shared_from_this<ScanJob<ImplType>> {
     query_.limit = kFirstPage;
   }
 
-  void Start() {
-    impl_->Range(what_, query_, options_, [self = this->shared_from_this()](auto page) {
+  void Start() { ReadFirstPage(options_); }
+
+ private:
+  void ReadFirstPage(const ReadOptions& options) {
+    impl_->Range(what_, query_, options, [self = this->shared_from_this()](auto page) {
       if (page.ok()) {
         self->fresh_ = page->fresh;
         self->incarnation_ = page->incarnation;
@@ -609,10 +612,15 @@ class ScanJob : public std::enable_shared_from_this<ScanJob<ImplType>> {
     });
   }
 
- private:
+  absl::Duration TimeLeft() const {
+    return options_.deadline() - absl::FromChrono(std::chrono::steady_clock::now() - start_);
+  }
+
   void OnPage(Result<RangeResult> page) {
-    if (internal::ShrinkPage(page.status(), &query_.limit))
-      return entries_.empty() ? Start() : ReadLaterPage();
+    const absl::Duration left = TimeLeft();
+    if (left > absl::ZeroDuration() && internal::ShrinkPage(page.status(), &query_.limit))
+      return entries_.empty() ? ReadFirstPage(ReadOptions(options_).Deadline(left))
+                              : ReadLaterPage();
     if (!page.ok()) return std::move(done_)(page.status());
     // The count of the first page is of the whole range; later pages count from their own start.
     const int64_t all = static_cast<int64_t>(entries_.size()) + page->value.count;
@@ -641,10 +649,8 @@ class ScanJob : public std::enable_shared_from_this<ScanJob<ImplType>> {
   }
 
   void ReadLaterPage() {
-    const absl::Duration left =
-        options_.deadline() - absl::FromChrono(std::chrono::steady_clock::now() - start_);
     impl_->NextPage(
-        what_, query_, incarnation_, left,
+        what_, query_, incarnation_, TimeLeft(),
         [self = this->shared_from_this()](auto page) { self->OnPage(std::move(page)); });
   }
 
