@@ -28,12 +28,16 @@ constexpr int kTicksPerHeartbeat = 10;
 constexpr absl::Duration kReplayWaitMax = absl::Seconds(1);
 constexpr absl::Duration kReplayPoll = absl::Milliseconds(2);
 
+uint64_t DiskBytesOf(const Config& config) {
+  const uint64_t bytes = ReadDiskSpace(config.data_dir).value_or(DiskSpace()).total_bytes;
+  return bytes > 0 ? bytes : UINT64_MAX;
+}
+
 // The log takes about twice this size, with its tail and its spare segments.
 uint64_t LogBytesFor(const Config& config) {
   constexpr uint64_t kDiskDivisor = 16;
-  const uint64_t disk = ReadDiskSpace(config.data_dir).value_or(DiskSpace()).total_bytes;
-  if (disk == 0 || config.log_bytes > Config().log_bytes) return config.log_bytes;
-  return std::min(config.log_bytes, disk / kDiskDivisor);
+  if (config.log_bytes > Config().log_bytes) return config.log_bytes;
+  return std::min(config.log_bytes, DiskBytesOf(config) / kDiskDivisor);
 }
 
 // The log is freed in whole segments.
@@ -43,12 +47,14 @@ uint64_t LogSegmentBytesFor(const Config& config) {
                     storage::SegmentedLog::Options().segment_bytes);
 }
 
-storage::MvccStore::Options StoreOptionsWith(const StoreMemory& memory) {
+storage::MvccStore::Options StoreOptionsFor(const Config& config) {
+  const StoreMemory memory = DivideStoreMemory(config);
   return {.dir = {},
           .block_cache_bytes = memory.block_cache,
           .record_cache_bytes = memory.record_cache,
           .write_buffer_bytes = memory.memtables,
-          .layer_bytes = memory.write_buffer};
+          .layer_bytes = memory.write_buffer,
+          .disk_bytes = DiskBytesOf(config)};
 }
 
 }  // namespace
@@ -87,7 +93,7 @@ absl::Status Replica::OpenDataDir() {
            identity_.cluster_id, config.data_dir);
   if (options_.restore.has_value()) {
     return ImportRestore(*options_.restore, config.data_dir, *data_dir_, identity_,
-                         StoreOptionsWith(DivideStoreMemory(config)), /*step=*/{},
+                         StoreOptionsFor(config), /*step=*/{},
                          AllowedClusterVersion(config.use_segments));
   }
   RemoveRestoreLeftovers(config.data_dir);
@@ -119,7 +125,7 @@ absl::Status Replica::OpenMachine() {
   space_limits_ = LimitsAtStart(
       {.quota_bytes = config.quota_backend_bytes, .reserve_bytes = config.disk_reserve_bytes},
       ReadDiskSpace(config.data_dir));
-  options.store = StoreOptionsWith(memory);
+  options.store = StoreOptionsFor(config);
   options.store.large_compactions = AllowsLargeCompactions(space_limits_);
   LOG_INFO(
       "the store's budget is {} MiB (--store-memory-bytes); it has a record cache of {} MiB and a "

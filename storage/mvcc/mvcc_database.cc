@@ -22,6 +22,7 @@
 #include "base/strings.h"
 #include "storage/damage.h"
 #include "storage/history/history_reader.h"
+#include "storage/mvcc/compaction_space.h"
 #include "storage/mvcc/mvcc_codec.h"
 #include "storage/mvcc/mvcc_env.h"
 #include "storage/mvcc/mvcc_notes.h"
@@ -256,6 +257,7 @@ absl::Status Database::OpenFiles(const MvccStore::Options& options) {
   segments_ = std::make_unique<HistoryFiles>(files != nullptr ? files : PosixFileSystem(), dir_);
   env_ = NewStoreEnv(segments_.get());
   rocks.db.env = env_.get();
+  LimitCompactionsToFreeSpace(rocks.db, dir_);
   if (absl::Status status = CheckNotHeadless(dir_); !status.ok()) return status;
   if (absl::Status status = CheckFamilies(rocks.db, dir_); !status.ok()) return status;
 

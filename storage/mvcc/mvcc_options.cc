@@ -14,10 +14,12 @@
 #include "base/log.h"
 #include "base/strings.h"
 #include "storage/file_shrinking.h"
+#include "storage/mvcc/compaction_space.h"
 #include "storage/mvcc/count_blocks.h"
 #include "storage/mvcc/key_index.h"
 #include "storage/mvcc/mvcc_codec.h"
 #include "storage/mvcc/mvcc_notes.h"
+#include "storage/mvcc/mvcc_rewrite.h"
 
 namespace holdfast::storage::mvcc {
 namespace {
@@ -212,6 +214,8 @@ RocksOptions MakeRocksOptions(const MvccStore::Options& options,
   family.write_buffer_size = options.write_buffer_bytes;
   family.arena_block_size = std::min(kArenaBlockBytesMax, options.write_buffer_bytes / 8);
   family.level_compaction_dynamic_level_bytes = true;
+  SizeFilesForDisk(options.disk_bytes, &family);
+  family.sst_partitioner_factory = NewRewritePartitioner();
   // What is flushed is written once more soon, by a compaction: compressing it twice would be a
   // tenth of what applying a write costs.
   family.compression = kTableCompression;

@@ -2,8 +2,12 @@
 
 #include <algorithm>
 
+#include <absl/cleanup/cleanup.h>
 #include <absl/time/clock.h>
 #include <absl/time/time.h>
+#include <rocksdb/sst_partitioner.h>
+
+#include "storage/mvcc/compaction_space.h"
 
 namespace holdfast::storage::mvcc {
 namespace {
@@ -15,7 +19,39 @@ constexpr int kMaxAttempts = 100;
 // "/dir/000012.sst" and "/000012.sst" are the same file.
 std::string NameOf(const std::string& path) { return path.substr(path.rfind('/') + 1); }
 
+// The sorted first keys of the last level's files, while this thread rewrites the levels above.
+// CompactFiles runs on its caller's thread, so RocksDB's own compactions are not affected.
+thread_local std::vector<std::string> rewrite_boundaries;
+
+class BoundaryPartitioner : public rocksdb::SstPartitioner {
+ public:
+  const char* Name() const override { return "holdfast.BoundaryPartitioner"; }
+  rocksdb::PartitionerResult ShouldPartition(const rocksdb::PartitionerRequest& request) override {
+    const auto next = std::upper_bound(rewrite_boundaries.begin(), rewrite_boundaries.end(),
+                                       request.prev_user_key->ToStringView());
+    const bool crosses =
+        next != rewrite_boundaries.end() && *next <= request.current_user_key->ToStringView();
+    return crosses ? rocksdb::kRequired : rocksdb::kNotRequired;
+  }
+  bool CanDoTrivialMove(const rocksdb::Slice& /*first*/, const rocksdb::Slice& /*last*/) override {
+    return true;
+  }
+};
+
+class BoundaryPartitionerFactory : public rocksdb::SstPartitionerFactory {
+ public:
+  const char* Name() const override { return "holdfast.BoundaryPartitionerFactory"; }
+  std::unique_ptr<rocksdb::SstPartitioner> CreatePartitioner(
+      const rocksdb::SstPartitioner::Context& /*context*/) const override {
+    return rewrite_boundaries.empty() ? nullptr : std::make_unique<BoundaryPartitioner>();
+  }
+};
+
 }  // namespace
+
+std::shared_ptr<rocksdb::SstPartitionerFactory> NewRewritePartitioner() {
+  return std::make_shared<BoundaryPartitionerFactory>();
+}
 
 FileRewriter::FileRewriter(rocksdb::DB* db, rocksdb::ColumnFamilyHandle* family,
                            const std::atomic<bool>* stop)
@@ -26,14 +62,22 @@ FileRewriter::FileRewriter(rocksdb::DB* db, rocksdb::ColumnFamilyHandle* family,
 }
 
 rocksdb::Status FileRewriter::Run(const rocksdb::Slice* last_key, bool last_level_too) {
+  rocksdb::ColumnFamilyMetaData family;
+  db_->GetColumnFamilyMetaData(family_, &family);
+  for (const rocksdb::SstFileMetaData& file : family.levels.back().files)
+    rewrite_boundaries.push_back(file.smallestkey);
+  const absl::Cleanup forget = [] { rewrite_boundaries.clear(); };
+  const int split_level = rewrite_boundaries.size() > 1 ? last_level_ - 1 : last_level_;
   // The files on level 0 overlap, so they must move together.
   const std::vector<std::string> newest = FilesOf(0, nullptr);
   if (!newest.empty() && !*stop_) {
-    if (rocksdb::Status status = Rewrite(newest, 0, NextLevelWithFiles()); !status.ok()) {
+    if (rocksdb::Status status = Rewrite(newest, 0, std::min(NextLevelWithFiles(), split_level));
+        !status.ok()) {
       return status;
     }
   }
   for (int level = 1; level < last_level_; ++level) {
+    if (level + 1 == last_level_) rewrite_boundaries.clear();
     rocksdb::Status status = RewriteEach(FilesOf(level, last_key), level, level + 1);
     if (!status.ok()) return status;
   }
@@ -73,10 +117,12 @@ rocksdb::Status FileRewriter::RewriteEach(const std::vector<std::string>& files,
 rocksdb::Status FileRewriter::Rewrite(std::vector<std::string> files, int level, int to_level) {
   for (int attempt = 0; attempt < kMaxAttempts && !files.empty() && !*stop_; ++attempt) {
     if (attempt > 0) absl::SleepFor(kRewriteRetryPause);
+    LimitCompactionsToFreeSpace(db_->GetDBOptions(), db_->GetName());
     std::vector<std::string> made;
     rocksdb::Status status =
         db_->CompactFiles(options_, family_, files, to_level, /*output_path_id=*/-1, &made);
     for (const std::string& file : made) written_.insert(NameOf(file));
+    if (status.IsCompactionTooLarge()) break;
     // A file is in another compaction, or such a compaction has already removed it.
     const bool taken = status.IsAborted() || status.IsInvalidArgument();
     if (!taken) return status;

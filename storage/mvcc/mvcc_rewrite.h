@@ -8,6 +8,7 @@
 #pragma once
 
 #include <atomic>
+#include <memory>
 #include <set>
 #include <string>
 #include <vector>
@@ -15,6 +16,10 @@
 #include <rocksdb/db.h>
 
 namespace holdfast::storage::mvcc {
+
+// For the column family's options. While a FileRewriter moves data down, this splits it at the
+// boundaries of the last level's files, so that no step has to rewrite many of those at once.
+std::shared_ptr<rocksdb::SstPartitionerFactory> NewRewritePartitioner();
 
 // Rewrites one file after another on the calling thread, so RocksDB can still run the compactions
 // that writes need. If one of those has taken a file, the rewriter leaves the file to it and waits
@@ -28,7 +33,7 @@ class FileRewriter {
   // Rewrites the files that begin at or before `last_key`, or all files if it is null. It moves
   // their data to the last level, where RocksDB drops deleted records. With `last_level_too`, it
   // then also rewrites the files on that level that it did not write itself. Level 0 is always
-  // rewritten whole, because its files overlap.
+  // rewritten whole, because its files overlap. Files for which the disk has no room are skipped.
   rocksdb::Status Run(const rocksdb::Slice* last_key, bool last_level_too);
 
  private:

@@ -7,6 +7,7 @@
 
 #include "base/log.h"
 #include "base/strings.h"
+#include "storage/mvcc/compaction_space.h"
 #include "storage/mvcc/key_index.h"
 #include "storage/mvcc/mvcc_database.h"
 #include "storage/mvcc/mvcc_events.h"
@@ -90,6 +91,13 @@ class RocksMvccStore : public MvccStore {
     return status.ok() ? status : database_->Fail(status);
   }
 
+  uint64_t FitCompactions() override {
+    rocksdb::DB* const db = database_->db();
+    if (!mvcc::LimitCompactionsToFreeSpace(db->GetDBOptions(), db->GetName())) return 0;
+    return std::max(mvcc::NextCompactionBytes(db, database_->current()),
+                    mvcc::NextCompactionBytes(db, database_->meta()));
+  }
+
   int64_t last_dropping_revision() const override { return database_->last_dropping_revision(); }
 
   uint64_t disk_bytes() const override {
@@ -149,9 +157,9 @@ class RocksMvccStore : public MvccStore {
 }  // namespace
 
 absl::StatusOr<std::unique_ptr<MvccStore>> MvccStore::Open(const Options& options) {
+  const Options fitted = mvcc::WithBuffersForDisk(options);
   AppliedState applied;
-  absl::StatusOr<std::unique_ptr<mvcc::Database>> database =
-      mvcc::Database::Open(options, &applied);
+  absl::StatusOr<std::unique_ptr<mvcc::Database>> database = mvcc::Database::Open(fitted, &applied);
   if (!database.ok()) return database.status();
   if (const absl::Status indexed = mvcc::OpenKeyIndex(**database, applied.revision);
       !indexed.ok()) {
@@ -162,7 +170,7 @@ absl::StatusOr<std::unique_ptr<MvccStore>> MvccStore::Open(const Options& option
     LOG_WARN("{}. Deleted records count toward the quota until the next start",
              base::Message(live.status()));
   }
-  return std::make_unique<RocksMvccStore>(*std::move(database), applied, options.layer_bytes,
+  return std::make_unique<RocksMvccStore>(*std::move(database), applied, fitted.layer_bytes,
                                           live.ok() ? std::optional(*live) : std::nullopt);
 }
 

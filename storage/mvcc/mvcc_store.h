@@ -172,6 +172,8 @@ class MvccStore {
     size_t layer_bytes = size_t{16} << 20;  // of commits, before they are folded
     // Overwrites cost less CPU time, but a compaction may take about 1 GiB of the disk.
     bool large_compactions = false;
+    // The size of the disk. A small one gets smaller buffers, files and compactions.
+    uint64_t disk_bytes = UINT64_MAX;
     int open_files_max = 512;  // of the store's, kept open; others are opened when they are read
     // Null: RocksDB's skip list. A test's own can stop in the middle of a fold.
     std::shared_ptr<rocksdb::MemTableRepFactory> memtables = nullptr;
@@ -364,9 +366,13 @@ class MvccStore {
   virtual absl::StatusOr<AppliedState> Checkpoint(const std::string& dir) = 0;
 
   // Flushes, and gives back what deleted keys and compacted history still take. Reads and writes go
-  // on meanwhile. Rewrites whole files, so it needs as much free space as the data takes for the
-  // time; `stop`, once set, ends it early, with OK. A failure to write is final, as Flush's.
+  // on meanwhile. Rewrites a few files at a time, and skips those for which the disk has no
+  // room; `stop`, once set, ends it early, with OK. A failure to write is final, as Flush's.
   virtual absl::Status Defragment(std::atomic<bool>* stop) = 0;
+
+  // Postpones the compactions of files that do not fit into the disk's present free space. Call it
+  // regularly. Returns the space that the next one may need, or 0 if the disk has ample room.
+  virtual uint64_t FitCompactions() { return 0; }
 
   // The newest revision that dropped deleted values; 0: none did. A read
   // that needs one is OutOfRange, kCompactedText. Compacting to this revision makes that regular.
