@@ -8,9 +8,11 @@
 
 namespace holdfast::raft {
 
-PlacementDriver::PlacementDriver(const PlacementOptions& options, uint64_t boot, RaftCore* core)
+PlacementDriver::PlacementDriver(const PlacementOptions& options, uint64_t boot, RaftCore* core,
+                                 DiskPressure* disks)
     : options_(options),
       core_(*core),
+      disks_(disks),
       distances_(core->id(), options.report_every, boot),
       placement_(options) {}
 
@@ -43,9 +45,12 @@ std::vector<Message> PlacementDriver::OnPeerConnected(NodeId peer, int64_t now_n
 
 std::vector<Message> PlacementDriver::OnReport(const Message& message, int64_t arrived_ns,
                                                int64_t now_ns) {
-  if (message.payloads.size() != 1 || !core_.membership().Contains(message.from)) return {};
+  if (message.payloads.size() != 1) return {};
   const std::optional<Report> report = Report::Decode(message.payloads.front());
   if (!report.has_value()) return {};
+  // A member that has just joined may not know its leader as a member yet.
+  if (disks_ != nullptr) disks_->OnReport(message.from, *report);
+  if (!core_.membership().Contains(message.from)) return {};
   const absl::Duration arrived = absl::Nanoseconds(arrived_ns);
   const bool was_unreachable = distances_.ReportOf(message.from, arrived) == nullptr;
   distances_.OnReport(message.from, *report, arrived);
@@ -86,6 +91,7 @@ Message PlacementDriver::ReportFor(NodeId peer, absl::Duration now) {
   report.move_number = placement_.last_move().number;
   report.move_age = now - placement_.last_move().at;
   report.move_pause = placement_.last_move().pause;
+  if (disks_ != nullptr) disks_->FillReport(peer, &report);
   Message message;
   message.type = MessageType::kReport;
   message.from = core_.id();
@@ -121,7 +127,7 @@ void PlacementDriver::MaybeMove(absl::Duration now) {
   if (EveryoneReports(now) && core_.membership_settled() && !core_.transferring_to()) {
     for (const auto& [peer, progress] : core_.progress()) {
       const Report* const report = distances_.ReportOf(peer, now);
-      if (report != nullptr && core_.membership().IsVoter(peer) &&
+      if (report != nullptr && !report->disk_is_low && core_.membership().IsVoter(peer) &&
           progress.state == ProgressState::kReplicate && report->applied >= commits_.front()) {
         others.push_back({peer, report->cost, report->priority});
       }

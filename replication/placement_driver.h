@@ -15,6 +15,7 @@
 #include <vector>
 
 #include "absl/time/time.h"
+#include "replication/disk_pressure.h"
 #include "replication/distances.h"
 #include "replication/placement.h"
 #include "replication/raft_core.h"
@@ -24,7 +25,9 @@ namespace holdfast::raft {
 class PlacementDriver {
  public:
   // `core` must outlive the driver. `boot` must be random for each start of the process.
-  PlacementDriver(const PlacementOptions& options, uint64_t boot, RaftCore* core);
+  // The reports also serve `disks`, unless it is null.
+  PlacementDriver(const PlacementOptions& options, uint64_t boot, RaftCore* core,
+                  DiskPressure* disks = nullptr);
 
   // These three return the reports that the caller must send. Call OnTick on every Raft tick,
   // OnPeerConnected when a connection to a peer has opened, and OnReport for each message of type
@@ -54,6 +57,7 @@ class PlacementDriver {
 
   const PlacementOptions options_;
   RaftCore& core_;
+  DiskPressure* const disks_;
   Distances distances_;
   Placement placement_;
   absl::Duration next_report_;

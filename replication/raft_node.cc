@@ -21,6 +21,7 @@
 #include "base/log.h"
 #include "base/strings.h"
 #include "base/timer.h"
+#include "replication/disk_pressure.h"
 #include "replication/freshness_record.h"
 #include "replication/log_retention.h"
 #include "replication/member_queue.h"
@@ -78,6 +79,12 @@ class RaftNodeImpl final : public SteppedNode {
   void Run() override;
   void SetGathering(bool on) override {
     Post([this, on] { core_.SetGathering(on); });
+  }
+  void SetDiskState(const DiskState& disk) override {
+    Post([this, disk] { disks_.SetDiskState(disk); });
+  }
+  void TrimLog() override {
+    Post([this] { trim_wanted_ = true; });
   }
 
   void Propose(std::string payload, absl::AnyInvocable<void(absl::Status) &&> refused) override;
@@ -152,7 +159,9 @@ class RaftNodeImpl final : public SteppedNode {
   int64_t DeadlineAfter(absl::Duration timeout) const {
     return options_.clock->Sample().boot_ns + absl::ToInt64Nanoseconds(timeout);
   }
+  NodeId usable_leader() const { return disks_.is_paused() ? NodeId() : core_.leader(); }
   bool leaderless_too_long() const {
+    if (disks_.is_paused()) return true;
     return leaderless_since_ns_ && now_.boot_ns - *leaderless_since_ns_ > grace_ns_;
   }
   // Any thread. Nothing leaves this member after it, whatever on_fatal does.
@@ -178,6 +187,7 @@ class RaftNodeImpl final : public SteppedNode {
 
   // Whoever has the turn: the raft thread, or who borrowed its place from the inbox.
   RaftCore core_;
+  DiskPressure disks_{&core_};
   FreshnessTracker tracker_;
   ProposalQueue proposals_;
   ReadQueue reads_;
@@ -213,6 +223,7 @@ class RaftNodeImpl final : public SteppedNode {
   Index flushed_;
   uint64_t log_bytes_at_flush_ = 0;
   bool flushing_ = false;
+  bool trim_wanted_ = false;
   LogRetention log_hold_;
   LogTail log_tail_{std::max(options_.snapshot_log_bytes / 4, kLogTailBytesMin)};
   // Being made or sent: the log keeps what follows them. At most one a peer and term.
@@ -282,7 +293,7 @@ RaftNodeImpl::RaftNodeImpl(NodeOptions options, Membership bootstrap,
       tracker_.Restore(*kept, core_.applied());
     }
   }
-  if (options_.placement) placement_.emplace(*options_.placement, options_.boot, &core_);
+  if (options_.placement) placement_.emplace(*options_.placement, options_.boot, &core_, &disks_);
   TellTransport();
   // Nobody else could lead: no reason to wait for a timeout.
   if (core_.membership().voters == std::set<NodeId>{options_.core.id}) core_.Campaign();
@@ -394,6 +405,7 @@ void RaftNodeImpl::Receive(std::vector<Message> messages) {
   (void)TryHere(
       [this, arrived_ns, messages = std::move(messages)]() mutable {
         for (Message& m : messages) {
+          if (m.type == MessageType::kAppend && !disks_.Admit(&m)) continue;
           if (m.type != MessageType::kReport) {
             core_.Step(std::move(m));
           } else if (placement_) {
@@ -546,6 +558,7 @@ void RaftNodeImpl::RunTicks() {
   ticked_ = now_.boot_ns >= next_tick_ns_;
   for (int i = 0; i < kMaxTicksATurn && now_.boot_ns >= next_tick_ns_; ++i) {
     core_.Tick();
+    disks_.Tick();
     proposals_.ReleaseRefused();
     next_tick_ns_ += tick_ns_;
   }
@@ -556,7 +569,7 @@ void RaftNodeImpl::RunTicks() {
 
 void RaftNodeImpl::OfferProposals() {
   proposals_.RecoverLost(core_);
-  if (core_.leader() && !core_.transferring_to()) {
+  if (usable_leader() && !core_.transferring_to()) {
     proposals_.OfferTo(core_, now_.boot_ns);
   } else if (leaderless_too_long()) {
     proposals_.RefuseWaiting(absl::UnavailableError("no leader"));
@@ -565,7 +578,7 @@ void RaftNodeImpl::OfferProposals() {
 }
 
 void RaftNodeImpl::OfferReads() {
-  if (core_.leader()) {
+  if (usable_leader()) {
     if (const auto id = reads_.Ask(now_.boot_ns)) core_.StartRead(*id);
   } else if (leaderless_too_long()) {
     reads_.Refuse(absl::UnavailableError("no leader"));
@@ -578,7 +591,7 @@ void RaftNodeImpl::OfferFresh() {
   for (FreshWaiter& waiter : std::exchange(fresh_waiters_, {})) {
     const auto& claim = tracker_.claim();
     const bool fresh = claim && claim->AgeAt(now_) <= waiter.max_age;
-    if (fresh || !core_.leader() || now_.boot_ns >= waiter.deadline_ns) {
+    if (fresh || !usable_leader() || now_.boot_ns >= waiter.deadline_ns) {
       if (fresh) {
         // The caller asks claim() next, before this turn's Publish.
         absl::MutexLock lock(&published_mutex_);
@@ -725,6 +738,7 @@ void RaftNodeImpl::Fetch(const FetchRequest& request) {
 }
 
 void RaftNodeImpl::SendSnapshotTo(NodeId peer) {
+  if (!disks_.TakeSnapshotOffer(peer)) return core_.OnSnapshotSent(peer, Index(0), false);
   snapshots_out_[{peer, core_.term()}] = core_.applied();
   // The term that asks: a snapshot sent under a later one would speak for another leader.
   const bool queued = maintenance_.Run([this, peer, term = core_.term()] {
@@ -765,6 +779,7 @@ void RaftNodeImpl::SendSnapshotTo(NodeId peer) {
 }
 
 void RaftNodeImpl::MaybeFlush() {
+  if (trim_wanted_ && !flushing_ && core_.applied() <= flushed_) return CompactLog(flushed_);
   // A flush may have covered more than we have heard of being applied.
   if (flushing_ || core_.applied() <= flushed_) return;
   const uint64_t behind = core_.applied().value - flushed_.value;
@@ -772,7 +787,7 @@ void RaftNodeImpl::MaybeFlush() {
   log_bytes_at_flush_ = std::min(log_bytes_at_flush_, log_bytes);  // the log was cut since
   const bool by_count = behind >= options_.snapshot_count;
   const bool by_bytes = log_bytes >= log_bytes_at_flush_ + options_.snapshot_log_bytes;
-  if (!by_count && !by_bytes) return;
+  if (!by_count && !by_bytes && !trim_wanted_) return;
   flushing_ = true;
   const bool queued = maintenance_.Run([this] {
     auto flushed = machine_->Flush();
@@ -789,9 +804,14 @@ void RaftNodeImpl::CompactLog(Index flushed) {
   const Index unneeded = std::min(flushed_, core_.applied());
   Index to = unneeded - std::min(unneeded.value, options_.catch_up_entries);
   to = std::clamp(log_tail_.begins_after(), to, unneeded);
+  std::map<NodeId, Progress> members = core_.progress();
+  if (std::exchange(trim_wanted_, false)) {
+    std::erase_if(members, [this](const auto& member) { return disks_.IsPaused(member.first); });
+    // The sizes of the entries from before a restart are not known.
+    if (log_tail_.begins_after() == Index()) to = unneeded;
+  }
   for (const auto& [sending, index] : snapshots_out_) to = std::min(to, index);
-  to = log_hold_.TruncationLimit(to, core_.log().mark_index(), log_bytes_at_flush_,
-                                 core_.progress());
+  to = log_hold_.TruncationLimit(to, core_.log().mark_index(), log_bytes_at_flush_, members);
   if (to > core_.log().mark_index()) log_worker_.Compact(core_.CompactTo(to));
 }
 
@@ -823,7 +843,7 @@ void RaftNodeImpl::MaybeWriteRecord() {
 }
 
 void RaftNodeImpl::Publish() {
-  if (core_.leader()) {
+  if (usable_leader()) {
     leaderless_since_ns_.reset();
   } else if (!leaderless_since_ns_) {
     leaderless_since_ns_ = now_.boot_ns;
@@ -833,7 +853,9 @@ void RaftNodeImpl::Publish() {
   absl::MutexLock lock(&published_mutex_);
   published_.role = core_.role();
   published_.id = options_.core.id;
-  published_.leader = core_.leader();
+  published_.leader = usable_leader();
+  published_.is_dispensable = disks_.is_dispensable();
+  published_.is_paused = disks_.is_paused();
   published_.term = core_.term();
   published_.commit = core_.commit();
   published_.applied = core_.applied();

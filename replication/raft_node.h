@@ -119,6 +119,15 @@ struct NodeOptions {
   std::function<void(const absl::Status&)> on_fatal;
 };
 
+// What the node needs to know about its disk (disk_pressure.h).
+struct DiskState {
+  bool is_low = false;  // No other member may count on this one in order to pause.
+  bool wants_pause = false;
+  uint64_t entry_bytes = UINT64_MAX;  // How much a follower may take until the next report of this.
+
+  friend bool operator==(const DiskState&, const DiskState&) = default;
+};
+
 // A copy of what the node knows of itself; consistent, at most one turn old.
 struct NodeStatus {
   Role role = Role::kFollower;
@@ -134,6 +143,9 @@ struct NodeStatus {
   std::shared_ptr<const Membership> membership;  // never null
   bool membership_settled = false;               // committed, and not joint
   PlacementStatus placement;
+  // See disk_pressure.h. A paused member reports no leader, so that clients turn to the others.
+  bool is_dispensable = false;
+  bool is_paused = false;
   // Totals since the start of the process.
   uint64_t follower_commits = 0;    // Entries that were committed by Freshness T2.
   uint64_t proposals_lost = 0;      // Queued again, because they were lost with a leader.
@@ -168,6 +180,10 @@ class RaftNode {
   virtual void Run() {}
   // Any thread. For while processor time is what writes wait for: contract C10.
   virtual void SetGathering(bool /*on*/) {}
+  // Any thread. Call it regularly while `entry_bytes` is limited.
+  virtual void SetDiskState(const DiskState& /*disk*/) {}
+  // Any thread. Truncates the log soon, and keeps none of it for paused members.
+  virtual void TrimLog() {}
 
   // Any thread, never blocks. The payload goes into one log entry. `refused` is called (on the raft
   // thread, or at once) only if it was certainly NOT proposed: Unavailable (no leader, stopping) or

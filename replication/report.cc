@@ -28,6 +28,8 @@ std::string Report::Encode() const {
         move_number, ToWire(move_age), ToWire(move_pause)}) {
     base::AppendBigEndian64(bytes, field);
   }
+  for (const bool flag : {disk_is_low, is_paused, knows_no_quorum, recipient_is_dispensable})
+    bytes.push_back(flag ? 1 : 0);
   return bytes;
 }
 
@@ -38,6 +40,8 @@ std::optional<Report> Report::Decode(std::string_view bytes) {
     bytes.remove_prefix(sizeof(field));
     return field;
   };
+  size_t flags = 0;
+  const auto next_flag = [&] { return flags < bytes.size() && bytes[flags++] != 0; };
   return Report{.number = next(),
                 .echo = next(),
                 .echo_held = FromWire(next()),
@@ -47,7 +51,11 @@ std::optional<Report> Report::Decode(std::string_view bytes) {
                 .applied = Index(next()),
                 .move_number = next(),
                 .move_age = FromWire(next()),
-                .move_pause = FromWire(next())};
+                .move_pause = FromWire(next()),
+                .disk_is_low = next_flag(),
+                .is_paused = next_flag(),
+                .knows_no_quorum = next_flag(),
+                .recipient_is_dispensable = next_flag()};
 }
 
 }  // namespace holdfast::raft

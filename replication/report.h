@@ -34,6 +34,12 @@ struct Report {
   absl::Duration move_age;
   absl::Duration move_pause;
 
+  // See disk_pressure.h. Releases up to 0.14.0 do not send these, which reads as false.
+  bool disk_is_low = false;
+  bool is_paused = false;
+  bool knows_no_quorum = false;  // The sender does not lead, so the next field means nothing.
+  bool recipient_is_dispensable = false;
+
   // Durations are rounded down to microseconds.
   std::string Encode() const;
   // Returns nullopt if `bytes` is too short. Extra bytes are ignored, so that a later release can

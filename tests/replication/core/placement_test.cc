@@ -278,7 +278,10 @@ TEST(Report, IsDecodedWholeOrNotAtAll) {
   EXPECT_EQ(decoded.Encode(), bytes);
   EXPECT_EQ(decoded.cost, absl::InfiniteDuration());
   EXPECT_EQ(decoded.move_pause, absl::Minutes(9));
-  EXPECT_FALSE(Report::Decode(bytes.substr(1)).has_value());
+  constexpr size_t kBytesOfEarlierReleases = 80;
+  EXPECT_EQ(Report::Decode(bytes.substr(0, kBytesOfEarlierReleases)).value_or(Report()).Encode(),
+            bytes);
+  EXPECT_FALSE(Report::Decode(bytes.substr(0, kBytesOfEarlierReleases - 1)).has_value());
 }
 
 }  // namespace
