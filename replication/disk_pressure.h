@@ -59,7 +59,9 @@ class DiskPressure {
 
   RaftCore& core_;
   DiskState disk_;
-  bool is_dispensable_ = false;
+  // Until a leader says otherwise, a member that starts on a full disk raises no alarm.
+  bool is_dispensable_ =
+      !core_.membership().IsVoter(core_.id()) || core_.membership().voters.size() > 2;
   std::map<NodeId, Peer> peers_;
   uint64_t ticks_ = 0;
   uint64_t next_transfer_tick_ = 0;

@@ -62,6 +62,7 @@ add_library(holdfast_server STATIC
   maintenance/downgrade.cc maintenance/history_limits.cc maintenance/maintenance.cc
   maintenance/maintenance_service.cc maintenance/snapshot_export.cc maintenance/snapshot_stream.cc
   maintenance/reclaim_schedule.cc maintenance/space_guard.cc maintenance/state_hash.cc
+  maintenance/space_alarm.cc maintenance/space_plan.cc
   concurrency/caller_terms.cc concurrency/candidacy.cc concurrency/coordination.cc
   concurrency/election_service.cc concurrency/inner_client.cc
   concurrency/lock_service.cc concurrency/observation.cc concurrency/queue_wait.cc

@@ -148,9 +148,10 @@ absl::Status Replica::OpenMachine() {
 
 absl::Status Replica::OpenLog() {
   const Config& config = options_.config;
+  log_segment_bytes_ = LogSegmentBytesFor(config);
   const auto open = [this] {
     absl::StatusOr<std::unique_ptr<storage::LogStore>> log = storage::SegmentedLog::Open(
-        {.dir = data_dir_->log_dir(), .segment_bytes = LogSegmentBytesFor(options_.config)});
+        {.dir = data_dir_->log_dir(), .segment_bytes = log_segment_bytes_});
     if (!log.ok()) return storage::Annotate(log.status(), "cannot open the Raft log");
     log_ = *std::move(log);
     return absl::OkStatus();
@@ -255,6 +256,7 @@ absl::Status Replica::OpenNode() {
       std::min(options.core.max_unapplied_bytes, DivideWorkMemory(config).log_entries);
   options.snapshot_count = config.snapshot_count;
   options.snapshot_log_bytes = LogBytesFor(config);
+  options.catch_up_bytes = std::min(options.catch_up_bytes, DiskBytesOf(config) / 8);
   freshness_file_ = std::make_unique<raft::FreshnessFile>(data_dir_->freshness_record_path());
   options.freshness_record = freshness_file_.get();
   options.on_fatal = options_.on_fatal;
@@ -272,6 +274,12 @@ absl::Status Replica::OpenNode() {
   admission_ = std::make_unique<Admission>(options_.runtime, node_.get(), alarm_watch_.get(),
                                            pipeline_.get());
   return absl::OkStatus();
+}
+
+uint64_t Replica::OldLogBytes() const {
+  constexpr uint64_t kTailSegments = 3;
+  const uint64_t bytes = log_->disk_bytes();
+  return bytes - std::min(bytes, (storage::kSpareSegmentsMax + kTailSegments) * log_segment_bytes_);
 }
 
 protocol::StoreId Replica::store() const {

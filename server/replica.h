@@ -97,6 +97,9 @@ class Replica {
   RequestPipeline* pipeline() const { return pipeline_.get(); }
   Admission* admission() const { return admission_.get(); }
 
+  // Returns about how much a truncation of the Raft log would free. Thread-safe.
+  uint64_t OldLogBytes() const;
+
   // If this member is the leader, tries for up to `timeout` to transfer leadership, so that a
   // planned stop does not cause an election. Clients are still served in that time: their requests
   // wait for the new leader and are forwarded to it.
@@ -132,6 +135,7 @@ class Replica {
   std::unique_ptr<RequestPipeline> pipeline_;
   std::unique_ptr<KvStateMachine> machine_;
   std::unique_ptr<storage::LogStore> log_;
+  uint64_t log_segment_bytes_ = 0;
   Index known_commit_;  // The commit index recovered from the log; only a hint.
   std::optional<OwnStore> own_store_;
   std::atomic<bool> waits_for_source_ = false;

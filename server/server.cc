@@ -306,7 +306,8 @@ void ServerImpl::MakeComponents(const absl::StatusOr<std::string>& root_hash) {
       .space = replica_->space_limits(),
       .compaction = config_.compaction,
       .history_bytes = config_.history_bytes,
-      .needed_from = std::bind_front(&RolloutCache::OldestNeededRevision, board)});
+      .needed_from = std::bind_front(&RolloutCache::OldestNeededRevision, board),
+      .old_log_bytes = std::bind_front(&Replica::OldLogBytes, replica_.get())});
   Add<Members>(Members::Options{.election_timeout = config_.election_timeout,
                                 .data_dir = &replica_->data_dir(),
                                 .name = config_.name,

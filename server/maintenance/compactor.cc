@@ -177,54 +177,69 @@ class Compactor::Impl {
     const storage::AppliedState applied = member_.machine->applied_state();
     const std::shared_ptr<storage::MvccStore> store = member_.machine->store();
     const uint64_t bytes = store->history_bytes(applied.compact_revision);
-    const bool is_default = options_.policy.mode == Mode::kDefault;
-    const auto disk = is_default ? ReadDiskSpace(options_.data_dir) : std::nullopt;
-    const uint64_t store_bytes = store->current_bytes();
-    const uint64_t room =
-        keeps_more_ ? SpaceForHistory(options_.space, disk, store_bytes, bytes) : 0;
-    const uint64_t ceiling =
-        is_default ? HistoryCeiling(options_.space, disk, store_bytes, bytes) : UINT64_MAX;
-    const bool has_grown = std::exchange(last_revision_, applied.revision) != applied.revision;
-    hurries_ = has_grown && bytes > ceiling / 4;
-    const uint64_t bytes_max = std::min(options_.history_bytes, room);
+    const auto disk = ReadDiskSpace(options_.data_dir);
+    const uint64_t bytes_max =
+        keeps_more_ ? std::min(options_.history_bytes,
+                               SpaceForHistory(options_.space, disk, store->current_bytes(), bytes))
+                    : 0;
     const bool leading = member_.node->status().role == raft::Role::kLeader;
-    // The leader does not know how full this member's disk is.
-    const bool cramped = keeps_more_ && bytes > room && IsCurrent();
     const auto restrain = [&](int64_t furthest) {
-      if (keeps_more_) {
-        furthest =
-            SmallestCompaction(applied.compact_revision, furthest, leading ? bytes_max : room,
-                               [&](int64_t from) { return store->history_bytes(from); });
-      }
-      return BeforeRepairs(*store, cramped ? furthest : std::min(furthest, options_.needed_from()));
+      if (keeps_more_) furthest = CompactionTo(*store, bytes_max, furthest);
+      return BeforeRepairs(*store, std::min(furthest, options_.needed_from()));
     };
     std::optional<int64_t> target =
         schedule_.Tick(Now(), {.revision = applied.revision,
                                .compact_revision = applied.compact_revision,
-                               .proposes = (leading || cramped) && answer_ == nullptr,
+                               .proposes = leading && answer_ == nullptr,
                                .keeps_revisions = !keeps_more_,
                                .restrain = restrain});
-    bool holds_too_much = false;
-    if (bytes > ceiling) {
-      // The newest revision can still be undone. It may be a deletion by mistake.
-      const int64_t wanted =
-          SmallestCompaction(applied.compact_revision, applied.revision - 1, ceiling - ceiling / 4,
-                             [&](int64_t from) { return store->history_bytes(from); });
-      const int64_t allowed = BeforeRepairs(*store, wanted);
-      // A rollback holds the values that it restores, and writes them into the history once more.
-      // History beyond that comes from other writes, which must stop before they fill the disk.
-      holds_too_much = allowed < wanted && std::cmp_greater(bytes / 2, options_.space.quota_bytes);
-      if (allowed > target.value_or(applied.compact_revision) && answer_ == nullptr &&
-          Now() >= urgent_retry_at_ && IsCurrent()) {
-        WarnOfShortHistory(bytes);
-        target = allowed;
-      }
-    }
-    figures_->counted_max =
-        is_default && !holds_too_much ? HistoryFloor(options_.space) : UINT64_MAX;
+    if (!target.has_value()) target = MakeRoom(*store, disk.value_or(DiskSpace()).total_bytes);
     figures_->bytes = bytes;
     figures_->bytes_max = bytes_max;
     figures_->horizon = keeps_more_ ? schedule_.horizon() : 0;
+    return target;
+  }
+
+  static int64_t CompactionTo(const storage::MvccStore& store, uint64_t bytes, int64_t furthest) {
+    return SmallestCompaction(store.applied().compact_revision, furthest, bytes,
+                              [&store](int64_t from) { return store.history_bytes(from); });
+  }
+
+  // Carries out PlanSpace, and returns the compaction that it asks for, if any.
+  std::optional<int64_t> MakeRoom(storage::MvccStore& store, uint64_t disk_bytes) {
+    const storage::AppliedState applied = store.applied();
+    SpaceUse use = options_.measure();
+    const bool is_tight = use.room < 4 * use.margin;
+    hurries_ = std::exchange(last_revision_, applied.revision) != applied.revision && is_tight;
+    if (!is_tight) return std::nullopt;
+    const auto bytes_from = [&](int64_t revision) {
+      return static_cast<int64_t>(
+          store.history_bytes(std::max(revision, applied.compact_revision)));
+    };
+    const int64_t bytes = bytes_from(0);
+    // The newest revision can always be undone. It may be a deletion by mistake.
+    const int64_t recent_end = BeforeRepairs(store, applied.revision - 1);
+    const int64_t old_end =
+        std::min({recent_end, schedule_.RevisionBefore(Now()), options_.needed_from()});
+    if (options_.policy.mode == Mode::kDefault) {
+      use.old_history = bytes - bytes_from(old_end);
+      use.recent_history =
+          bytes - use.old_history -
+          std::max(bytes_from(recent_end), static_cast<int64_t>(HistoryFloor(disk_bytes)));
+    }
+    const SpacePlan plan = PlanSpace(use);
+    options_.free_local_space(plan);
+    const int64_t freed = plan.old_history + plan.recent_history;
+    if (freed == 0 || answer_ != nullptr || Now() < urgent_retry_at_ || !IsCurrent())
+      return std::nullopt;
+    if (freed < use.margin / 16) return std::nullopt;  // A compaction costs every member a flush.
+    const int64_t target =
+        CompactionTo(store, bytes - freed, plan.recent_history > 0 ? recent_end : old_end);
+    if (target <= applied.compact_revision) return std::nullopt;
+    if (plan.recent_history > 0) {
+      ++figures_->early_compactions;
+      WarnOfShortHistory(bytes);
+    }
     return target;
   }
 
@@ -262,7 +277,7 @@ class Compactor::Impl {
   CompactionSchedule schedule_;
   int64_t target_ = 0;
   int64_t last_revision_ = 0;
-  bool hurries_ = false;  // The history is growing toward its ceiling.
+  bool hurries_ = false;  // Writes are filling the disk.
   absl::Duration urgent_retry_at_ = -absl::InfiniteDuration();
   int64_t flushed_ = 0;  // the compact revision that the last flush of ours had
   std::shared_ptr<Answer> answer_;

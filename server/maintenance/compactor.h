@@ -5,10 +5,10 @@
 //   revision  etcd's: every five minutes everything but the newest so many revisions goes.
 //   default   (no flag) of what is older than kDefaultPeriod, as much goes as the history takes
 //             more than --history-bytes. If that is 0, all of it goes but the newest
-//             kDefaultRevisions. When space is short, newer history goes too (history_limits.h).
+//             kDefaultRevisions. When the disk is short, more of it goes (space_plan.h).
 //   off
 // None passes what an unfinished rollback still has to read.
-// The leader proposes, and a follower that has less room for history than there is of it. All
+// The leader proposes, and a follower that the quorum needs and whose disk is short. All
 // sample, so that a new leader knows what the old one did. Compaction is one entry in the log, and
 // nobody waits for it. Every member flushes behind one, and frees the space.
 #pragma once
@@ -59,6 +59,8 @@ class CompactionSchedule {
   // Not done: it is tried again with the next sample.
   void OnDone(absl::Duration now, bool done);
 
+  // The newest revision that was old enough at `now`; 0: none is known.
+  int64_t RevisionBefore(absl::Duration now) const;
   absl::Duration sample_interval() const { return sample_interval_; }
   // Of the default: up to here it would have compacted by now, were it not restrained. It lags by
   // one to two intervals, and so is never ahead of such a compaction. 0: not known.
@@ -71,8 +73,7 @@ class CompactionSchedule {
   };
 
   void TakeSample(absl::Duration now, int64_t revision);
-  // The newest revision that was old enough at `now`; 0: none is known.
-  int64_t RevisionBefore(absl::Duration now) const;
+
   int64_t Target(absl::Duration now, int64_t revision) const;
 
   const CompactionPolicy policy_;
@@ -90,10 +91,9 @@ class CompactionSchedule {
 
 // What a compactor has found at its last look. Threads: all.
 struct HistoryFigures {
-  std::atomic<uint64_t> bytes = 0;      // about
-  std::atomic<uint64_t> bytes_max = 0;  // below which nothing is compacted
-  // So much of the history counts against the quota. The rest gives way when space is short.
-  std::atomic<uint64_t> counted_max = UINT64_MAX;
+  std::atomic<uint64_t> bytes = 0;              // about
+  std::atomic<uint64_t> bytes_max = 0;          // below which nothing is compacted
+  std::atomic<uint64_t> early_compactions = 0;  // of recent history, which this member proposed
   // CompactionSchedule::horizon if history is kept beyond it for its size, else 0.
   std::atomic<int64_t> horizon = 0;
 };
@@ -108,6 +108,9 @@ class Compactor {
     SpaceLimits space;
     // The oldest revision that a rollout may still need. It does not block.
     std::function<int64_t()> needed_from = [] { return INT64_MAX; };
+    // For space_plan.h: measures all but the history, and begins to free the log and dead records.
+    std::function<SpaceUse()> measure = [] { return SpaceUse(); };
+    std::function<void(const SpacePlan&)> free_local_space = [](const SpacePlan&) {};
   };
   Compactor(const MemberContext& member, const Options& options, HistoryFigures* figures);
   ~Compactor();

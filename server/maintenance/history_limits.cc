@@ -5,45 +5,19 @@
 
 namespace holdfast::server {
 
-namespace {
-
-// Returns the space left for writes, or nullopt if there is no limit. The history counts as free
-// space, because its own growth would otherwise lower its limit.
-std::optional<uint64_t> SpaceWithoutHistory(const SpaceLimits& limits,
-                                            const std::optional<DiskSpace>& disk,
-                                            uint64_t store_bytes, uint64_t history_bytes) {
-  int64_t left = RoomLeft(limits, disk, store_bytes);
-  // A disk can fill up even if no reserve is configured.
-  if (disk.has_value()) left = std::min(left, static_cast<int64_t>(disk->free_bytes));
-  if (left == Admission::kNoLimit) return std::nullopt;
-  return std::max<int64_t>(left + static_cast<int64_t>(history_bytes), 0);
-}
-
-}  // namespace
-
 uint64_t SpaceForHistory(const SpaceLimits& limits, const std::optional<DiskSpace>& disk,
                          uint64_t store_bytes, uint64_t history_bytes) {
   const uint64_t space = disk.has_value() ? disk->total_bytes / kHistoryDiskDivisor : UINT64_MAX;
-  const auto without = SpaceWithoutHistory(limits, disk, store_bytes, history_bytes);
-  return without.has_value() ? std::min(space, *without / kHistoryFreeSpaceDivisor) : space;
+  if (limits.quota_bytes <= 0) return space;
+  const uint64_t with_history = static_cast<uint64_t>(limits.quota_bytes) + history_bytes;
+  const uint64_t left = with_history - std::min(with_history, store_bytes);
+  return std::min(space, left / kHistoryFreeSpaceDivisor);
 }
 
-uint64_t HistoryFloor(const SpaceLimits& limits) {
+uint64_t HistoryFloor(uint64_t capacity) {
   constexpr uint64_t kBytesMax = uint64_t{64} << 20;
-  constexpr uint64_t kQuotaDivisor = 16;
-  if (limits.quota_bytes <= 0) return kBytesMax;
-  return std::min(kBytesMax, static_cast<uint64_t>(limits.quota_bytes) / kQuotaDivisor);
-}
-
-uint64_t HistoryCeiling(const SpaceLimits& limits, const std::optional<DiskSpace>& disk,
-                        uint64_t store_bytes, uint64_t history_bytes) {
-  uint64_t ceiling = UINT64_MAX;
-  if (const auto space = SpaceWithoutHistory(limits, std::nullopt, store_bytes, history_bytes))
-    ceiling = *space - *space / 8;
-  const SpaceLimits of_disk = {.reserve_bytes = limits.reserve_bytes};
-  if (const auto space = SpaceWithoutHistory(of_disk, disk, store_bytes, history_bytes))
-    ceiling = std::min(ceiling, *space / 2);
-  return std::max(ceiling, HistoryFloor(limits));
+  constexpr uint64_t kCapacityDivisor = 16;
+  return std::min(kBytesMax, capacity / kCapacityDivisor);
 }
 
 int64_t SmallestCompaction(int64_t compacted, int64_t furthest, uint64_t bytes_max,

@@ -1,5 +1,5 @@
 // Computes how much history (past revisions) automatic compaction keeps beyond its schedule
-// (Changes H10). It keeps more while there is free space for it, and while an unfinished rollback
+// (Changes H10). It keeps more up to a size, and while an unfinished rollback
 // still needs it.
 //
 // All functions are pure and thread-safe.
@@ -16,33 +16,23 @@
 
 namespace holdfast::server {
 
-// The history may use at most 1/20 of the disk, and 1/4 of the space that would be left for writes
-// without it.
+// Old history may use at most 1/20 of the disk, and 1/4 of what the quota would leave without it.
 inline constexpr uint64_t kHistoryDiskDivisor = 20;
 inline constexpr uint64_t kHistoryFreeSpaceDivisor = 4;
 // A rollback that has made no progress for this long stops holding back compaction, so that the
 // history does not grow forever.
 inline constexpr absl::Duration kRollbackHoldMax = absl::Hours(24);
 
-// Returns the most bytes that the history may use on this member, regardless of the configured
-// size. `limits` holds the store's quota and the disk space that writes must leave free.
-// `store_bytes` is the size of the store that counts against the quota, and includes
-// `history_bytes`, the history's current size. `disk` is nullopt if the disk's space is unknown,
-// and then only the quota applies. Returns UINT64_MAX if nothing limits the history.
+// Returns the size to which old history is compacted at most, regardless of the configured size, or
+// UINT64_MAX. `store_bytes` includes `history_bytes`. The free space has no part in it, because it
+// can change at any time (space_plan.h).
 uint64_t SpaceForHistory(const SpaceLimits& limits, const std::optional<DiskSpace>& disk,
                          uint64_t store_bytes, uint64_t history_bytes);
 
-// Returns the size up to which history is never compacted for lack of space. Without this floor,
-// every write to a nearly full store would cancel the watches. Only this much history counts
-// against a quota.
-uint64_t HistoryFloor(const SpaceLimits& limits);
-
-// Returns the size above which space is so short that even recent history must be compacted. That
-// is 7/8 of what the quota would leave without the history, or half of what the disk would. The
-// disk has the larger margin, because a quota can be exceeded while compaction catches up and a
-// disk cannot. The arguments are those of SpaceForHistory.
-uint64_t HistoryCeiling(const SpaceLimits& limits, const std::optional<DiskSpace>& disk,
-                        uint64_t store_bytes, uint64_t history_bytes);
+// Returns the size of the history that a disk or a quota of `capacity` bytes always holds. Only
+// this much counts against a quota. A full disk keeps this much recent history, because every write
+// would otherwise cancel the watches.
+uint64_t HistoryFloor(uint64_t capacity);
 
 // Returns the lowest revision in [`compacted`, `furthest`] at which a compaction leaves at most
 // `bytes_max` of history, or `furthest` if there is none. `compacted` is the revision of the last

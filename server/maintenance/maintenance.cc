@@ -3,6 +3,7 @@
 #include <algorithm>
 
 #include "base/log.h"
+#include "server/maintenance/history_limits.h"
 #include "server/metrics/metrics.h"
 
 namespace holdfast::server {
@@ -14,13 +15,17 @@ Maintenance::Maintenance(const MemberContext& member, const Options& options)
                   .history_bytes = options.history_bytes,
                   .data_dir = options.data_dir,
                   .space = options.space,
-                  .needed_from = options.needed_from},
+                  .needed_from = options.needed_from,
+                  .measure = [this] { return MeasureSpace(); },
+                  .free_local_space = [this](const SpacePlan& plan) { FreeLocalSpace(plan); }},
+      old_log_bytes_(options.old_log_bytes),
       member_(member),
       divergence_checker_(member, &check_log_, options.data_dir),
       peer_checks_(member, &check_log_, &divergence_checker_),
-      space_guard_(
-          member, options.data_dir, options.space,
-          [this] { return service_.DefragmentInBackground(); }, &history_.counted_max),
+      space_guard_(member, options.data_dir, options.space,
+                   options.compaction.mode == CompactionPolicy::Mode::kDefault
+                       ? HistoryFloor(space_.quota_bytes > 0 ? space_.quota_bytes : INT64_MAX)
+                       : UINT64_MAX),
       service_(member, {.quota_bytes = std::max<int64_t>(space_.quota_bytes, 0),
                         .on_defragmented = [this] { space_guard_.LookNow(); }}) {
   member.machine->AddListener(&check_log_);
@@ -42,34 +47,83 @@ void Maintenance::RegisterMetrics(MetricsRegistry* registry) {
       "holdfast_history_max_bytes",
       "Size to which history older than 15 minutes is compacted; 0 if the size is not considered.",
       [this] { return static_cast<double>(history_.bytes_max); });
+  registry->AddGauge("holdfast_history_age_seconds", "How far back a rollback reaches.",
+                     [this] { return HistoryAgeSeconds(); });
+  registry->AddCounterOf(
+      "holdfast_history_early_compactions_total",
+      "Compactions of recent history that this member proposed for lack of disk space.",
+      [this] { return static_cast<double>(history_.early_compactions); });
+  registry->AddGauge("holdfast_quota_used_bytes", "The size that counts against a quota.",
+                     [this] { return static_cast<double>(space_guard_.CountedBytes()); });
+  registry->AddGauge("holdfast_paused_for_space",
+                     "1 while this member takes no entries, because its disk is short of space.",
+                     [this] { return member_.node->status().is_paused ? 1.0 : 0.0; });
+}
+
+// Returns the age of the oldest revision that has a time.
+std::optional<double> Maintenance::HistoryAgeSeconds() const {
+  const std::shared_ptr<storage::MvccStore> store = member_.machine->store();
+  const auto view = store->NewView();
+  const auto found = view->FindNote(std::max<int64_t>(view->applied().compact_revision, 1));
+  if (!found.ok()) return std::nullopt;
+  command::v1::Note note;
+  if (!note.ParseFromString(found->value_or(storage::RevisionNote()).bytes) || note.at_ms() == 0)
+    return 0;
+  return std::max(
+      0.0, absl::ToDoubleSeconds(member_.runtime->WallTime() - absl::FromUnixMillis(note.at_ms())));
 }
 
 void Maintenance::OnServing(const std::vector<Url>& /*bound*/,
                             const std::shared_ptr<LocalChannel>& /*self*/) {
-  compactor_ = std::make_unique<Compactor>(member_, compaction_, &history_);
   reclaimer_.emplace(member_.runtime, ReclaimSchedule::kInterval, [this] { ReclaimIfDue(); });
+  compactor_ = std::make_unique<Compactor>(member_, compaction_, &history_);
+}
+
+SpaceUse Maintenance::MeasureSpace() {
+  // In this order, space that is freed in between counts twice, and no history is lost for it.
+  const ReclaimSchedule::State files = MeasureFiles();
+  const uint64_t old_log = old_log_bytes_();
+  SpaceUse use = space_guard_.MeasureRoom();
+  use.old_log = static_cast<int64_t>(old_log);
+  use.is_dispensable = member_.node->status().is_dispensable;
+  const std::lock_guard lock(reclaim_mutex_);
+  use.dead_records = static_cast<int64_t>(reclaim_schedule_.ReclaimableBytes(files));
+  return use;
+}
+
+void Maintenance::FreeLocalSpace(const SpacePlan& plan) {
+  constexpr absl::Duration kBetweenTrims = absl::Seconds(1);
+  if (plan.trim_log && member_.runtime->Now() >= next_trim_) {
+    next_trim_ = member_.runtime->Now() + kBetweenTrims;
+    member_.node->TrimLog();
+  }
+  reclaim_is_urgent_ = plan.reclaim_dead_records;
+  if (plan.reclaim_dead_records && reclaimer_.has_value()) reclaimer_->Wake();
+}
+
+ReclaimSchedule::State Maintenance::MeasureFiles() const {
+  const std::shared_ptr<storage::MvccStore> store = member_.machine->store();
+  const DiskSpace disk = ReadDiskSpace(data_dir_).value_or(DiskSpace());
+  const uint64_t reserve =
+      std::max(ReserveOf(space_, disk.total_bytes), ReserveOf({}, disk.total_bytes));
+  const storage::AppliedState applied = store->applied();
+  return {.now = member_.runtime->Now(),
+          .file_bytes = store->disk_bytes(),
+          .in_use_bytes = store->in_use_bytes(),
+          .spare_bytes = disk.free_bytes - std::min(disk.free_bytes, reserve),
+          .revision = applied.revision,
+          .compact_revision = applied.compact_revision};
 }
 
 void Maintenance::ReclaimIfDue() {
   const std::shared_ptr<storage::MvccStore> store = member_.machine->store();
-  const auto measure = [&] {
-    const DiskSpace disk = ReadDiskSpace(data_dir_).value_or(DiskSpace());
-    const uint64_t reserve =
-        std::max(ReserveOf(space_, disk.total_bytes), ReserveOf({}, disk.total_bytes));
-    const storage::AppliedState applied = store->applied();
-    return ReclaimSchedule::State{
-        .now = member_.runtime->Now(),
-        .file_bytes = store->disk_bytes(),
-        .in_use_bytes = store->in_use_bytes(),
-        .spare_bytes = disk.free_bytes - std::min(disk.free_bytes, reserve),
-        .revision = applied.revision,
-        .compact_revision = applied.compact_revision};
-  };
-  const ReclaimSchedule::State before = measure();
-  if (!reclaim_schedule_.IsDue(before)) return;
+  ReclaimSchedule::State before = MeasureFiles();
+  before.is_urgent = reclaim_is_urgent_.exchange(false);
+  if (const std::lock_guard lock(reclaim_mutex_); !reclaim_schedule_.IsDue(before)) return;
   if (const absl::Status status = store->Defragment(&stopping_); !status.ok())
     return member_.on_fatal(status);
-  const ReclaimSchedule::State after = measure();
+  const ReclaimSchedule::State after = MeasureFiles();
+  const std::lock_guard lock(reclaim_mutex_);
   reclaim_schedule_.NoteRewritten(after);
   LOG_INFO("defragmented the store from {} to {} MiB", before.file_bytes >> 20,
            after.file_bytes >> 20);

@@ -5,6 +5,7 @@
 #include <atomic>
 #include <functional>
 #include <memory>
+#include <mutex>
 #include <optional>
 #include <string>
 #include <vector>
@@ -36,6 +37,8 @@ class Maintenance : public Component {
     // Returns the oldest revision that a staged rollout (a change that is tried on some clients
     // first) may still need, or INT64_MAX if there is none. It must not block.
     std::function<int64_t()> needed_from = [] { return INT64_MAX; };
+    // Returns about how much a truncation of the Raft log would free.
+    std::function<uint64_t()> old_log_bytes = [] { return 0; };
   };
   Maintenance(const MemberContext& member, const Options& options);
   ~Maintenance() override { Stop(); }
@@ -56,11 +59,16 @@ class Maintenance : public Component {
   int64_t history_horizon() const { return history_.horizon; }
 
  private:
+  SpaceUse MeasureSpace();
+  void FreeLocalSpace(const SpacePlan& plan);
+  ReclaimSchedule::State MeasureFiles() const;
   void ReclaimIfDue();
+  std::optional<double> HistoryAgeSeconds() const;
 
   const SpaceLimits space_;
   const std::string data_dir_;
   const Compactor::Options compaction_;
+  const std::function<uint64_t()> old_log_bytes_;
   const MemberContext member_;
   CheckLog check_log_;
   DivergenceChecker divergence_checker_;
@@ -69,7 +77,10 @@ class Maintenance : public Component {
   SpaceGuard space_guard_;
   std::unique_ptr<Compactor> compactor_;  // Created once clients can connect.
   MaintenanceService service_;
+  absl::Duration next_trim_ = -absl::InfiniteDuration();  // Only the compactor uses it.
+  std::mutex reclaim_mutex_;                              // Guards the schedule.
   ReclaimSchedule reclaim_schedule_;
+  std::atomic<bool> reclaim_is_urgent_ = false;
   std::atomic<bool> stopping_ = false;
   std::optional<base::Ticker> reclaimer_;
 };

@@ -116,7 +116,11 @@ UnaryReactor* MaintenanceService::Status(CallContext* context, const etcdserverp
   } else {
     response->add_errors(std::string(base::Message(downgrade.status())));
   }
-  if (!status.leader) response->add_errors(std::string(base::Message(ErrNoLeader())));
+  if (status.is_paused) {
+    response->add_errors("holdfast: this member has paused, because its disk is short of space");
+  }
+  if (!status.leader && !status.is_paused)
+    response->add_errors(std::string(base::Message(ErrNoLeader())));
   const AlarmSet alarms = member_.machine->alarms();
   for (const AlarmSet::Alarm& alarm : alarms.alarms()) response->add_errors(AlarmText(alarm));
   if (member_.admission->fenced()) response->add_errors(std::string(base::Message(ErrCorrupt())));
@@ -175,12 +179,6 @@ UnaryReactor* MaintenanceService::Defragment(CallContext* context,
   const auto finish = [reactor](const absl::Status& status) { reactor->Finish(ToGrpc(status)); };
   if (const absl::Status started = StartDefragment(finish); !started.ok()) finish(started);
   return reactor;
-}
-
-bool MaintenanceService::DefragmentInBackground() {
-  if (!StartDefragment([](const absl::Status&) {}).ok()) return false;
-  LOG_INFO("defragmenting, because the data that this member has replayed exceeds its quota");
-  return true;
 }
 
 absl::Status MaintenanceService::StartDefragment(std::function<void(const absl::Status&)> done) {

@@ -48,8 +48,6 @@ class MaintenanceService final : public RpcService {
   // waits for it but the caller. One at a time: ErrTooManyRequests.
   UnaryReactor* Defragment(CallContext* context, const etcdserverpb::DefragmentRequest* request,
                            etcdserverpb::DefragmentResponse* response);
-  // The same without a caller. False: one is under way already.
-  bool DefragmentInBackground();
   // state_hash.h, of this member's own state.
   UnaryReactor* Hash(CallContext* context, const etcdserverpb::HashRequest* request,
                      etcdserverpb::HashResponse* response);

@@ -1,7 +1,8 @@
 // Decides when a member rewrites its files to free the space of deleted and overwritten records.
 //
 // RocksDB does that only in the course of further writes, so this covers a store that has become
-// quiet. The class has no thread and no clock.
+// quiet, one that is mostly dead records, and a disk that is short of space. The class has no
+// thread and no clock.
 #pragma once
 
 #include <cstdint>
@@ -16,7 +17,9 @@ class ReclaimSchedule {
   static constexpr absl::Duration kInterval = absl::Seconds(10);
   // A rewrite is worth its cost for this much, if that is also a quarter of the size in use.
   static constexpr uint64_t kDeadBytesMin = uint64_t{8} << 20;
-  // The pause after a rewrite is this many times as long as the rewrite.
+  // A busy store is rewritten for this much, if that is also more than the size in use.
+  static constexpr uint64_t kBusyDeadBytesMin = uint64_t{1} << 30;
+  // The pause after a rewrite is this many times as long as the rewrite, unless space is short.
   static constexpr int kPauseFactor = 50;
 
   struct State {
@@ -26,11 +29,14 @@ class ReclaimSchedule {
     uint64_t spare_bytes = 0;  // The free space beyond the disk's reserve.
     int64_t revision = 0;
     int64_t compact_revision = 0;
+    bool is_urgent = false;  // PlanSpace asks for the rewrite.
   };
 
   // Call this every kInterval. If it returns true, rewrite the files and call NoteRewritten.
   bool IsDue(const State& state);
   void NoteRewritten(const State& state);
+  // Returns the bytes that an urgent rewrite would free, or 0 if it is not worth its cost.
+  uint64_t ReclaimableBytes(const State& state) const;
 
  private:
   State last_;

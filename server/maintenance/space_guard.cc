@@ -12,9 +12,20 @@
 #include "base/log.h"
 #include "base/strings.h"
 #include "base/timer.h"
+#include "server/config/compaction_policy.h"
+#include "server/maintenance/space_alarm.h"
+#include "wire/etcd/etcd_errors.h"
 
 namespace holdfast::server {
 namespace {
+
+// The part of the reserve that the log, the history and flushes may need.
+constexpr uint64_t kReserveForWritesMax = uint64_t{128} << 20;
+
+int64_t MarginOf(const DiskSpace& disk) {
+  constexpr uint64_t kMarginMax = uint64_t{512} << 20;
+  return static_cast<int64_t>(std::min(disk.total_bytes / 8, kMarginMax));
+}
 
 double Mib(uint64_t bytes) { return static_cast<double>(bytes) / (1 << 20); }
 
@@ -96,32 +107,21 @@ int64_t RoomForDeleted(const SpaceLimits& limits, const std::optional<DiskSpace>
 class SpaceGuard::Impl : public ApplyListener {
  public:
   Impl(const MemberContext& member, std::string data_dir, const SpaceLimits& limits,
-       Defragment defragment, const std::atomic<uint64_t>* counted_history)
+       uint64_t counted_history)
       : member_(member),
         counted_history_(counted_history),
         data_dir_(std::move(data_dir)),
         limits_(limits),
-        defragment_(std::move(defragment)),
         ticker_(member_.runtime, kInterval, [this] { Tick(); }) {
     if (limits_.quota_bytes > 0) member_.machine->AddListener(this);
-    member_.admission->OnNoSpace([this] {
-      proposal_->due = true;
-      Raise();
-    });
+    member_.admission->OnNoSpace([this] { return OnRejection(); });
   }
   ~Impl() override { member_.admission->OnNoSpace(nullptr); }
   Impl(const Impl&) = delete;
   Impl& operator=(const Impl&) = delete;
 
   void Stop() { ticker_.Stop(); }
-  void LookNow() {
-    {
-      const std::lock_guard lock(looking_);
-      defragmenting_ = false;
-    }
-    Tick();
-  }
-  bool alarm_is_due() const { return proposal_->due; }
+  bool alarm_is_due() const { return alarm_.is_due(); }
 
   // Admission charges each request as if it added data. Near the quota, overwrites would use up the
   // room before the next tick, so it is measured again after each batch.
@@ -131,69 +131,108 @@ class SpaceGuard::Impl : public ApplyListener {
       member_.admission->SetRoom(RoomForRequests(limits_, std::nullopt, CountedBytes()));
   }
 
- private:
-  // Shared with the pipeline's callback, which may come after Stop.
-  struct Proposal {
-    std::atomic<bool> due = false;  // Something was refused, and the alarm is not in force yet.
-    std::atomic<bool> under_way = false;
-    std::atomic<bool> compacting = false;
-    std::atomic<bool> failed = false;
-  };
-
   void Tick() {
     const std::lock_guard lock(looking_);
+    compaction_bytes_ = member_.machine->store()->FitCompactions();
     const std::optional<DiskSpace> disk = ReadDiskSpace(data_dir_);
     if (!disk.has_value() && !std::exchange(blind_, true)) {
       LOG_WARN("cannot read the free space of {}: no alarm will be raised if the disk fills up",
                data_dir_);
     }
-    const uint64_t store_bytes = CountedBytes();
-    SpaceLimits limits = limits_;
-    if (IsCatchingUp() || HoldsPastData(disk, store_bytes)) limits.quota_bytes = 0;
-    const int64_t room = RoomLeft(limits, disk, store_bytes);
-    const std::optional<std::string> shortage = Shortage(limits, disk, store_bytes);
-    member_.admission->SetRoom(RoomForRequests(limits, disk, store_bytes));
+    const uint64_t store_bytes = limits_.quota_bytes > 0 ? CountedBytes() : 0;
+    const SpaceLimits limits = {.quota_bytes = IsCatchingUp() ? 0 : limits_.quota_bytes,
+                                .reserve_bytes = NeededReserve(disk.value_or(DiskSpace()))};
+    const int64_t quota_room = RoomLeft(limits, std::nullopt, store_bytes);
+    const int64_t disk_room = RoomLeft({.reserve_bytes = limits.reserve_bytes}, disk, 0);
+    const int64_t request_room = RoomForRequests(limits, disk, store_bytes);
+    const bool refused = member_.admission->TakeRefusedForRoom();
+    const int64_t enough = disk_is_short_ ? MarginOf(disk.value_or(DiskSpace())) / 8 : 0;
+    disk_is_short_ = disk_room < enough || (refused && nearer_limit_ == Cause::kDisk);
+    nearer_limit_ = quota_room > 0 && (disk_is_short_ || request_room == disk_room) ? Cause::kDisk
+                                                                                    : Cause::kQuota;
     // More than is written between two ticks. A disk with less room needs the cautious charge.
     constexpr int64_t kNearBytes = int64_t{64} << 20;
-    is_near_quota_ = RoomLeft(limits, std::nullopt, store_bytes) < kNearBytes &&
-                     RoomLeft({.reserve_bytes = limits.reserve_bytes}, disk, 0) >
-                         Admission::kCopiesStored * kNearBytes;
-    member_.admission->SetShortOfSpace(shortage.has_value());
-    const bool refused = member_.admission->TakeRefusedForRoom();
-    if (shortage.has_value() != short_) {
-      short_ = shortage.has_value();
-      if (short_) {
-        LogShort(*shortage);
-      } else {
-        LOG_WARN(
-            "there is enough space again; the alarm NOSPACE stays until it is cleared "
-            "(holdfastctl alarm disarm)");
-      }
-    } else if (refused && !short_ && !refused_) {
-      LogShort(fmt::format(
-          "a request did not fit into the {:.1f} MiB that are left (--quota-backend-bytes, "
-          "--disk-reserve-bytes)",
-          Mib(static_cast<uint64_t>(std::max<int64_t>(room, 0)))));
-    }
-    refused_ = refused;
-    if (short_ || proposal_->due) Raise();
-    CompactDropped();
+    is_near_quota_ = quota_room < kNearBytes && disk_room > Admission::kCopiesStored * kNearBytes;
+    const bool is_short = disk_is_short_ || quota_room <= 0;
+    member_.admission->SetRoom(request_room);
+    member_.admission->SetShortOfSpace(is_short);
+
+    const bool is_dispensable = member_.node->status().is_dispensable;
+    UpdateAlarm(quota_room <= 0, disk_is_short_ && !is_dispensable);
+    if (disk.has_value()) TellNode(*disk, disk_room);
+    const State state = !is_short && !refused            ? State::kEnough
+                        : nearer_limit_ == Cause::kQuota ? State::kQuotaFull
+                        : is_dispensable                 ? State::kPaused
+                                                         : State::kDiskFull;
+    if (std::exchange(logged_, state) != state)
+      LogState(Shortage(limits, disk, store_bytes), std::min(quota_room, disk_room));
+    CompactDropped(is_dispensable);
+  }
+
+  SpaceUse MeasureRoom() const {
+    const std::optional<DiskSpace> disk = ReadDiskSpace(data_dir_);
+    if (!disk.has_value()) return {};
+    return {.room = static_cast<int64_t>(disk->free_bytes) - NeededReserve(*disk),
+            .margin = MarginOf(*disk)};
   }
 
   uint64_t CountedBytes() const {
     const std::shared_ptr<storage::MvccStore> store = member_.machine->store();
-    if (counted_history_ == nullptr || limits_.quota_bytes <= 0) return store->current_bytes();
+    if (counted_history_ == UINT64_MAX) return store->current_bytes();
     // In this order, a compaction in between cannot raise the result.
     const uint64_t history = store->history_bytes(store->applied().compact_revision);
     const uint64_t bytes = store->current_bytes();
-    return bytes - std::min(bytes, history - std::min<uint64_t>(history, *counted_history_));
+    return bytes - std::min(bytes, history - std::min<uint64_t>(history, counted_history_));
+  }
+
+ private:
+  using Cause = SpaceAlarm::Cause;
+  enum class State : uint8_t { kEnough, kQuotaFull, kDiskFull, kPaused };
+
+  // The configured reserve, or more if the next compaction of files would not fit into that.
+  int64_t NeededReserve(const DiskSpace& disk) const {
+    const uint64_t reserve = ReserveOf(limits_, disk.total_bytes);
+    if (reserve == 0) return 0;
+    return static_cast<int64_t>(
+        std::max(reserve, std::min(reserve, kReserveForWritesMax) + compaction_bytes_));
+  }
+
+  // Any thread. A member that is about to pause sends the client to another one.
+  absl::Status OnRejection() {
+    const Cause cause = nearer_limit_;
+    if (cause == Cause::kDisk && member_.node->status().is_dispensable) return ErrNoLeader();
+    alarm_.Raise(cause);
+    return ErrNoSpace();
+  }
+
+  void UpdateAlarm(bool for_quota, bool for_disk) {
+    if (for_disk) withdraw_at_ = member_.runtime->Now() + kAlarmHold;
+    if (for_quota || (alarm_.is_due() && !alarm_.is_for_disk())) return alarm_.Raise(Cause::kQuota);
+    if (for_disk) return alarm_.Raise(Cause::kDisk);
+    if (member_.runtime->Now() >= withdraw_at_) alarm_.WithdrawIfForDisk();
+  }
+
+  void TellNode(const DiskSpace& disk, int64_t room) {
+    if (room == Admission::kNoLimit) return;
+    // Members with equal disks must all be low before the first of them has to give up history. A
+    // paused member could not withdraw its alarm.
+    raft::DiskState state = {.is_low = disk_is_short_ || room < MarginOf(disk) * 3 / 2,
+                             .wants_pause = disk_is_short_ && !alarm_.is_for_disk()};
+    if (disk.free_bytes < SpaceLimits::kAmpleFreeBytes) {
+      const uint64_t kept =
+          std::min(disk.free_bytes,
+                   std::min(ReserveOf(limits_, disk.total_bytes), kReserveForWritesMax) / 2);
+      state.entry_bytes = (disk.free_bytes - kept) / Admission::kCopiesStored;
+    }
+    if (std::exchange(told_, state) != raft::DiskState() || state != raft::DiskState())
+      member_.node->SetDiskState(state);
   }
 
   // Admission charges a request for its copies in the history too, which the quota may not count.
   int64_t RoomForRequests(SpaceLimits limits, const std::optional<DiskSpace>& disk,
                           uint64_t store_bytes) const {
     const int64_t of_quota = RoomLeft(limits, std::nullopt, store_bytes);
-    if (counted_history_ == nullptr || *counted_history_ == UINT64_MAX || of_quota <= 0 ||
+    if (counted_history_ == UINT64_MAX || of_quota <= 0 ||
         of_quota > INT64_MAX / Admission::kCopiesStored) {
       return RoomLeft(limits, disk, store_bytes);
     }
@@ -201,35 +240,24 @@ class SpaceGuard::Impl : public ApplyListener {
     return std::min(of_quota * Admission::kCopiesStored, RoomLeft(limits, disk, store_bytes));
   }
 
-  bool IsCatchingUp() const {
+  bool IsCatchingUp() {
     constexpr absl::Duration kCurrentWithin = absl::Seconds(1);
     const raft::NodeStatus status = member_.node->status();
-    const bool has_replayed = has_caught_up_ || status.applied >= status.commit;
-    if (status.role == raft::Role::kLeader && has_replayed) return false;
+    has_replayed_ |= status.leader && status.applied >= status.commit;
+    if (status.role == raft::Role::kLeader && has_replayed_) return false;
     return member_.admission->Age().value_or(absl::InfiniteDuration()) > kCurrentWithin;
   }
 
-  // A follower that has just caught up still stores what it has replayed and deleted again. That
-  // matters if it has replayed more than the room that is left.
-  bool HoldsPastData(const std::optional<DiskSpace>& disk, uint64_t store_bytes) {
-    const raft::NodeStatus status = member_.node->status();
-    if (has_caught_up_ || !status.leader) return defragmenting_;
-    const uint64_t replayed = store_bytes - std::min(store_bytes, bytes_at_start_);
-    const bool only_quota = Shortage(limits_, std::nullopt, store_bytes + replayed).has_value() &&
-                            RoomLeft({.reserve_bytes = limits_.reserve_bytes}, disk, 0) >
-                                static_cast<int64_t>(store_bytes);
-    const bool wanted = defragment_ != nullptr && only_quota && status.leader != member_.ids.self &&
-                        member_.machine->alarms().alarms().empty();
-    defragmenting_ = wanted && defragment_();
-    has_caught_up_ = !wanted || defragmenting_;
-    return wanted;
-  }
-
-  void CompactDropped() {
+  // The other members of a quorum with space still have the values, and keep them while they are
+  // recent.
+  void CompactDropped(bool is_dispensable) {
     const std::shared_ptr<storage::MvccStore> store = member_.machine->store();
     const int64_t revision = store->last_dropping_revision();
     if (revision == 0 || revision <= store->applied().compact_revision) return;
-    if (!member_.node->status().leader || proposal_->compacting.exchange(true)) return;
+    if (std::exchange(dropped_revision_, revision) != revision)
+      dropped_at_ = member_.runtime->Now();
+    if (is_dispensable && member_.runtime->Now() < dropped_at_ + CompactionPolicy().period) return;
+    if (!member_.node->status().leader || compacting_->exchange(true)) return;
     LOG_WARN("not enough space to keep deleted values: compacting the history to revision {}",
              revision);
     command::v1::Command command;
@@ -237,68 +265,70 @@ class SpaceGuard::Impl : public ApplyListener {
     command.mutable_compaction()->set_revision(revision);
     member_.pipeline->Propose(
         std::move(command),
-        [proposal = proposal_](const ApplyResult& /*result*/) { proposal->compacting = false; });
+        [compacting = compacting_](const ApplyResult& /*result*/) { *compacting = false; });
   }
 
-  static void LogShort(const std::string& why) {
-    LOG_ERROR(
-        "low on space: {}. Writes that add data are rejected (alarm NOSPACE). What to do: free or "
-        "add disk space, or delete data with `holdfastctl del`, `compact` and `defrag`; then clear "
-        "the alarm (holdfastctl alarm disarm). See docs/run/maintain.md#space",
-        why);
-  }
-
-  // Any thread.
-  void Raise() {
-    const std::lock_guard lock(raising_);
-    const AlarmSet::Alarm alarm = {member_.ids.self.value, AlarmType::kNoSpace};
-    if (member_.machine->alarms().alarms().contains(alarm)) {
-      proposal_->due = false;
+  void LogState(const std::optional<std::string>& shortage, int64_t room) {
+    const std::string why = shortage.value_or(fmt::format(
+        "a request did not fit into the {:.1f} MiB that are left (--quota-backend-bytes, "
+        "--disk-reserve-bytes)",
+        Mib(static_cast<uint64_t>(std::max<int64_t>(room, 0)))));
+    if (logged_ == State::kEnough) {
+      if (std::exchange(had_crossed_limit_, false))
+        LOG_WARN(
+            "there is enough space again; an alarm NOSPACE for the quota stays until it is cleared "
+            "(holdfastctl alarm disarm)");
       return;
     }
-    if (proposal_->under_way.load()) return;
-    if (proposal_->failed.exchange(false)) retry_at_ = member_.runtime->Now() + kRetry;
-    // Without a leader nothing can be raised, and nothing is written either.
-    if (member_.runtime->Now() < retry_at_ || !member_.node->status().leader) return;
-    command::v1::Command command;
-    command.set_by_member(true);
-    command.mutable_alarm()->set_action(command::v1::Alarm::ACTIVATE);
-    command.mutable_alarm()->set_member_id(alarm.first);
-    command.mutable_alarm()->set_type(static_cast<uint32_t>(alarm.second));
-    proposal_->under_way.store(true);
-    member_.pipeline->Propose(std::move(command), [proposal = proposal_](ApplyResult result) {
-      proposal->failed.store(!result.status.ok());
-      if (result.status.ok()) proposal->due = false;
-      proposal->under_way.store(false);
-    });
+    had_crossed_limit_ = shortage.has_value() || disk_is_short_;
+    if (logged_ == State::kPaused) {
+      LOG_ERROR(
+          "low on space: {}. This member pauses, and serves only stale reads until it has space "
+          "again. The cluster continues without it. What to do: free or add disk space. See "
+          "docs/run/maintain.md#space",
+          why);
+      return;
+    }
+    LOG_ERROR(
+        "low on space: {}. Writes that add data are rejected (alarm NOSPACE). What to do: free or "
+        "add disk space, or delete data with `holdfastctl del`, `compact` and `defrag`; then {}. "
+        "See docs/run/maintain.md#space",
+        why,
+        logged_ == State::kQuotaFull ? "clear the alarm (holdfastctl alarm disarm)"
+                                     : "the alarm clears itself, without holdfastctl alarm disarm");
   }
 
   const MemberContext member_;
-  const std::atomic<uint64_t>* const counted_history_;
+  const uint64_t counted_history_;
   const std::string data_dir_;
   const SpaceLimits limits_;
-  const Defragment defragment_;
-  const uint64_t bytes_at_start_ = member_.machine->store()->current_bytes();
-  const std::shared_ptr<Proposal> proposal_ = std::make_shared<Proposal>();
-  std::mutex looking_;          // Guards the next five.
-  bool has_caught_up_ = false;  // once, since the start
-  bool defragmenting_ = false;
-  bool blind_ = false;
-  bool short_ = false;
-  bool refused_ = false;  // a request did not fit before the last look
+  SpaceAlarm alarm_{member_, data_dir_};
+  // Shared with the pipeline's callback, which may come after Stop.
+  const std::shared_ptr<std::atomic<bool>> compacting_ = std::make_shared<std::atomic<bool>>();
+  std::atomic<uint64_t> compaction_bytes_ = 0;
+  std::atomic<Cause> nearer_limit_ = Cause::kQuota;
   std::atomic<bool> is_near_quota_ = false;
-  std::mutex raising_;
-  absl::Duration retry_at_ = -absl::InfiniteDuration();  // under raising_
-  base::Ticker ticker_;                                  // last: it uses everything above
+  std::mutex looking_;  // Guards the fields below.
+  bool has_replayed_ = false;
+  bool blind_ = false;
+  bool disk_is_short_ = false;
+  bool had_crossed_limit_ = false;
+  State logged_ = State::kEnough;
+  raft::DiskState told_;
+  absl::Duration withdraw_at_ = member_.runtime->Now() + kAlarmHold;
+  int64_t dropped_revision_ = 0;
+  absl::Duration dropped_at_;
+  base::Ticker ticker_;  // last: it uses everything above
 };
 
 SpaceGuard::SpaceGuard(const MemberContext& member, std::string data_dir, const SpaceLimits& limits,
-                       Defragment defragment, const std::atomic<uint64_t>* counted_history)
-    : impl_(std::make_unique<Impl>(member, std::move(data_dir), limits, std::move(defragment),
-                                   counted_history)) {}
+                       uint64_t counted_history)
+    : impl_(std::make_unique<Impl>(member, std::move(data_dir), limits, counted_history)) {}
 SpaceGuard::~SpaceGuard() = default;
 void SpaceGuard::Stop() { impl_->Stop(); }
-void SpaceGuard::LookNow() { impl_->LookNow(); }
+void SpaceGuard::LookNow() { impl_->Tick(); }
+uint64_t SpaceGuard::CountedBytes() const { return impl_->CountedBytes(); }
+SpaceUse SpaceGuard::MeasureRoom() const { return impl_->MeasureRoom(); }
 bool SpaceGuard::alarm_is_due() const { return impl_->alarm_is_due(); }
 
 }  // namespace holdfast::server

@@ -8,15 +8,14 @@
 //   quota         etcd's: what the store's files may take. etcd needs one for its memory-mapped
 //                 file; here there is none unless it is asked for. Files that only a reader or a
 //                 copy still holds do not count: they are as good as gone. Neither does history
-//                 above `counted_history`, which the compactor removes as needed.
+//                 above `counted_history`.
 // While a limit is passed, or once a request came that would have passed it (what is left is shared
 // out by Admission::CheckSpace between two looks), Admission refuses at once, and the alarm is
-// raised through the log, so that every member refuses. The alarm stays until an operator clears
-// it, as in etcd; if space is still short then, it comes back. The alarm is proposed before
-// the first refusal is answered. When the store had to drop deleted values (Store S8), the guard
-// compacts the history up to there.
-// The quota does not apply while the member catches up, because its store then passes through sizes
-// of the past. If what remains of those exceeds the quota afterwards, it defragments first.
+// raised through the log, so that every member refuses. The alarm is proposed before the first
+// refusal is answered (space_alarm.h). A member whose disk is short pauses instead, if the quorum
+// can do without it (replication/disk_pressure.h). When the store had to drop deleted values (Store
+// S8), the guard compacts the history up to there. The quota does not apply while the member
+// catches up, because its store then passes through sizes of the past.
 //
 // Threads: a timer, until Stop.
 #pragma once
@@ -31,6 +30,7 @@
 #include "absl/time/time.h"
 #include "replication/raft_node.h"
 #include "server/apply/state_machine.h"
+#include "server/maintenance/space_plan.h"
 #include "server/request/admission.h"
 #include "server/request/request_pipeline.h"
 #include "server/request/response_helpers.h"
@@ -90,21 +90,21 @@ class SpaceGuard {
  public:
   // How often is looked. Within it the reserve must hold whatever is written.
   static constexpr absl::Duration kInterval = absl::Milliseconds(250);
-  // An alarm that could not be raised is tried again after it.
-  static constexpr absl::Duration kRetry = absl::Seconds(1);
-
-  // Begins to defragment the store, and calls LookNow afterwards. False: it cannot do so now.
-  using Defragment = std::function<bool()>;
+  // An alarm for the disk is withdrawn once its cause has been gone for this long.
+  static constexpr absl::Duration kAlarmHold = absl::Seconds(2);
 
   SpaceGuard(const MemberContext& member, std::string data_dir, const SpaceLimits& limits,
-             Defragment defragment = nullptr,
-             const std::atomic<uint64_t>* counted_history = nullptr);
+             uint64_t counted_history = UINT64_MAX);
   ~SpaceGuard();
   void Stop();
   // After space was freed, so that the next write is not judged by an older figure. Any thread.
   void LookNow();
   // True from the first refusal on until the alarm is in force. Any thread.
   bool alarm_is_due() const;
+  // The size that the quota counts. Any thread.
+  uint64_t CountedBytes() const;
+  // Measures the disk's room and margin. Any thread.
+  SpaceUse MeasureRoom() const;
 
  private:
   class Impl;

@@ -41,8 +41,7 @@ absl::Status Admission::CheckTrust() const {
 }
 
 absl::Status Admission::RefuseForSpace() const {
-  if (on_no_space_) on_no_space_();
-  return ErrNoSpace();
+  return on_no_space_ ? on_no_space_() : ErrNoSpace();
 }
 
 absl::Status Admission::CheckRevocations(const command::v1::Command& command) const {

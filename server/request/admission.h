@@ -99,8 +99,8 @@ class Admission {
   static constexpr int64_t kNoLimit = INT64_MAX;
   // How much the store may grow until the next call; requests take from it.
   void SetRoom(int64_t bytes) { room_.store(bytes, std::memory_order_relaxed); }
-  // `call` runs before CheckSpace returns a refusal. Set only while no request is served.
-  void OnNoSpace(std::function<void()> call) { on_no_space_ = std::move(call); }
+  // `call` gives the error for a refusal by CheckSpace. Set only while no request is served.
+  void OnNoSpace(std::function<absl::Status()> call) { on_no_space_ = std::move(call); }
   // Whether a request did not fit since the last call.
   bool TakeRefusedForRoom() { return refused_for_room_.exchange(false); }
 
@@ -119,7 +119,7 @@ class Admission {
   std::atomic<bool> has_revocations_ = false;
   mutable std::mutex revocations_mutex_;
   CredentialPrefixes revocations_;
-  std::function<void()> on_no_space_;
+  std::function<absl::Status()> on_no_space_;
   AttributeGate* attribute_gate_ = nullptr;
   std::atomic<bool> fenced_ = false;
   std::atomic<bool> short_of_space_ = false;

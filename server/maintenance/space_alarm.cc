@@ -1,0 +1,83 @@
+#include "server/maintenance/space_alarm.h"
+
+#include <unistd.h>
+
+#include <utility>
+
+#include "base/log.h"
+#include "base/strings.h"
+#include "server/apply/state_machine.h"
+#include "server/config/data_dir.h"
+#include "server/request/request_pipeline.h"
+
+namespace holdfast::server {
+namespace {
+
+constexpr char kDiskAlarmFile[] = "disk-alarm";
+
+std::string DiskAlarmPath(const std::string& data_dir) { return data_dir + "/" + kDiskAlarmFile; }
+
+}  // namespace
+
+SpaceAlarm::SpaceAlarm(MemberContext member, std::string data_dir)
+    : member_(std::move(member)),
+      data_dir_(std::move(data_dir)),
+      is_for_disk_(access(DiskAlarmPath(data_dir_).c_str(), F_OK) == 0) {}
+
+void SpaceAlarm::Raise(Cause cause) {
+  const std::lock_guard lock(mutex_);
+  const bool may_propose = MayPropose();
+  const bool was_due = proposal_->is_due;
+  const bool is_active =
+      member_.machine->alarms().alarms().contains({member_.ids.self.value, AlarmType::kNoSpace});
+  if (cause == Cause::kQuota || (!is_active && !was_due)) SetForDisk(cause == Cause::kDisk);
+  proposal_->is_due = !is_active;
+  if (!is_active && may_propose) Propose(/*active=*/true);
+}
+
+void SpaceAlarm::WithdrawIfForDisk() {
+  const std::lock_guard lock(mutex_);
+  if (!is_for_disk_) return;
+  proposal_->is_due = false;
+  // Also if the alarm does not show here: this member may be behind.
+  if (MayPropose() && is_for_disk_) Propose(/*active=*/false);
+}
+
+bool SpaceAlarm::MayPropose() {
+  if (proposal_->stage == Stage::kInFlight) return false;
+  const Stage ended = proposal_->stage.exchange(Stage::kIdle);
+  if (ended == Stage::kFailed) retry_at_ = member_.runtime->Now() + kRetry;
+  if (ended == Stage::kWithdrawn && !proposal_->is_due) {
+    LOG_INFO("cleared the alarm NOSPACE that this member had raised for its disk");
+    SetForDisk(false);
+  }
+  return member_.runtime->Now() >= retry_at_ && member_.node->status().leader;
+}
+
+void SpaceAlarm::Propose(bool active) {
+  using command::v1::Alarm;
+  command::v1::Command command;
+  command.set_by_member(true);
+  command.mutable_alarm()->set_action(active ? Alarm::ACTIVATE : Alarm::DEACTIVATE);
+  command.mutable_alarm()->set_member_id(member_.ids.self.value);
+  command.mutable_alarm()->set_type(static_cast<uint32_t>(AlarmType::kNoSpace));
+  proposal_->stage = Stage::kInFlight;
+  member_.pipeline->Propose(std::move(command),
+                            [proposal = proposal_, active](const ApplyResult& result) {
+                              if (result.status.ok() && active) proposal->is_due = false;
+                              proposal->stage = !result.status.ok() ? Stage::kFailed
+                                                : active            ? Stage::kIdle
+                                                                    : Stage::kWithdrawn;
+                            });
+}
+
+void SpaceAlarm::SetForDisk(bool is_for_disk) {
+  if (is_for_disk_.exchange(is_for_disk) == is_for_disk) return;
+  if (!is_for_disk) unlink(DiskAlarmPath(data_dir_).c_str());
+  const absl::Status status = is_for_disk ? DataDir::WriteFile(data_dir_, kDiskAlarmFile, "")
+                                          : DataDir::SyncDirectory(data_dir_);
+  if (!status.ok())
+    LOG_WARN("cannot record the cause of the alarm NOSPACE: {}", base::Message(status));
+}
+
+}  // namespace holdfast::server
