@@ -33,23 +33,25 @@ void DiskPressure::Tick() {
   // dispensable.
   const auto leader = peers_.find(core_.leader());
   if (leader == peers_.end()) {
-    if (core_.leader()) is_dispensable_ = false;
+    if (core_.leader()) is_dispensable_ = is_replaceable_ = false;
   } else if (!leader->second.report.knows_no_quorum) {
     is_dispensable_ = leader->second.report.recipient_is_dispensable;
+    is_replaceable_ = leader->second.report.recipient_is_replaceable;
   }
 }
 
-bool DiskPressure::CanTakeEntries(NodeId peer, const Progress& progress) const {
+bool DiskPressure::CanTakeEntries(NodeId peer, const Progress& progress, bool with_space) const {
   const auto known = peers_.find(peer);
-  return known != peers_.end() && !known->second.report.disk_is_low &&
+  return known != peers_.end() && !(with_space && known->second.report.disk_is_low) &&
          progress.silent_ticks < core_.options().election_ticks &&
          progress.state != ProgressState::kSnapshot;
 }
 
-bool DiskPressure::HasQuorumWithout(NodeId member) const {
+bool DiskPressure::HasQuorumWithout(NodeId member, bool with_space) const {
   if (!core_.membership().IsVoter(member)) return true;
-  std::map<NodeId, bool> able = {{core_.id(), !disk_.is_low}};
-  for (const auto& [peer, progress] : core_.progress()) able[peer] = CanTakeEntries(peer, progress);
+  std::map<NodeId, bool> able = {{core_.id(), !(with_space && disk_.is_low)}};
+  for (const auto& [peer, progress] : core_.progress())
+    able[peer] = CanTakeEntries(peer, progress, with_space);
   able[member] = false;
   return CountVotes(core_.membership(), able) == VoteOutcome::kWon;
 }
@@ -69,7 +71,9 @@ void DiskPressure::FillReport(NodeId recipient, Report* report) const {
   report->disk_is_low = disk_.is_low;
   report->is_paused = is_paused();
   report->knows_no_quorum = core_.role() != Role::kLeader;
-  report->recipient_is_dispensable = !report->knows_no_quorum && HasQuorumWithout(recipient);
+  if (report->knows_no_quorum) return;
+  report->recipient_is_dispensable = HasQuorumWithout(recipient);
+  report->recipient_is_replaceable = HasQuorumWithout(recipient, /*with_space=*/false);
 }
 
 void DiskPressure::OnReport(NodeId sender, const Report& report) { peers_[sender].report = report; }

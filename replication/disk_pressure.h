@@ -40,6 +40,8 @@ class DiskPressure {
   bool TakeSnapshotOffer(NodeId peer);
 
   bool is_dispensable() const { return is_dispensable_; }
+  // Whether the others form a quorum without this member, even if their disks are low.
+  bool is_replaceable() const { return is_replaceable_; }
   bool is_paused() const {
     return disk_.wants_pause && is_dispensable_ && core_.role() != Role::kLeader;
   }
@@ -53,8 +55,8 @@ class DiskPressure {
     uint64_t next_offer_tick = 0;
   };
 
-  bool CanTakeEntries(NodeId peer, const Progress& progress) const;
-  bool HasQuorumWithout(NodeId member) const;
+  bool CanTakeEntries(NodeId peer, const Progress& progress, bool with_space = true) const;
+  bool HasQuorumWithout(NodeId member, bool with_space = true) const;
   void TransferLeadership();
 
   RaftCore& core_;
@@ -62,6 +64,7 @@ class DiskPressure {
   // Until a leader says otherwise, a member that starts on a full disk raises no alarm.
   bool is_dispensable_ =
       !core_.membership().IsVoter(core_.id()) || core_.membership().voters.size() > 2;
+  bool is_replaceable_ = false;
   std::map<NodeId, Peer> peers_;
   uint64_t ticks_ = 0;
   uint64_t next_transfer_tick_ = 0;

@@ -855,6 +855,7 @@ void RaftNodeImpl::Publish() {
   published_.id = options_.core.id;
   published_.leader = usable_leader();
   published_.is_dispensable = disks_.is_dispensable();
+  published_.is_replaceable = disks_.is_replaceable();
   published_.is_paused = disks_.is_paused();
   published_.term = core_.term();
   published_.commit = core_.commit();

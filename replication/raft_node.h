@@ -146,6 +146,7 @@ struct NodeStatus {
   // See disk_pressure.h. A paused member reports no leader, so that clients turn to the others.
   bool is_dispensable = false;
   bool is_paused = false;
+  bool is_replaceable = false;
   // Totals since the start of the process.
   uint64_t follower_commits = 0;    // Entries that were committed by Freshness T2.
   uint64_t proposals_lost = 0;      // Queued again, because they were lost with a leader.

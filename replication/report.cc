@@ -28,7 +28,8 @@ std::string Report::Encode() const {
         move_number, ToWire(move_age), ToWire(move_pause)}) {
     base::AppendBigEndian64(bytes, field);
   }
-  for (const bool flag : {disk_is_low, is_paused, knows_no_quorum, recipient_is_dispensable})
+  for (const bool flag : {disk_is_low, is_paused, knows_no_quorum, recipient_is_dispensable,
+                          recipient_is_replaceable})
     bytes.push_back(flag ? 1 : 0);
   return bytes;
 }
@@ -55,7 +56,8 @@ std::optional<Report> Report::Decode(std::string_view bytes) {
                 .disk_is_low = next_flag(),
                 .is_paused = next_flag(),
                 .knows_no_quorum = next_flag(),
-                .recipient_is_dispensable = next_flag()};
+                .recipient_is_dispensable = next_flag(),
+                .recipient_is_replaceable = next_flag()};
 }
 
 }  // namespace holdfast::raft

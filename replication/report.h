@@ -37,8 +37,9 @@ struct Report {
   // See disk_pressure.h. Releases up to 0.14.0 do not send these, which reads as false.
   bool disk_is_low = false;
   bool is_paused = false;
-  bool knows_no_quorum = false;  // The sender does not lead, so the next field means nothing.
+  bool knows_no_quorum = false;  // The sender does not lead, so the next fields mean nothing.
   bool recipient_is_dispensable = false;
+  bool recipient_is_replaceable = false;
 
   // Durations are rounded down to microseconds.
   std::string Encode() const;

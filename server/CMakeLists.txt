@@ -86,6 +86,7 @@ add_library(holdfast_server STATIC
   ui/write_status.cc
   start/backup_reader.cc start/fatal.cc start/first_identity.cc start/force_new_cluster.cc
   start/identity.cc start/join.cc start/repair.cc start/restore_import.cc start/thread_policy.cc
+  start/outdated_store.cc
   peer_metrics.cc replica.cc server.cc ${page_bytes})
 target_link_libraries(holdfast_server
   PUBLIC holdfast_server_config holdfast_load_admission holdfast_workers_kv holdfast_wire_link

@@ -106,6 +106,14 @@ class Signals {
     const std::lock_guard lock(mutex_);
     AskToStop();
   }
+  // False if a signal has come meanwhile.
+  bool StartAgain() {
+    const std::lock_guard lock(mutex_);
+    if (stage_ != Stage::kServing) return false;
+    stage_ = Stage::kStarting;
+    stop_asked_ = false;
+    return true;
+  }
   // Main returns with `exit_code`. What a log line needs is about to be taken apart.
   int Leaving(int exit_code) {
     const std::lock_guard lock(mutex_);
@@ -190,26 +198,35 @@ int Run(const CommandLine& line) {
   for (const std::string& warning : line.warnings) LOG_WARN("{}", warning);
   manager.Notify(kMoreTime, StartingText(line.config));
   std::atomic<bool> removed = false;
-  absl::StatusOr<std::unique_ptr<Server>> server =
-      Server::Start(base::Runtime::System(), line.config, [&removed] {
-        removed = true;
-        // Exit code 0, as etcd's: a supervisor that restarts what failed must leave it alone.
-        signals.Stop();
-      });
-  if (!server.ok()) {
-    LOG_ERROR("cannot start: {}", base::Message(server.status()));
-    manager.Notify("", fmt::format("cannot start: {}", base::Message(server.status())));
-    base::FlushLog();
-    return signals.Leaving(kExitFailed);
-  }
-  signals.Serving();
-  manager.Notify("READY=1", fmt::format("serving clients on {}", (*server)->client_address()));
-  signals.WaitForFirst();
-  manager.Notify(
-      "STOPPING=1",
-      removed ? "removed from the cluster: its data directory can no longer be used" : "stopping");
-  (*server)->Stop();
-  server->reset();
+  std::atomic<bool> outdated = false;
+  do {
+    absl::StatusOr<std::unique_ptr<Server>> server = Server::Start(
+        base::Runtime::System(), line.config,
+        [&removed] {
+          removed = true;
+          // Exit code 0, as etcd's: a supervisor that restarts what failed must leave it alone.
+          signals.Stop();
+        },
+        [&outdated] {
+          outdated = true;
+          signals.Stop();
+        });
+    if (!server.ok()) {
+      LOG_ERROR("cannot start: {}", base::Message(server.status()));
+      manager.Notify("", fmt::format("cannot start: {}", base::Message(server.status())));
+      base::FlushLog();
+      return signals.Leaving(kExitFailed);
+    }
+    signals.Serving();
+    manager.Notify("READY=1", fmt::format("serving clients on {}", (*server)->client_address()));
+    signals.WaitForFirst();
+    if (!outdated) {
+      manager.Notify("STOPPING=1",
+                     removed ? "removed from the cluster: its data directory can no longer be used"
+                             : "stopping");
+    }
+    (*server)->Stop();
+  } while (outdated.exchange(false) && !removed && signals.StartAgain());
   LOG_INFO("stopped");
   if (!removed) manager.Notify("", "stopped");
   base::FlushLog();

@@ -14,8 +14,11 @@
 #include "server/apply/feature_table.h"
 #include "server/config/store_memory.h"
 #include "server/members/store_replacement.h"
+#include "server/peers/peer_snapshot_assembler.h"
 #include "server/start/first_identity.h"
 #include "server/start/force_new_cluster.h"
+#include "server/start/outdated_store.h"
+#include "server/start/repair.h"
 #include "storage/damage.h"
 #include "storage/log/segmented_log.h"
 
@@ -97,6 +100,7 @@ absl::Status Replica::OpenDataDir() {
                          AllowedClusterVersion(config.use_segments));
   }
   RemoveRestoreLeftovers(config.data_dir);
+  DeleteOutdatedStores(config.data_dir);
   return absl::OkStatus();
 }
 
@@ -229,6 +233,7 @@ absl::Status Replica::OpenTransport() {
   options.on_second_store = [this](NodeId connecting_member) {
     options_.on_fatal(SecondStoreError(options_.config.data_dir, connecting_member));
   };
+  options.on_snapshot_too_large = std::bind_front(&Replica::OnSnapshotTooLarge, this);
   options.on_replaced = options_.on_replaced;
   options.site = options_.config.site;
   options.traffic = peer_traffic_;
@@ -238,6 +243,27 @@ absl::Status Replica::OpenTransport() {
   if (!transport.ok()) return transport.status();
   transport_ = *std::move(transport);
   return absl::OkStatus();
+}
+
+void Replica::OnSnapshotTooLarge(uint64_t bytes) const {
+  const Config& config = options_.config;
+  const std::optional<DiskSpace> disk = ReadDiskSpace(config.data_dir);
+  if (options_.on_outdated == nullptr || config.repair == RepairMode::kManual || !disk.has_value())
+    return;
+  // The others must be able to commit the replacement, and this member must have data to give up.
+  const raft::NodeStatus status = node_->status();
+  if (!status.is_replaceable || status.applied == Index() ||
+      !CheckNotRepairedTooOften(config.data_dir, options_.runtime->WallTime()).ok())
+    return;
+  const uint64_t needed =
+      bytes + log_segment_bytes_ +
+      std::max(kSnapshotSpaceReserve, ReserveOf(space_limits_, disk->total_bytes));
+  if (!MarkStoreOutdated(config.data_dir, needed - std::min(needed, disk->free_bytes))) return;
+  LOG_WARN(
+      "a snapshot of {} MiB fits only in place of this member's outdated store: restarting to "
+      "replace it under a new ID",
+      bytes >> 20);
+  options_.on_outdated();
 }
 
 absl::Status Replica::OpenNode() {

@@ -52,6 +52,8 @@ class Replica {
     std::function<void(const protocol::StoreId& newer)> on_replaced;
     // Must stop the process. It is called if the disk fails or the data is found to be damaged.
     std::function<void(const absl::Status&)> on_fatal;
+    // Asks for a restart of the server, at which the store is replaced. It may be null.
+    std::function<void()> on_outdated = nullptr;
   };
   // Determines this member's identity and opens its data. Nothing runs until Run(), so listeners of
   // the state machine must register before that call.
@@ -123,6 +125,7 @@ class Replica {
   absl::Status OpenLog();
   absl::Status OpenTransport();
   absl::Status OpenNode();
+  void OnSnapshotTooLarge(uint64_t bytes) const;
   Index IndexOfPermissions() const;
 
   const Options options_;

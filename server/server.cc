@@ -40,6 +40,7 @@
 #include "server/start/fatal.h"
 #include "server/start/first_identity.h"
 #include "server/start/force_new_cluster.h"
+#include "server/start/outdated_store.h"
 #include "server/start/thread_policy.h"
 #include "server/tls/member_tls.h"
 #include "server/ui/overview_service.h"
@@ -62,10 +63,12 @@ constexpr size_t kFieldsPerTxnOp = 40;
 
 class ServerImpl : public Server {
  public:
-  ServerImpl(base::Runtime* runtime, const Config& config, std::function<void()> on_removed)
+  ServerImpl(base::Runtime* runtime, const Config& config, std::function<void()> on_removed,
+             std::function<void()> on_outdated)
       : runtime_(runtime),
         config_(config),
         on_removed_(on_removed ? std::move(on_removed) : [] {}),
+        on_outdated_(std::move(on_outdated)),
         descriptors_(PlanDescriptors(RaiseDescriptorLimit(), config.max_client_connections)) {}
   ~ServerImpl() override { Stop(); }
 
@@ -101,6 +104,7 @@ class ServerImpl : public Server {
   base::Runtime* const runtime_;
   const Config config_;
   const std::function<void()> on_removed_;
+  const std::function<void()> on_outdated_;
   const DescriptorPlan descriptors_;
   const WorkMemory memory_ = DivideWorkMemory(config_);
 
@@ -240,7 +244,8 @@ absl::Status ServerImpl::OpenReplica(const std::optional<RestorePlan>& restore) 
          .restore = restore,
          .on_removed = [this] { OnRemoved(); },
          .on_replaced = [this](const auto& newer) { succession_->ShutDownAsReplaced(newer); },
-         .on_fatal = DieIn(runtime_, config_.data_dir)});
+         .on_fatal = DieIn(runtime_, config_.data_dir),
+         .on_outdated = on_outdated_});
     if (!replica.ok()) return replica.status();
     replica_ = *std::move(replica);
     return absl::OkStatus();
@@ -248,6 +253,9 @@ absl::Status ServerImpl::OpenReplica(const std::optional<RestorePlan>& restore) 
   absl::Status status;
   if (config_.force_new_cluster) WarnIfForcedBefore(config_);
   if (!WillForceNewCluster(config_)) status = CheckNotReplaced(config_.data_dir);
+  if (status.ok())
+    ReplaceIfOutdated(config_.data_dir,
+                      [this] { return ReplaceIntactSelf(messenger_.get(), config_); });
   if (status.ok()) status = CheckForDamage(config_.data_dir);
   if (status.ok()) status = open();
   const std::optional<storage::Damage> damage = storage::DamageOf(status);
@@ -466,13 +474,15 @@ void ServerImpl::Stop() {
 }  // namespace
 
 absl::StatusOr<std::unique_ptr<Server>> Server::Start(base::Runtime* runtime, const Config& config,
-                                                      std::function<void()> on_removed) {
+                                                      std::function<void()> on_removed,
+                                                      std::function<void()> on_outdated) {
   const absl::StatusOr<std::optional<RestorePlan>> restore = ReadRestorePlan(config.data_dir);
   if (!restore.ok()) return restore.status();
   const absl::StatusOr<Config> effective =
       restore->has_value() ? ConfigFor(**restore, config) : absl::StatusOr<Config>(config);
   if (!effective.ok()) return effective.status();
-  auto server = std::make_unique<ServerImpl>(runtime, *effective, std::move(on_removed));
+  auto server = std::make_unique<ServerImpl>(runtime, *effective, std::move(on_removed),
+                                             std::move(on_outdated));
   if (absl::Status status = server->StartAll(*restore); !status.ok()) return status;
   return server;
 }

@@ -30,9 +30,11 @@ class Server {
 
   // REQUIRES: config.Validate().ok(). Errors: a text for the operator; nothing is left running.
   // `on_removed` is called once, from any thread, when the others say that this member was removed
-  // from the cluster for good: it must not block, and have the server stopped.
+  // from the cluster for good: it must not block, and have the server stopped. `on_outdated` is
+  // called likewise if the server is to be stopped and started again (start/outdated_store.h).
   static absl::StatusOr<std::unique_ptr<Server>> Start(base::Runtime* runtime, const Config& config,
-                                                       std::function<void()> on_removed = nullptr);
+                                                       std::function<void()> on_removed = nullptr,
+                                                       std::function<void()> on_outdated = nullptr);
   virtual ~Server() = default;
   // Hands leadership over, refuses new calls, flushes, closes. Any thread; idempotent; returns when
   // all is closed.

@@ -144,6 +144,8 @@ absl::Status SnapshotReceiver::ReceiveAll(PeerCall* call) {
 absl::StatusOr<std::string> SnapshotReceiver::ReceiveFiles(PeerCall* call,
                                                            const SnapshotMeta& meta) {
   auto assembler = partials_.Claim(meta);
+  if (absl::IsResourceExhausted(assembler.status()))
+    options_.on_snapshot_too_large(SnapshotBytes(meta));
   if (!assembler.ok()) return assembler.status();
   const SteadyTime start = SteadyNow(options_.runtime);
   const uint64_t had = (*assembler)->have_bytes();

@@ -70,6 +70,8 @@ class PeerTransport : public raft::Transport {
     // This member takes itself for the whole cluster, and has been dialed by a member of the real
     // one, whose URLs are noted by then. It must not go on. Called on the messenger's loop.
     std::function<void(NodeId dialer)> on_second_store = nullptr;
+    // A snapshot of this size was refused, because the disk has no room for it. It may block.
+    std::function<void(uint64_t bytes)> on_snapshot_too_large = [](uint64_t) {};
     std::string site = {};  // this member's; empty: not set
     std::shared_ptr<PeerTraffic> traffic = std::make_shared<PeerTraffic>();
     // Where received snapshots are assembled; emptied at start but for one that broke off.

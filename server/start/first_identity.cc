@@ -162,4 +162,13 @@ absl::Status RebuildSelf(Messenger* messenger, const Config& flags, const storag
   return RepairMember(messenger, config, *self, damage);
 }
 
+absl::Status ReplaceIntactSelf(Messenger* messenger, const Config& flags) {
+  if (flags.force_new_cluster) return absl::FailedPreconditionError("--force-new-cluster is set");
+  const absl::StatusOr<Identity> self = FindIdentity(messenger, flags, std::nullopt);
+  if (!self.ok()) return self.status();
+  // Without a quorum, the member should soon serve its stale data again.
+  return RepairMember(messenger, WithKnownPeers(flags), *self, std::nullopt,
+                      {.give_up = absl::Seconds(5)});
+}
+
 }  // namespace holdfast::server

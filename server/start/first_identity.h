@@ -39,5 +39,7 @@ absl::Status CheckForDamage(const std::string& data_dir);
 // directory belongs to that new member.
 // REQUIRES: nothing in the directory is open.
 absl::Status RebuildSelf(Messenger* messenger, const Config& flags, const storage::Damage& damage);
+// The same for a member whose data is intact (outdated_store.h).
+absl::Status ReplaceIntactSelf(Messenger* messenger, const Config& flags);
 
 }  // namespace holdfast::server

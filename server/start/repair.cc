@@ -141,17 +141,6 @@ std::vector<std::pair<absl::Time, std::string>> Asides(const std::string& dir) {
   return found;
 }
 
-absl::Status CheckNotTooOften(const std::string& dir, absl::Time now) {
-  size_t recent = 0;
-  for (const auto& [time, name] : Asides(dir)) recent += now - time < kRepairWindow;
-  if (recent < kRepairsPerWindowMax) return absl::OkStatus();
-  return Refuse(
-      "this member was repaired {} times within {}, which points to a faulty disk, faulty memory "
-      "or a bug. Check the kernel log and {}/{}*. Then move the data directory to a healthy disk, "
-      "or remove those directories to allow one more repair",
-      recent, absl::FormatDuration(kRepairWindow), dir, DataDir::kAsidePrefix);
-}
-
 void RemoveOldAsides(const std::string& dir) {
   const auto asides = Asides(dir);
   for (size_t i = 0; i + kAsideKept < asides.size(); ++i) {
@@ -249,7 +238,7 @@ absl::Status Repair::Begin(const std::optional<storage::Damage>& damage) {
         "remove {}/{} and start again",
         damage.has_value() ? Describe(*damage) + "," : "its data is missing,", dir_, kMarkerFile);
   }
-  if (absl::Status status = CheckNotTooOften(dir_, runtime_->WallTime()); !status.ok())
+  if (absl::Status status = CheckNotRepairedTooOften(dir_, runtime_->WallTime()); !status.ok())
     return status;
   plan_.cluster_id = self_.cluster_id;
   plan_.old_id = self_.self;
@@ -430,6 +419,17 @@ absl::StatusOr<Identity> AskFormerIdentity(Messenger* messenger,
 }
 
 }  // namespace
+
+absl::Status CheckNotRepairedTooOften(const std::string& dir, absl::Time now) {
+  size_t recent = 0;
+  for (const auto& [time, name] : Asides(dir)) recent += now - time < kRepairWindow;
+  if (recent < kRepairsPerWindowMax) return absl::OkStatus();
+  return Refuse(
+      "this member was repaired {} times within {}, which points to a faulty disk, faulty memory "
+      "or a bug. Check the kernel log and {}/{}*. Then move the data directory to a healthy disk, "
+      "or remove those directories to allow one more repair",
+      recent, absl::FormatDuration(kRepairWindow), dir, DataDir::kAsidePrefix);
+}
 
 absl::Status WriteDamageMarker(const std::string& data_dir, const storage::Damage& damage,
                                absl::Time now) {

@@ -45,6 +45,8 @@ inline constexpr size_t kAsideKept = 3;
 inline constexpr size_t kRepairsPerWindowMax = 3;
 inline constexpr absl::Duration kRepairWindow = absl::Hours(1);
 
+absl::Status CheckNotRepairedTooOften(const std::string& dir, absl::Time now);
+
 // --- the marker ---
 
 // Best effort: the process may be dying of the same disk.
