@@ -17,6 +17,7 @@
 #include "client/call/grpc_time.h"
 #include "client/common/claim.h"
 #include "client/common/process.h"
+#include "etcd/rpc.pb.h"
 #include "holdfast/client.pb.h"
 #include "holdfast/error.h"
 
@@ -34,6 +35,12 @@ uint64_t DigestOf(const WriteRequest& request, uint64_t salt) {
 
 absl::Duration TimeTo(std::chrono::steady_clock::time_point deadline) {
   return absl::FromChrono(deadline - std::chrono::steady_clock::now());
+}
+
+bool IsOrdinaryPut(const WriteRequest& request) {
+  etcdserverpb::PutRequest put;
+  return request.method == Method::kPut &&
+         (!put.ParseFromString(request.body) || put.holdfast_push().empty());
 }
 
 bool IsNoSpace(const absl::Status& status) {
@@ -199,10 +206,10 @@ void WriteSessions::OnOpened(const std::shared_ptr<Job>& job, uint64_t id, uint6
     } else if (absl::IsUnimplemented(status) && sessions_.empty()) {
       enabled_ = false;  // etcd: for good
     } else if (IsNoSpace(status) && sessions_.empty()) {
-      // A full store opens no session, and deleting is the way out. Such writes are sent once,
-      // without a stamp; the store refuses a transaction that would make it grow.
+      // A full store opens no session, and deletes and pushes are the way out. Such writes are sent
+      // once, without a stamp; the store refuses a transaction that would make it grow.
       for (const std::shared_ptr<Job>& waiting : std::exchange(waiting_, {})) {
-        (waiting->request.method == Method::kPut ? failed : work.launch).push_back(waiting);
+        (IsOrdinaryPut(waiting->request) ? failed : work.launch).push_back(waiting);
       }
     } else {
       open_not_before_ = Steady::now() + absl::ToChronoNanoseconds(kOpenAgain);

@@ -114,8 +114,17 @@ absl::StatusOr<ApplyResult> ApplyCompaction(const etcdserverpb::CompactionReques
   return ApplyResult{absl::OkStatus(), std::move(response)};
 }
 
+// The member that took a correction has charged it to its reserve (request/space_reserve.h).
+bool PassesNoSpace(const Command& command, uint32_t cluster_version) {
+  if (command.staging() != command::v1::NOT_STAGING)
+    return command.staging() == command::v1::ROLLOUT_END;
+  return cluster_version >= kSpaceReserve.cluster_version &&
+         (command.with_marks() || !PushReason(command).empty());
+}
+
 // nullopt: no alarm forbids it.
-std::optional<absl::Status> RefusedByAlarm(const Command& command, const AlarmSet& alarms) {
+std::optional<absl::Status> RefusedByAlarm(const Command& command, const AlarmSet& alarms,
+                                           uint32_t cluster_version) {
   if (alarms.alarms().empty()) return std::nullopt;
   switch (command.op_case()) {
     case Command::kPut:
@@ -123,8 +132,8 @@ std::optional<absl::Status> RefusedByAlarm(const Command& command, const AlarmSe
     case Command::kSessionOpen:
     case Command::kLeaseGrant: {
       if (alarms.all_corrupt()) return ErrCorrupt();
-      const bool grows = (!command.has_txn() || Puts(command.txn())) &&
-                         command.staging() != command::v1::ROLLOUT_END;
+      const bool grows =
+          (!command.has_txn() || Puts(command.txn())) && !PassesNoSpace(command, cluster_version);
       if (grows && alarms.no_space()) return ErrNoSpace();
       return std::nullopt;
     }
@@ -312,7 +321,8 @@ absl::StatusOr<ApplyResult> ApplyUnstamped(const Command& command, const CallerP
     if (verdict != ErrPermissionDenied()) return verdict;  // the disk's
     return Refused(std::move(verdict));
   }
-  if (std::optional<absl::Status> refused = RefusedByAlarm(command, *context.alarms)) {
+  if (std::optional<absl::Status> refused =
+          RefusedByAlarm(command, *context.alarms, rights.tables().state.level())) {
     return Refused(*std::move(refused));
   }
   switch (command.op_case()) {

@@ -106,12 +106,21 @@ inline constexpr Feature kStagedRollouts = {
         "holdfast: before the first rule, every member must confirm that its holdfastd supports "
         "staged rollouts; nothing was changed"};
 
+// Pushes, undos and rollbacks that pass the alarm NOSPACE. A member that is down must not block a
+// revocation, so a majority is enough unless that member may have --store-format=2.
+inline constexpr Feature kSpaceReserve = {
+    .cluster_version = 8,
+    .consent = Consent::kMajority,
+    .release = "0.15.0",
+    .message = "a full store takes pushes, undos and rollbacks only once its members support that"};
+inline constexpr Feature kSpaceReserveInFormat2 = {
+    .cluster_version = 8, .release = "0.15.0", .message = kSpaceReserve.message};
+
 // All features, in the order of their cluster versions.
-inline constexpr std::array kFeatures = {&kUsers,         &kTokenMaintenance,
-                                         &kRootRecovery,  &kUserMarkerKeys,
-                                         &kAuthBootstrap, &kAuthBootstrapWithoutKeys,
-                                         &kSegments,      &kRevisionRaise,
-                                         &kKeyAttributes, &kStagedRollouts};
+inline constexpr std::array kFeatures = {
+    &kUsers,         &kTokenMaintenance,         &kRootRecovery, &kUserMarkerKeys,
+    &kAuthBootstrap, &kAuthBootstrapWithoutKeys, &kSegments,     &kRevisionRaise,
+    &kKeyAttributes, &kStagedRollouts,           &kSpaceReserve, &kSpaceReserveInFormat2};
 // The highest cluster version that this binary supports.
 inline constexpr uint32_t kMaxClusterVersion = kFeatures.back()->cluster_version;
 

@@ -92,4 +92,23 @@ const v1::Rule* RuleTable::Find(const storage::KeySpan& keys) const {
   return after != rules_.end() && TouchesPrefix(keys, after->first) ? &after->second : nullptr;
 }
 
+absl::Status CheckNoForeignKeys(const storage::MvccStore::View& view) {
+  for (const std::string_view kind : kStagingKeys) {
+    storage::RangeResult found;
+    absl::Status read = view.Range({.key = std::string(kind),
+                                    .range_end = base::PrefixEnd(kind),
+                                    .limit = 1,
+                                    .keys_only = true},
+                                   &found);
+    if (!read.ok()) return read;
+    if (found.kvs.empty()) continue;
+    return absl::FailedPreconditionError(
+        fmt::format("holdfast: rules need the keys under {0} for themselves, but there are {1} "
+                    "already, such as '{2}'; nothing was changed: move them, or delete them with "
+                    "`holdfastctl del {0} --prefix`",
+                    kind, found.count, base::EscapeForMessage(found.kvs.front().key)));
+  }
+  return absl::OkStatus();
+}
+
 }  // namespace holdfast::server

@@ -79,4 +79,8 @@ class RuleTable {
   Rules rules_;
 };
 
+// Returns FailedPrecondition if a client has stored a key where rules and rollouts are kept. Call
+// it before raising the cluster version for staged rollouts.
+absl::Status CheckNoForeignKeys(const storage::MvccStore::View& view);
+
 }  // namespace holdfast::server

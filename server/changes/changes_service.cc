@@ -72,6 +72,7 @@ struct ChangesService::Call {
   // The result of catching up with the leader, for a serializable read that was denied at first.
   std::optional<absl::Status> caught_up;
   int attempts = 0;
+  bool has_asked_for_reserve = false;
   int64_t planned_at = 0;  // The revision of the last attempt's view.
 };
 
@@ -226,6 +227,10 @@ void ChangesService::Evaluate(const CallPtr& call) {
     return End(call, TooManyConflicts(*reading.view, plan->txn, call->planned_at));
   }
   call->planned_at = revision;
+  if (member_.admission->is_full() && !member_.features->IsEnabled(kSpaceReserve) &&
+      !std::exchange(call->has_asked_for_reserve, true)) {
+    return member_.features->TryToEnableSpaceReserve([this, call] { AwaitState(call); });
+  }
   // Older members would check the caller's permissions on the marker keys, and deny the write
   // (Changes M2).
   if (member_.features->IsEnabled(kUserMarkerKeys) || reading.rights.CheckRequest(plan->txn).ok()) {
@@ -239,7 +244,8 @@ void ChangesService::Evaluate(const CallPtr& call) {
 void ChangesService::Propose(const CallPtr& call, ChangePlan plan) {
   const Caller& caller = call->context->caller();
   if (Puts(plan.txn)) {
-    const absl::Status space = member_.admission->CheckSpace(caller, plan.txn.ByteSizeLong());
+    const absl::Status space = member_.admission->CheckSpaceForCorrection(
+        caller, plan.txn.ByteSizeLong(), *member_.machine);
     if (!space.ok()) return End(call, space);
   }
   plan.note.MergeFrom(RevisionMetadataOf(*call->context));

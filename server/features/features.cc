@@ -9,8 +9,11 @@
 #include <utility>
 
 #include "base/log.h"
+#include "base/log_limit.h"
+#include "base/strings.h"
 #include "base/user_text.h"
 #include "holdfast/auth.pb.h"
+#include "server/apply/staging_records.h"
 #include "server/apply/state_machine.h"
 #include "server/peers/peers.h"
 #include "wire/etcd/etcd_errors.h"
@@ -68,6 +71,20 @@ void Features::Require(const Feature& feature, Done done) {
   if (status.ok()) return waiting.push_back(std::move(done));
   lock.unlock();
   std::move(done)(status);
+}
+
+void Features::TryToEnableSpaceReserve(absl::AnyInvocable<void() &&> done) {
+  auto finish = [done = std::move(done)](const absl::Status& status) mutable {
+    static base::LogLimit limit;
+    if (!status.ok() && limit.Allow())
+      LOG_WARN("the reserve of a full store cannot be used: {}", base::Message(status));
+    std::move(done)();
+  };
+  // The version includes that of staged rollouts, which reserves keys.
+  const absl::Status foreign = CheckNoForeignKeys(*member_.machine->store()->NewView());
+  if (!foreign.ok() && !IsEnabled(kStagedRollouts)) return finish(foreign);
+  Require(member_.machine->has_segments() ? kSpaceReserve : kSpaceReserveInFormat2,
+          std::move(finish));
 }
 
 void Features::Stop() {

@@ -59,6 +59,9 @@ class Features : public Component {
   //   - The error of the read or the proposal, such as ErrNoLeader.
   using Done = absl::AnyInvocable<void(absl::Status) &&>;
   void Require(const Feature& feature, Done done);
+  // Tries to enable kSpaceReserve. A failure is only logged, because the alarm then rejects the
+  // write.
+  void TryToEnableSpaceReserve(absl::AnyInvocable<void() &&> done);
 
   // Returns after every `done` has been called. Must not be called from a `done`.
   void Stop() override;

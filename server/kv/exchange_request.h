@@ -12,6 +12,7 @@
 #include "google/protobuf/arena.h"
 #include "holdfast/command.pb.h"
 #include "holdfast/exchange.pb.h"
+#include "server/apply/kv_validate.h"
 
 namespace holdfast::server {
 
@@ -32,5 +33,10 @@ v1::ExchangeReply ErrorReply(uint64_t id, const absl::Status& status);
 
 // The one that its unary twin would have.
 const google::protobuf::Message& RequestIn(const v1::ExchangeRequest& request);
+
+inline bool IsPushWithPut(const v1::ExchangeRequest& request) {
+  if (request.has_put()) return !request.put().holdfast_push().empty();
+  return !request.txn().holdfast_push().empty() && Puts(request.txn());
+}
 
 }  // namespace holdfast::server

@@ -347,7 +347,9 @@ absl::Status ExchangeStream::Admit(const ExchangeRequest& request, const Caller&
   absl::Status status;
   const bool write = IsWrite(request);
   if (write && (request.has_put() || Puts(request.txn()))) {
-    status = host_->admission->CheckSpace(caller, SizeOf(request));
+    status = IsPushWithPut(request) ? host_->admission->CheckSpaceForCorrection(
+                                          caller, SizeOf(request), *host_->machine)
+                                    : host_->admission->CheckSpace(caller, SizeOf(request));
   }
   if (status.ok()) {
     status = host_->admission->Admit(request.require_leader(),

@@ -12,9 +12,11 @@
 namespace holdfast::server {
 namespace {
 
-WritePacer::Write WriteIn(const v1::ExchangeRequest& request) {
+WritePacer::Write WriteIn(const v1::ExchangeRequest& request, const Caller& caller) {
+  if (caller.kind == Caller::Kind::kDeniedUser) return {};  // It is emptied before it is proposed.
   return {.txn = request.has_txn() ? &request.txn() : nullptr,
-          .deletion = request.has_delete_range() ? &request.delete_range() : nullptr};
+          .deletion = request.has_delete_range() ? &request.delete_range() : nullptr,
+          .is_push = IsPushWithPut(request)};
 }
 
 bool IsAttributed(const v1::ExchangeRequest& request) {
@@ -64,7 +66,7 @@ bool ExchangeStream::ProposeSome(Writes& writes, absl::Duration slice_end) {
         at_gate = !gate_is_open;
         if (at_gate) break;
       }
-      const WritePacer::Write write = WriteIn(request);
+      const WritePacer::Write write = WriteIn(request, writes.caller);
       if (WritePacer::MayBeCostly(write)) {
         if (pacer.IsCostly(write)) break;
         slice_is_over = host_->runtime->Now() >= slice_end;
@@ -84,16 +86,20 @@ bool ExchangeStream::ProposeSome(Writes& writes, absl::Duration slice_end) {
       continue;
     }
     const uint32_t slot = writes.slots[writes.next++];
-    auto start = [self, batch, slot, caller = writes.caller](WritePacer::Permit turn) {
-      if (self->IsAbandoned(*batch, slot)) {
+    auto start = [self, batch, slot,
+                  caller = writes.caller](absl::StatusOr<WritePacer::Permit> turn) {
+      if (!turn.ok()) {
+        self->AnswerError(batch, slot, turn.status());
+      } else if (self->IsAbandoned(*batch, slot)) {
         self->AnswerError(batch, slot, absl::CancelledError("the caller has disconnected"));
       } else {
-        self->ProposeNow(batch, {slot}, caller, std::move(turn));
+        self->ProposeNow(batch, {slot}, caller, std::exchange(*turn, nullptr));
       }
-      turn.reset();
+      if (turn.ok()) turn->reset();
       self->ProposeQueued();
     };
-    const absl::Status paced = pacer.Pace(WriteIn(batch->request(slot)), peer_, std::move(start));
+    const absl::Status paced =
+        pacer.Pace(WriteIn(batch->request(slot), writes.caller), peer_, std::move(start));
     if (paced.ok()) return false;
     AnswerError(batch, slot, paced);
   }

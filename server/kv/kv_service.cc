@@ -148,6 +148,13 @@ class KvServiceImpl : public KvService, public RpcService {
     return request.ByteSizeLong() > options_.max_request_bytes ? ErrRequestTooLarge()
                                                                : absl::OkStatus();
   }
+  template <class Request>
+  absl::Status CheckSpace(const Caller& caller, const Request& request) const {
+    if (request.holdfast_push().empty())
+      return member_.admission->CheckSpace(caller, request.ByteSizeLong());
+    return member_.admission->CheckSpaceForCorrection(caller, request.ByteSizeLong(),
+                                                      *member_.machine);
+  }
   absl::Status FreeCompacted();
 
   const Options options_;
@@ -171,8 +178,7 @@ UnaryReactor* KvServiceImpl::Put(CallContext* context, const PutRequest* request
                                  PutResponse* response) {
   absl::Status status = CheckPut(*request);
   if (status.ok()) status = CheckSize(*request);
-  if (status.ok())
-    status = member_.admission->CheckSpace(context->caller(), request->ByteSizeLong());
+  if (status.ok()) status = CheckSpace(context->caller(), *request);
   if (!status.ok()) return FinishWith(context, ToGrpc(status));
   Command command;
   *command.mutable_put() = *request;
@@ -198,7 +204,7 @@ UnaryReactor* KvServiceImpl::Txn(CallContext* context, const TxnRequest* request
     return StartRead(context, request, response, IsSerializable(*request));
   }
   if (Puts(*request)) {
-    status = member_.admission->CheckSpace(context->caller(), request->ByteSizeLong());
+    status = CheckSpace(context->caller(), *request);
     if (!status.ok()) return FinishWith(context, ToGrpc(status));
   }
   Command command;
@@ -325,6 +331,8 @@ UnaryReactor* KvServiceImpl::ProposeWrite(CallContext* context, Command command,
   command.set_note(EncodeWithTime(RevisionMetadataOf(*context, *why), member_.runtime->WallTime()));
   MarkIfPush(&command);
   Sign(context->caller(), &command);
+  if (command.denied()) write = {};  // It has been emptied.
+  write.is_push = !PushReason(command).empty() && (put != nullptr || Puts(command.txn()));
   UnaryReactor* reactor = context->DefaultReactor();
   AttributeGate* const gate = member_.admission->attribute_gate();
   const bool attributed = put != nullptr ? protocol::HasAttributes(*put)
@@ -349,9 +357,11 @@ void KvServiceImpl::Pace(CallContext* context, Command command, Response* respon
   if (!reads_.pacer().IsCostly(write)) {
     return Propose(context, std::move(command), response, reactor, nullptr);
   }
-  auto go = [=, this, command = std::move(command)](WritePacer::Permit turn) mutable {
+  auto go = [=, this,
+             command = std::move(command)](absl::StatusOr<WritePacer::Permit> turn) mutable {
+    if (!turn.ok()) return reactor->Finish(ToGrpc(turn.status()));
     if (context->IsCancelled()) return reactor->Finish(grpc::Status::CANCELLED);
-    Propose(context, std::move(command), response, reactor, std::move(turn));
+    Propose(context, std::move(command), response, reactor, *std::move(turn));
   };
   const absl::Status paced = reads_.pacer().Pace(write, context->peer(), std::move(go));
   if (!paced.ok()) reactor->Finish(ToGrpc(paced));

@@ -7,6 +7,8 @@
 #include <utility>
 #include <vector>
 
+#include "server/features/features.h"
+#include "server/request/admission.h"
 #include "storage/mvcc/mvcc_store.h"
 
 namespace holdfast::server {
@@ -49,7 +51,12 @@ bool WritePacer::MayBeCostly(Write write) {
     ++reads;
     visits_many = visits_many || !end.empty() || revision > 0;
   });
-  return visits_many || reads > kFewReads;
+  return visits_many || reads > kFewReads || write.is_push;
+}
+
+bool WritePacer::AwaitsReserve(Write write) const {
+  return write.is_push && member_.admission->is_full() &&
+         !member_.features->IsEnabled(kSpaceReserve);
 }
 
 bool WritePacer::Exceeds(Write write, size_t work) const {
@@ -83,6 +90,12 @@ absl::Status WritePacer::Pace(Write write, std::string_view caller, StartWrite s
 }
 
 void WritePacer::GrantPermit(Write write, StartWrite start) {
+  if (AwaitsReserve(write)) {
+    const auto enable = [this](auto end) {
+      member_.features->TryToEnableSpaceReserve([end] { end(absl::OkStatus()); });
+    };
+    waits_.Await(enable).IgnoreError();
+  }
   const bool pauses = Exceeds(write, kVeryCostlyWork);
   const absl::Duration begin = member_.runtime->Now();
   const auto grant_permit = [&start](auto end) {
@@ -90,7 +103,7 @@ void WritePacer::GrantPermit(Write write, StartWrite start) {
         start, nullptr)(Permit(nullptr, [end](const void* /*nothing*/) { end(absl::OkStatus()); }));
   };
   waits_.Await(grant_permit).IgnoreError();
-  if (start != nullptr) return std::move(start)(nullptr);  // The pacer has been stopped.
+  if (start != nullptr) return std::move(start)(Permit());  // The pacer has been stopped.
   if (pauses) waits_.Pause(std::min(kPauseFactor * (member_.runtime->Now() - begin), kPauseMax));
 }
 

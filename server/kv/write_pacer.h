@@ -3,7 +3,8 @@
 //
 // A write is costly if it visits many records, which the pacer finds out by running the write's
 // reads on a view of the store. Each caller may have one costly write in flight, and must pause
-// after a very costly one. Thread-safe.
+// after a very costly one. The pacer's threads also make the checks that are too slow for an event
+// loop. Thread-safe.
 #pragma once
 
 #include <cstddef>
@@ -12,6 +13,7 @@
 
 #include "absl/functional/any_invocable.h"
 #include "absl/status/status.h"
+#include "absl/status/statusor.h"
 #include "absl/time/time.h"
 #include "etcd/rpc.pb.h"
 #include "server/apply/state_machine.h"
@@ -31,15 +33,17 @@ class WritePacer {
   static constexpr int kPauseFactor = 10;
   static constexpr absl::Duration kPauseMax = absl::Seconds(2);
 
-  // At most one of the two fields is set. If neither is, the write is never costly.
+  // At most one of the two pointers is set.
   struct Write {
     const etcdserverpb::TxnRequest* txn = nullptr;
     const etcdserverpb::DeleteRangeRequest* deletion = nullptr;
+    bool is_push = false;  // The first push to a full store waits for the cluster version to rise.
   };
   // The caller must hold the permit until the write has its result. Destroying its last copy tells
   // the pacer that the write has ended. Do not test it: even a valid permit compares equal to null.
   using Permit = std::shared_ptr<const void>;
-  using StartWrite = absl::AnyInvocable<void(Permit) &&>;
+  // After an error, the write must not be proposed.
+  using StartWrite = absl::AnyInvocable<void(absl::StatusOr<Permit>) &&>;
 
   explicit WritePacer(const MemberContext& member) : member_(member) {}
   ~WritePacer() { Stop(); }
@@ -49,7 +53,9 @@ class WritePacer {
   // A quick test that does not read the store. It returns false for nearly all writes.
   static bool MayBeCostly(Write write);
   // Reads the store on the calling thread, up to about kCostlyWork. Only a costly write needs Pace.
-  bool IsCostly(Write write) const { return MayBeCostly(write) && Exceeds(write, kCostlyWork); }
+  bool IsCostly(Write write) const {
+    return MayBeCostly(write) && (AwaitsReserve(write) || Exceeds(write, kCostlyWork));
+  }
   // Calls `start` on another thread when the write may proceed. `write` must stay valid until then.
   // `caller` is any string that identifies the client, such as its address. Returns
   // ErrTooManyRequests if too many writes are waiting, or ErrStopped after Stop, and `start` is
@@ -62,6 +68,7 @@ class WritePacer {
   static constexpr int kCallersAtOnce = 4;
   static constexpr size_t kWaitingMax = 4096;
 
+  bool AwaitsReserve(Write write) const;
   bool Exceeds(Write write, size_t work) const;
   void GrantPermit(Write write, StartWrite start);
 

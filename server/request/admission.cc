@@ -2,6 +2,7 @@
 
 #include <utility>
 
+#include "server/apply/apply_staging.h"
 #include "server/rights/auth_change.h"
 #include "wire/etcd/call_terms.h"
 #include "wire/etcd/etcd_errors.h"
@@ -58,16 +59,29 @@ void Admission::SetRevocations(CredentialPrefixes held) {
 
 absl::Status Admission::CheckSpace(uint64_t request_bytes) const {
   if (short_of_space_.load(std::memory_order_acquire)) return RefuseForSpace();
+  if (TakeRoom(request_bytes)) return absl::OkStatus();
+  refused_for_room_.store(true);
+  return RefuseForSpace();
+}
+
+bool Admission::TakeRoom(uint64_t request_bytes) const {
   const int64_t cost = kCopiesStored * static_cast<int64_t>(request_bytes);
   int64_t room = room_.load(std::memory_order_relaxed);
   while (room != kNoLimit) {
-    if (cost > room) {
-      refused_for_room_.store(true);
-      return RefuseForSpace();
-    }
+    if (cost > room) return false;
     if (room_.compare_exchange_weak(room, room - cost, std::memory_order_relaxed)) break;
   }
-  return absl::OkStatus();
+  return true;
+}
+
+absl::Status Admission::CheckSpaceForCorrection(const Caller& caller, uint64_t request_bytes,
+                                                const KvStateMachine& machine) const {
+  if (caller.kind == Caller::Kind::kDeniedUser) return absl::OkStatus();
+  const bool may_push = MayPush(RightsOf(caller, machine)).ok();
+  if (((may_push || !is_full()) && TakeRoom(request_bytes)) ||
+      reserve_.Take(caller.user_id, may_push, request_bytes))
+    return absl::OkStatus();
+  return is_full() && !short_of_space_ ? ErrNoSpace() : CheckSpace(request_bytes);
 }
 
 std::optional<absl::Duration> Admission::Age() const {

@@ -23,6 +23,7 @@
 #include "server/request/alarm_watch.h"
 #include "server/request/attribute_gate.h"
 #include "server/request/request_pipeline.h"
+#include "server/request/space_reserve.h"
 #include "server/rights/caller_permissions.h"
 #include "wire/grpc/call_context.h"
 
@@ -60,6 +61,12 @@ class Admission {
     return caller.kind == Caller::Kind::kDeniedUser ? absl::OkStatus() : CheckSpace(request_bytes);
   }
 
+  // The same for a correction, which may use the reserve (space_reserve.h).
+  absl::Status CheckSpaceForCorrection(const Caller& caller, uint64_t request_bytes,
+                                       const KvStateMachine& machine) const;
+  // Whether this member is short of space, or the alarm NOSPACE is in force.
+  bool is_full() const { return short_of_space_ || (alarms_ != nullptr && alarms_->no_space()); }
+
   // Rollout S12: a plain write must not become a proposal if it may be a revocation.
   absl::Status CheckRevocations(const command::v1::Command& command) const;
   void SetRevocations(CredentialPrefixes held);
@@ -93,6 +100,7 @@ class Admission {
   bool fenced() const { return fenced_.load(std::memory_order_acquire); }
   void SetShortOfSpace(bool is_short) {
     short_of_space_.store(is_short, std::memory_order_release);
+    if (!is_full()) reserve_.Refill();
   }
   // A value lies in the store as the newest record and twice in the history.
   static constexpr int64_t kCopiesStored = 3;
@@ -106,6 +114,7 @@ class Admission {
 
  private:
   absl::Status RefuseForSpace() const;
+  bool TakeRoom(uint64_t request_bytes) const;
   void DenyIfListed(CallerPermissions* rights) const;
 
   const base::Clock* const clock_;
@@ -125,6 +134,7 @@ class Admission {
   std::atomic<bool> short_of_space_ = false;
   mutable std::atomic<int64_t> room_ = kNoLimit;
   mutable std::atomic<bool> refused_for_room_ = false;
+  mutable SpaceReserve reserve_;
 };
 
 }  // namespace holdfast::server

@@ -22,6 +22,8 @@ class AlarmWatch : public ApplyListener {
   // The alarm CORRUPT, of this member or of all (AlarmSet): its data is not to be shown.
   bool corrupt() const { return corrupt_.load(std::memory_order_acquire); }
 
+  bool no_space() const { return no_space_; }  // The alarm NOSPACE of any member.
+
   void OnApplied(const storage::AppliedState& /*state*/, const ApplyEffects& effects,
                  bool /*events*/) override {
     if (effects.alarms_changed) Look();
@@ -31,12 +33,14 @@ class AlarmWatch : public ApplyListener {
  private:
   void Look() {
     const AlarmSet alarms = machine_->alarms();
+    no_space_ = alarms.no_space();
     corrupt_.store(alarms.all_corrupt() || alarms.corrupt(self_.value), std::memory_order_release);
   }
 
   const KvStateMachine* const machine_;
   const NodeId self_;
   std::atomic<bool> corrupt_ = false;
+  std::atomic<bool> no_space_ = false;
 };
 
 }  // namespace holdfast::server

@@ -431,23 +431,4 @@ RolloutPlan PlanRemoveRule(const StagedPrefix& staged) {
   return plan;
 }
 
-absl::Status CheckNoForeignKeys(const MvccStore::View& view) {
-  for (const std::string_view kind : kStagingKeys) {
-    storage::RangeResult found;
-    absl::Status read = view.Range({.key = std::string(kind),
-                                    .range_end = base::PrefixEnd(kind),
-                                    .limit = 1,
-                                    .keys_only = true},
-                                   &found);
-    if (!read.ok()) return read;
-    if (found.kvs.empty()) continue;
-    return absl::FailedPreconditionError(
-        fmt::format("holdfast: rules need the keys under {0} for themselves, but there are {1} "
-                    "already, such as '{2}'; nothing was changed: move them, or delete them with "
-                    "`holdfastctl del {0} --prefix`",
-                    kind, found.count, base::EscapeForMessage(found.kvs.front().key)));
-  }
-  return absl::OkStatus();
-}
-
 }  // namespace holdfast::server

@@ -111,8 +111,4 @@ class RolloutPlanner {
 absl::StatusOr<RolloutPlan> PlanSetRule(const StagingState& state, const v1::Rule& rule);
 // Plans the removal of a rule, together with its rollout record and any waiting proposal.
 RolloutPlan PlanRemoveRule(const StagedPrefix& staged);
-// Returns FailedPrecondition if a client has stored a key where rules and rollouts are kept. Call
-// it before raising the cluster version for staged rollouts.
-absl::Status CheckNoForeignKeys(const storage::MvccStore::View& view);
-
 }  // namespace holdfast::server

@@ -45,7 +45,7 @@ const std::map<std::string, std::set<std::string>> kRooms = {
     {"server/request", {"rpc", "rights", "apply"}},
     {"server/features", {"rpc", "apply", "request", "peers"}},
     {"server/metrics", {"config", "rpc", "apply", "request"}},
-    {"server/kv", {"rpc", "rights", "apply", "request", "metrics"}},
+    {"server/kv", {"rpc", "rights", "apply", "request", "metrics", "features"}},
     {"server/watch", {"rpc", "rights", "apply", "request", "metrics"}},
     {"server/lease", {"rpc", "rights", "apply", "request", "metrics", "peers"}},
     {"server/expiry", {"rpc", "rights", "apply", "request", "metrics", "peers", "features"}},

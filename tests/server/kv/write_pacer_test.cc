@@ -52,13 +52,13 @@ TEST_F(WritePacerTest, ACallersNextWriteWaitsForTheResultAndAnotherCallersDoesNo
   absl::Notification second;
   absl::Notification other;
   WritePacer::Permit held;
-  const auto hold = [&](WritePacer::Permit permit) {
-    held = std::move(permit);
+  const auto hold = [&](absl::StatusOr<WritePacer::Permit> permit) {
+    held = *std::move(permit);
     first.Notify();
   };
   ASSERT_TRUE(pacer().Pace({}, "a", hold).ok());
-  ASSERT_TRUE(pacer().Pace({}, "a", [&](const WritePacer::Permit&) { second.Notify(); }).ok());
-  ASSERT_TRUE(pacer().Pace({}, "b", [&](const WritePacer::Permit&) { other.Notify(); }).ok());
+  ASSERT_TRUE(pacer().Pace({}, "a", [&](const auto&) { second.Notify(); }).ok());
+  ASSERT_TRUE(pacer().Pace({}, "b", [&](const auto&) { other.Notify(); }).ok());
   first.WaitForNotification();
   other.WaitForNotification();
   EXPECT_FALSE(second.HasBeenNotified());
