@@ -44,7 +44,7 @@ add_library(holdfast_server STATIC
   kv/exchange_codec.cc kv/exchange_request.cc kv/exchange_permissions.cc kv/exchange_service.cc
   kv/exchange_stream.cc kv/key_values.cc kv/kv_reads.cc kv/kv_service.cc kv/range_stream.cc
   kv/session_clock.cc kv/session_service.cc kv/session_stamp.cc
-  kv/exchange_writes.cc kv/write_pacer.cc
+  kv/exchange_writes.cc kv/write_memory.cc kv/write_pacer.cc
   expiry/clock_votes.cc expiry/cluster_clock.cc expiry/expiry.cc expiry/part_sweeper.cc
   request/attribute_gate.cc
   watch/watch_catch_up.cc watch/watch_codec.cc watch/watch_hub.cc watch/watch_index.cc

@@ -294,6 +294,7 @@ void ServerImpl::MakeComponents(const absl::StatusOr<std::string>& root_hash) {
   WatchLimits watches;
   for (size_t* const bytes : {&watches.pending_bytes, &watches.recent_bytes, &watches.total_bytes})
     *bytes = std::min(*bytes, memory_.watch_queue);
+  watches.revision_bytes = memory_.connections;
   Add<Watching>(WatchHub::Options{.limits = watches,
                                   .max_request_bytes = config_.max_request_bytes,
                                   .progress_interval = config_.watch_progress_interval,
@@ -348,6 +349,7 @@ void ServerImpl::MakeComponents(const absl::StatusOr<std::string>& root_hash) {
                                     .max_request_bytes = config_.max_request_bytes,
                                     .response_memory = memory_.response,
                                     .responses_memory = memory_.responses,
+                                    .write_memory = memory_.write,
                                     .session_ttl = config_.session_ttl,
                                     .election_timeout = config_.election_timeout});
   Add<OverviewService>(OverviewService::Options{

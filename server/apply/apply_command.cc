@@ -55,8 +55,9 @@ class WriterReader : public KvReader {
 
 class ViewReader : public KvReader {
  public:
-  ViewReader(const MvccStore::View& view, const std::function<bool(size_t)>& take)
-      : view_(view), take_(take) {}
+  ViewReader(const MvccStore::View& view, const std::function<bool(size_t)>& take,
+             size_t record_overhead)
+      : view_(view), take_(take), record_overhead_(record_overhead) {}
   int64_t revision() const override { return view_.applied().revision; }
   int64_t compact_revision() const override { return view_.applied().compact_revision; }
   absl::StatusOr<std::optional<storage::KeyValue>> Get(std::string_view key) const override {
@@ -66,7 +67,7 @@ class ViewReader : public KvReader {
                      storage::RangeResult* result) const override {
     storage::RangeOptions counted = options;
     counted.take = take_;
-    return view_.Range(counted, result);
+    return ReadWithOverhead(view_, std::move(counted), record_overhead_, result);
   }
   absl::StatusOr<bool> LeaseExists(int64_t lease) const override {
     return FoundLease(view_.GetMeta(LeaseMetaKey(lease)));
@@ -75,6 +76,7 @@ class ViewReader : public KvReader {
  private:
   const MvccStore::View& view_;
   const std::function<bool(size_t)>& take_;
+  const size_t record_overhead_;
 };
 
 ApplyResult Refused(absl::Status status) { return {std::move(status), nullptr}; }
@@ -443,8 +445,8 @@ absl::StatusOr<ApplyResult> ApplyCommand(const Command& command, bool want_answe
 
 absl::Status EvaluateReadOnly(const etcdserverpb::TxnRequest& request, const MvccStore::View& view,
                               size_t max_bytes, const std::function<bool(size_t)>& take,
-                              etcdserverpb::TxnResponse* response) {
-  const ViewReader reader(view, take);
+                              etcdserverpb::TxnResponse* response, size_t record_overhead) {
+  const ViewReader reader(view, take, record_overhead);
   TxnExecution execution(reader, /*writer=*/nullptr, max_bytes);
   if (absl::Status status = execution.Prepare(request); !status.ok()) return status;
   if (absl::Status status = execution.Run(request, response); !status.ok()) return status;

@@ -83,6 +83,6 @@ absl::StatusOr<ApplyResult> ApplyCommand(const command::v1::Command& command, bo
 absl::Status EvaluateReadOnly(const etcdserverpb::TxnRequest& request,
                               const storage::MvccStore::View& view, size_t max_bytes,
                               const std::function<bool(size_t)>& take,
-                              etcdserverpb::TxnResponse* response);
+                              etcdserverpb::TxnResponse* response, size_t record_overhead = 0);
 
 }  // namespace holdfast::server

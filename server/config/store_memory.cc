@@ -74,7 +74,8 @@ WorkMemory DivideWorkMemory(uint64_t store_budget, std::optional<uint64_t> limit
           .responses = 5 * sixteenth,
           .connections = 6 * sixteenth,
           .watch_queue = sixteenth,
-          .log_entries = 2 * sixteenth};
+          .log_entries = 2 * sixteenth,
+          .write = 10 * sixteenth};
 }
 
 WorkMemory DivideWorkMemory(const Config& config) {

@@ -42,6 +42,8 @@ struct WorkMemory {
   uint64_t connections = UINT64_MAX;  // Requests, and responses that are not sent yet.
   uint64_t watch_queue = UINT64_MAX;  // Each of the three stages in which events wait.
   uint64_t log_entries = UINT64_MAX;  // Committed entries of the Raft log.
+  // Applying one write. This is rare and brief, so it has no share of its own.
+  uint64_t write = UINT64_MAX;
 };
 
 // Divides what `limit` leaves beside the store's budget.

@@ -120,6 +120,8 @@ absl::Status ClientPort::StartHttp(const Options& options) {
   http.handler = handler(false);
   http.screen = options.screen;
   http.max_body_bytes = max_body_bytes;
+  http.max_buffered_bytes = std::min(http.max_buffered_bytes, options.memory_bytes);
+  http.max_arriving_bytes = std::min(http.max_arriving_bytes, options.memory_bytes);
   http.max_connections = std::min(http.max_connections, QuarterOf(options.fds_end));
   http.streams_body = [this](const HttpRequest& request) {
     return !workers_kv::Handler::Serves(request) && gateway_->StreamsBody(request);

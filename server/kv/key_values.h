@@ -28,6 +28,7 @@ class KeyValues : public Component {
     // What the memory limit allows for the response of one read, and for those of all reads.
     size_t response_memory = SIZE_MAX;
     size_t responses_memory = SIZE_MAX;
+    size_t write_memory = SIZE_MAX;  // The same for applying one write.
     // A write session expires once it has gone unused for this long.
     absl::Duration session_ttl = absl::Hours(1);
     // Raft's election timeout. The clock by which sessions expire advances only while a quorum has

@@ -71,7 +71,7 @@ KvReads::KvReads(const MemberContext& member, const Options& options)
     : member_(member),
       options_(options),
       answers_(options.max_answers_bytes),
-      pacer_(member),
+      pacer_(member, options.write_memory),
       scans_(member.runtime, options.scan_threads, options.max_waiting_scans,
              kScanThreadsPerCaller) {}
 
@@ -174,19 +174,9 @@ absl::Status KvReads::ReadOn(const storage::MvccStore::View& view, const RangeRe
       request.sort_target() == RangeRequest::KEY) {
     range.page_bytes = SIZE_MAX;
   }
-  const size_t overhead = options_.record_overhead_bytes;
-  if (overhead > 0 && IsScan(request)) {
-    const auto too_many = static_cast<int64_t>(options_.max_answer_bytes / overhead) + 1;
-    if (range.limit <= 0 || range.limit > too_many) range.limit = too_many;
-  }
   storage::RangeResult result;
-  absl::Status status = view.Range(range, &result);
-  if (const size_t added = overhead * result.kvs.size(); added > 0) {
-    size_t bytes = added;
-    for (const storage::KeyValue& kv : result.kvs) bytes += AnswerBytes(kv);
-    if (bytes > options_.max_answer_bytes || (take && !take(added)))
-      status = absl::ResourceExhaustedError("");
-  }
+  const absl::Status status =
+      ReadWithOverhead(view, std::move(range), options_.record_overhead_bytes, &result);
   if (!status.ok()) return ReadErrorForClient(status, options_.max_answer_bytes);
   FillRangeResponse(std::move(result), response);
   if (!request.holdfast_epoch()) return absl::OkStatus();
@@ -199,7 +189,8 @@ absl::Status KvReads::ReadOn(const storage::MvccStore::View& view, const RangeRe
 
 absl::Status KvReads::ReadOn(const storage::MvccStore::View& view, const TxnRequest& request,
                              const std::function<bool(size_t)>& take, TxnResponse* response) const {
-  return EvaluateReadOnly(request, view, options_.max_answer_bytes, take, response);
+  return EvaluateReadOnly(request, view, options_.max_answer_bytes, take, response,
+                          options_.record_overhead_bytes);
 }
 
 void KvReads::FillHeader(etcdserverpb::ResponseHeader* header) const {

@@ -49,6 +49,7 @@ class KvReads {
     size_t max_answer_bytes = size_t{512} << 20;
     size_t max_answers_bytes = size_t{768} << 20;
     size_t record_overhead_bytes = 0;
+    size_t write_memory = SIZE_MAX;
     size_t short_read_work = kShortReadWork;
     int scan_threads = 8;
     size_t max_waiting_scans = 4096;

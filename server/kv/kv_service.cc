@@ -67,6 +67,7 @@ class KvServiceImpl : public KvService, public RpcService {
         reads_(member, {.max_answer_bytes = options.max_answer_bytes,
                         .max_answers_bytes = options.max_answers_bytes,
                         .record_overhead_bytes = options.record_overhead_bytes,
+                        .write_memory = options.write_memory,
                         .short_read_work = options.short_read_work,
                         .scan_threads = options.scan_threads,
                         .max_waiting_scans = options.max_waiting_scans}),

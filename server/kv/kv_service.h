@@ -62,6 +62,7 @@ class KvService {
     size_t max_answers_bytes = size_t{768} << 20;
     // What each record of a Range counts toward those two, in addition to its bytes.
     size_t record_overhead_bytes = 0;
+    size_t write_memory = SIZE_MAX;  // The most that applying one write may take.
     // About what one part of a RangeStream holds.
     size_t stream_part_bytes = size_t{1} << 20;
     size_t short_read_work = KvReads::kShortReadWork;

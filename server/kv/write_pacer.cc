@@ -8,6 +8,7 @@
 #include <vector>
 
 #include "server/features/features.h"
+#include "server/kv/write_memory.h"
 #include "server/request/admission.h"
 #include "storage/mvcc/mvcc_store.h"
 
@@ -89,6 +90,12 @@ absl::Status WritePacer::Pace(Write write, std::string_view caller, StartWrite s
       caller);
 }
 
+absl::Status WritePacer::CheckMemory(Write write) const {
+  const std::shared_ptr<storage::MvccStore> store = member_.machine->store();
+  const WriteMemory memory(store.get(), write_memory_);
+  return write.txn != nullptr ? memory.Check(*write.txn) : memory.Check(*write.deletion);
+}
+
 void WritePacer::GrantPermit(Write write, StartWrite start) {
   if (AwaitsReserve(write)) {
     const auto enable = [this](auto end) {
@@ -97,12 +104,22 @@ void WritePacer::GrantPermit(Write write, StartWrite start) {
     waits_.Await(enable).IgnoreError();
   }
   const bool pauses = Exceeds(write, kVeryCostlyWork);
+  std::unique_lock large_write(large_write_mutex_, std::defer_lock);
+  // A write takes less than eight bytes of memory for each unit of work.
+  if (write_memory_ != SIZE_MAX && Exceeds(write, write_memory_ / 8)) {
+    large_write.lock();
+    if (const absl::Status fits = CheckMemory(write); !fits.ok()) {
+      large_write.unlock();
+      return std::move(start)(fits);
+    }
+  }
   const absl::Duration begin = member_.runtime->Now();
   const auto grant_permit = [&start](auto end) {
     std::exchange(
         start, nullptr)(Permit(nullptr, [end](const void* /*nothing*/) { end(absl::OkStatus()); }));
   };
   waits_.Await(grant_permit).IgnoreError();
+  if (large_write.owns_lock()) large_write.unlock();
   if (start != nullptr) return std::move(start)(Permit());  // The pacer has been stopped.
   if (pauses) waits_.Pause(std::min(kPauseFactor * (member_.runtime->Now() - begin), kPauseMax));
 }

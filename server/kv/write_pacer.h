@@ -8,7 +8,9 @@
 #pragma once
 
 #include <cstddef>
+#include <cstdint>
 #include <memory>
+#include <mutex>
 #include <string_view>
 
 #include "absl/functional/any_invocable.h"
@@ -45,7 +47,9 @@ class WritePacer {
   // After an error, the write must not be proposed.
   using StartWrite = absl::AnyInvocable<void(absl::StatusOr<Permit>) &&>;
 
-  explicit WritePacer(const MemberContext& member) : member_(member) {}
+  // `write_memory` is the most memory that applying one write may take.
+  explicit WritePacer(const MemberContext& member, size_t write_memory = SIZE_MAX)
+      : member_(member), write_memory_(write_memory) {}
   ~WritePacer() { Stop(); }
   WritePacer(const WritePacer&) = delete;
   WritePacer& operator=(const WritePacer&) = delete;
@@ -70,9 +74,12 @@ class WritePacer {
 
   bool AwaitsReserve(Write write) const;
   bool Exceeds(Write write, size_t work) const;
+  absl::Status CheckMemory(Write write) const;
   void GrantPermit(Write write, StartWrite start);
 
   const MemberContext member_;
+  const size_t write_memory_;
+  std::mutex large_write_mutex_;  // Under a memory limit, only one large write is in flight.
   BackgroundTask waits_;
   ScanPool pool_{member_.runtime, kCallersAtOnce, kWaitingMax, /*threads_per_caller=*/1};
 };

@@ -111,15 +111,36 @@ namespace {
 // Gives the event to those of `found` who want it; the bytes that are kept for that.
 size_t Give(const EncodedEvent& event, const std::vector<WatchIndex::Entry*>& found) {
   bool plain = false, full = false;
+  size_t given = 0;
   for (WatchIndex::Entry* entry : found) {
     PassItem& item = static_cast<PassItem&>(*entry);
     if (event.revision() < item.next || !item.terms.Wants(event.is_delete())) continue;
+    if (item.is_left_out) continue;
     (item.terms.prev_kv ? full : plain) = true;
     item.events.push_back(
         {event.revision(), item.terms.prev_kv ? event.with_previous() : event.plain()});
+    item.bytes +=
+        (item.terms.prev_kv ? event.with_previous() : event.plain())->size() + sizeof(Delivery);
+    ++given;
   }
   return (plain ? event.plain()->size() : 0) + (full ? event.with_previous()->size() : 0) +
-         found.size() * sizeof(Delivery);
+         given * sizeof(Delivery);
+}
+
+// Leaves watches out of the pass until it takes at most `bytes_max`, and returns what it takes.
+size_t Shrink(Pass& pass, size_t bytes_max) {
+  size_t kept = 0;
+  for (const auto& item : pass.items) {
+    if (item->is_left_out) continue;
+    if (item->bytes > bytes_max) item->too_large_revision = pass.through;
+    item->is_left_out = kept + item->bytes > bytes_max;
+    if (item->is_left_out) {
+      item->events = std::vector<Delivery>();
+    } else {
+      kept += item->bytes;
+    }
+  }
+  return kept;
 }
 
 }  // namespace
@@ -174,6 +195,10 @@ void WatchHubImpl::ReadHistory(Pass& pass) const {
     if (found.empty()) return true;
     event.is_decision = any_decisions && decisions.IsDecisionAt(event.revision);
     bytes += Give(EncodedEvent(event, any_previous), found);
+    if (bytes > limits().revision_bytes) {
+      bytes = Shrink(pass, limits().revision_bytes / 2);
+      events = limits().pass_events;  // The pass ends with this revision.
+    }
     return true;
   };
   absl::Status status = view->ScanHistory(pass.from, with_previous, visit);
@@ -209,6 +234,8 @@ void WatchHubImpl::FinishPass(Pass& pass) {
       CancelCompacted(watch, pass.compacted);
       continue;
     }
+    if (item->too_large_revision != 0) CancelCompacted(watch, item->too_large_revision + 1);
+    if (item->is_left_out) continue;
     if (pass.through < item->next) continue;
     const std::optional<int64_t> stopped = Deliver(watch, item->events, pass.through);
     const int64_t next = stopped.value_or(pass.through + 1);

@@ -76,6 +76,9 @@ struct WatchLimits {
   // One pass through the history: events read, and bytes kept for delivery.
   size_t pass_events = 10'000;
   size_t pass_bytes = size_t{4} << 20;
+  // A pass cannot end inside a revision. At this size, it cancels the watches that need more than
+  // half of it, as if the revision were compacted.
+  size_t revision_bytes = SIZE_MAX;
   // Who joins a pass: watches whose next revision is at most so far behind the first one's.
   int64_t pass_near_revisions = 10'000;
   size_t pass_watches = 16'384;

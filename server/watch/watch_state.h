@@ -160,6 +160,10 @@ struct PassItem : WatchIndex::Entry {
   const WatchTerms terms;
   const int64_t next;
   std::vector<Delivery> events;
+  size_t bytes = 0;  // of `events`
+  // For lack of memory, the watch waits for another pass, or cannot get a certain revision at all.
+  bool is_left_out = false;
+  int64_t too_large_revision = 0;
 };
 struct Pass {
   std::vector<std::unique_ptr<PassItem>> items;
