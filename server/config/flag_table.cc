@@ -393,7 +393,7 @@ constexpr Flag kFlags[] = {
        return SetNumber(v, 1, Config::kTxnOpsMax, &c->max_txn_ops);
      }},
     {"quota-backend-bytes", "BYTES",
-     "Size of the store's files at which writes are rejected (alarm NOSPACE); 0 or less for no "
+     "Size of the store's data at which writes are rejected (alarm NOSPACE); 0 or less for no "
      "quota (default: 0)",
      [](std::string_view v, Config* c) { return SetSignedSize(v, &c->quota_backend_bytes); }},
     {"disk-reserve-bytes", "BYTES",
@@ -416,7 +416,7 @@ constexpr Flag kFlags[] = {
      [](std::string_view v, Config* c) { return SetText(v, &c->auto_compaction_retention); }},
     {"history-bytes", "BYTES",
      "Without --auto-compaction-retention, compact history older than 15 minutes to this size. "
-     "The value is lowered automatically on a small or full disk and under a quota (default: "
+     "The value is lowered automatically on a small disk and under a quota (default: "
      "1073741824)",
      [](std::string_view v, Config* c) {
        return SetSize(v, 0, Config::kHistoryBytesMax, &c->history_bytes);

@@ -194,10 +194,27 @@ class Compactor::Impl {
                                .keeps_revisions = !keeps_more_,
                                .restrain = restrain});
     if (!target.has_value()) target = MakeRoom(*store, disk.value_or(DiskSpace()).total_bytes);
+    figures_->counted_max = CountedHistoryMax(*store);
     figures_->bytes = bytes;
     figures_->bytes_max = bytes_max;
     figures_->horizon = keeps_more_ ? schedule_.horizon() : 0;
     return target;
+  }
+
+  // A rollback that has stalled keeps all later history for a day, so the quota must limit that.
+  uint64_t CountedHistoryMax(storage::MvccStore& store) const {
+    if (options_.policy.mode != Mode::kDefault) return UINT64_MAX;
+    if (options_.space.quota_bytes <= 0) return HistoryFloor(UINT64_MAX);
+    const auto quota = static_cast<uint64_t>(options_.space.quota_bytes);
+    for (const RollbackMarker& marker :
+         ReadRollbackMarkers(*store.NewView(), member_.machine->incarnation())
+             .value_or(std::vector<RollbackMarker>())) {
+      if (LimitCompactionForRollbacks(INT64_MAX, {marker}, member_.runtime->WallTime()) <
+              INT64_MAX &&
+          store.history_bytes(marker.mod_revision + 1) / 2 > quota)
+        return UINT64_MAX;
+    }
+    return HistoryFloor(quota);
   }
 
   static int64_t CompactionTo(const storage::MvccStore& store, uint64_t bytes, int64_t furthest) {

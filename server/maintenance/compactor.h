@@ -91,8 +91,10 @@ class CompactionSchedule {
 
 // What a compactor has found at its last look. Threads: all.
 struct HistoryFigures {
-  std::atomic<uint64_t> bytes = 0;              // about
-  std::atomic<uint64_t> bytes_max = 0;          // below which nothing is compacted
+  std::atomic<uint64_t> bytes = 0;      // about
+  std::atomic<uint64_t> bytes_max = 0;  // below which nothing is compacted
+  // So much of the history counts against the quota: none before the first look.
+  std::atomic<uint64_t> counted_max = 0;
   std::atomic<uint64_t> early_compactions = 0;  // of recent history, which this member proposed
   // CompactionSchedule::horizon if history is kept beyond it for its size, else 0.
   std::atomic<int64_t> horizon = 0;

@@ -3,7 +3,6 @@
 #include <algorithm>
 
 #include "base/log.h"
-#include "server/maintenance/history_limits.h"
 #include "server/metrics/metrics.h"
 
 namespace holdfast::server {
@@ -22,10 +21,7 @@ Maintenance::Maintenance(const MemberContext& member, const Options& options)
       member_(member),
       divergence_checker_(member, &check_log_, options.data_dir),
       peer_checks_(member, &check_log_, &divergence_checker_),
-      space_guard_(member, options.data_dir, options.space,
-                   options.compaction.mode == CompactionPolicy::Mode::kDefault
-                       ? HistoryFloor(space_.quota_bytes > 0 ? space_.quota_bytes : INT64_MAX)
-                       : UINT64_MAX),
+      space_guard_(member, options.data_dir, options.space, &history_.counted_max),
       service_(member, {.quota_bytes = std::max<int64_t>(space_.quota_bytes, 0),
                         .on_defragmented = [this] { space_guard_.LookNow(); }}) {
   member.machine->AddListener(&check_log_);

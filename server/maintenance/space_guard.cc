@@ -107,7 +107,7 @@ int64_t RoomForDeleted(const SpaceLimits& limits, const std::optional<DiskSpace>
 class SpaceGuard::Impl : public ApplyListener {
  public:
   Impl(const MemberContext& member, std::string data_dir, const SpaceLimits& limits,
-       uint64_t counted_history)
+       const std::atomic<uint64_t>* counted_history)
       : member_(member),
         counted_history_(counted_history),
         data_dir_(std::move(data_dir)),
@@ -178,11 +178,11 @@ class SpaceGuard::Impl : public ApplyListener {
 
   uint64_t CountedBytes() const {
     const std::shared_ptr<storage::MvccStore> store = member_.machine->store();
-    if (counted_history_ == UINT64_MAX) return store->current_bytes();
+    if (counted_history_ == nullptr) return store->current_bytes();
     // In this order, a compaction in between cannot raise the result.
     const uint64_t history = store->history_bytes(store->applied().compact_revision);
     const uint64_t bytes = store->current_bytes();
-    return bytes - std::min(bytes, history - std::min<uint64_t>(history, counted_history_));
+    return bytes - std::min(bytes, history - std::min<uint64_t>(history, *counted_history_));
   }
 
  private:
@@ -232,7 +232,7 @@ class SpaceGuard::Impl : public ApplyListener {
   int64_t RoomForRequests(SpaceLimits limits, const std::optional<DiskSpace>& disk,
                           uint64_t store_bytes) const {
     const int64_t of_quota = RoomLeft(limits, std::nullopt, store_bytes);
-    if (counted_history_ == UINT64_MAX || of_quota <= 0 ||
+    if (counted_history_ == nullptr || *counted_history_ == UINT64_MAX || of_quota <= 0 ||
         of_quota > INT64_MAX / Admission::kCopiesStored) {
       return RoomLeft(limits, disk, store_bytes);
     }
@@ -299,7 +299,7 @@ class SpaceGuard::Impl : public ApplyListener {
   }
 
   const MemberContext member_;
-  const uint64_t counted_history_;
+  const std::atomic<uint64_t>* const counted_history_;
   const std::string data_dir_;
   const SpaceLimits limits_;
   SpaceAlarm alarm_{member_, data_dir_};
@@ -322,7 +322,7 @@ class SpaceGuard::Impl : public ApplyListener {
 };
 
 SpaceGuard::SpaceGuard(const MemberContext& member, std::string data_dir, const SpaceLimits& limits,
-                       uint64_t counted_history)
+                       const std::atomic<uint64_t>* counted_history)
     : impl_(std::make_unique<Impl>(member, std::move(data_dir), limits, counted_history)) {}
 SpaceGuard::~SpaceGuard() = default;
 void SpaceGuard::Stop() { impl_->Stop(); }

@@ -94,7 +94,7 @@ class SpaceGuard {
   static constexpr absl::Duration kAlarmHold = absl::Seconds(2);
 
   SpaceGuard(const MemberContext& member, std::string data_dir, const SpaceLimits& limits,
-             uint64_t counted_history = UINT64_MAX);
+             const std::atomic<uint64_t>* counted_history = nullptr);
   ~SpaceGuard();
   void Stop();
   // After space was freed, so that the next write is not judged by an older figure. Any thread.
