@@ -68,14 +68,9 @@ TEST(Space, TheReserveKeepsAMemberAliveOnAFullDisk) {
   EXPECT_TRUE(Eventually([&] { return api.Alarms().size() == 1; }));
   EXPECT_TRUE((*cluster)->Running(0));
 
-  // With room again it stays until somebody clears it.
+  // With room again it clears itself.
   ASSERT_TRUE(disk.Grow(1500));
-  EXPECT_EQ(api.Put("/small", "x").error_message(), kNoSpaceText);
-  // Until the member has seen the room, the alarm comes back.
-  EXPECT_TRUE(Eventually([&] {
-    Disarm(api);
-    return api.Put("/small", "x").ok() && api.Alarms().empty();
-  }));
+  EXPECT_TRUE(Eventually([&] { return api.Put("/small", "x").ok() && api.Alarms().empty(); }));
   cluster->reset();
 }
 

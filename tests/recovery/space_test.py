@@ -5,7 +5,7 @@ import json
 import os
 
 from agent.agents import main, refusal_of, run
-from harness.programs import NEW
+from harness.programs import KEEP_FORMAT, NEW
 from harness.waiting import eventually
 from recovery.operators import REFUSED, UNAVAILABLE, OperatorTest, health
 
@@ -53,6 +53,46 @@ class Quota(OperatorTest):
             self.store.ask("Put", key=b"/%d" % i, value=os.urandom(size))
         self.assertEqual(self.ctl("alarm", "list"), "")
 
+    def test_corrections_pass_a_full_store_while_a_member_is_down(self):
+        self.start_store(3, "--quota-backend-bytes=4MiB")
+        self.member.await_log("has format 3")
+        self.ctl("accounts", "add", "ann", "--no-password")
+        good = self.store.put("/app/limit", "200")
+        bad = self.store.put("/app/limit", "2")
+        self.fill()
+        self.members.pop().stop()
+        self.settle()
+        self.ctl("accounts", "disable", "ann")
+        self.ctl("undo", str(bad), "--yes")
+        self.assertEqual(self.store.get("/app/limit").value, "200")
+        self.ctl("put", "/app/limit", "3", "--push", "an emergency")
+        self.ctl("rollback", "/app/", "--to", str(good), "--yes")
+        self.assertEqual(self.store.get("/app/limit").value, "200")
+        with self.refused("RESOURCE_EXHAUSTED"):
+            self.store.put("/app/limit", "4")
+        with self.refused("RESOURCE_EXHAUSTED"):
+            for i in range(20):
+                self.store.ask("Put", key=b"/%d" % i, value=os.urandom(1 << 20), holdfast_push=b"no")
+        self.ctl("accounts", "remove", "ann")
+
+    def test_a_push_is_rejected_as_in_earlier_releases_while_the_version_cannot_rise(self):
+        self.start_store(1, "--quota-backend-bytes=4MiB", KEEP_FORMAT)
+        self.fill()
+        with self.refused("RESOURCE_EXHAUSTED", "etcdserver: mvcc: database space exceeded"):
+            self.store.put("/app/limit", "4", holdfast_push=b"an emergency")
+        self.member.await_log("the reserve of a full store cannot be used")
+
+    def test_the_deletion_of_nearly_all_of_it_can_be_undone(self):
+        self.start_store(1, "--quota-backend-bytes=4MiB")
+        for i in range(36):
+            self.store.put(f"/config/{i}", os.urandom(50_000).hex())
+        deletion = self.store.delete("/config/")
+        self.store.put("/heartbeat", "1")
+        eventually(lambda: self.member.metrics()["holdfast_history_bytes"] > 5 << 20)
+        self.ctl("undo", str(deletion), "--yes")
+        self.assertEqual(len(self.contents(self.member)), 36)
+        self.assertGreater(self.member.metrics()["holdfast_history_age_seconds"], 0)
+
     def test_compact_needs_a_revision_or_all(self):
         self.start_store(1)
         revision = [self.store.put("k", str(i)) for i in range(3)][1]
@@ -93,6 +133,8 @@ class Disk(OperatorTest):
         for begin, end in (b"a", b"b"), (b"b", b"c"):
             with self.refused("RESOURCE_EXHAUSTED", "holdfast: the answer is larger than"):
                 self.store.ask("Range", key=begin, range_end=end)
+            with self.refused("RESOURCE_EXHAUSTED", "holdfast: the answer is larger than"):
+                self.store.ask("Txn", success=[{"request_range": {"key": begin, "range_end": end}}])
             self.assertTrue(self.store.ask("Range", key=begin, range_end=end, limit=2).body.more)
         self.assertEqual(len(json.loads(self.ctl("get", "--prefix", "a", "-w", "json"))["kvs"]), 40)
         self.ctl("export", "a/", str(self.folder / "exported"))

@@ -119,9 +119,9 @@ class Steps(Procedures):
     @step
     def fill_disk(self) -> None:
         member = self.random.choice(self.store.voters)
-        self.log_event(f"  the disk of {member} is full")
+        self.log_event(f"  the quota of {member} is used up")
         member.stop()
-        member.boot("--disk-reserve-bytes=1000000GiB")
+        member.boot("--quota-backend-bytes=1")
         self.wait("NOSPACE is raised", lambda: "NOSPACE" in self.ctl("alarm", "list"))
         self.wait("no member reports that it is healthy",
                   lambda: all(health(one) == 503 for one in self.store.members), "G15")

@@ -65,9 +65,6 @@ void TakeDiskSpace(World& world, Dice& dice) {
   const uint64_t before = std::exchange(member->host->free_bytes, left);
   Sleep(length);
   member->host->free_bytes = before;
-  // The member may still have to get its alarm committed.
-  Sleep(absl::Seconds(2));
-  world.Run({"alarm", "disarm"});
 }
 
 }  // namespace
@@ -207,9 +204,9 @@ void FillDisk(World& world, Dice dice) {
   const OperatorLock lock(world.filling);
   const Periods::Scope period(world.full_disks);
   TakeDiskSpace(world, dice);
-  // Another fault may have delayed the alarm, or the command that disarms it.
+  // The alarm must clear itself, but another fault may delay that.
   while (world.faults.Overlap(Now() - 2 * kWatchLag, Now())) Sleep(kWatchLag);
-  world.Require("the end of the alarm", [&] { return world.RunQuietly({"alarm", "disarm"}).ok(); });
+  Sleep(absl::Seconds(5));
 }
 
 // The store must tolerate one wrong clock, so this does not count as a fault.

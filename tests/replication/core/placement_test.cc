@@ -34,8 +34,10 @@ class Sites {
       options.election_ticks = 1000 / kTickMs;
       Site& site =
           sites_.try_emplace(id, Member(options, Past(MembersOf(3)), seed + id)).first->second;
-      site.driver = std::make_unique<PlacementDriver>(
-          PlacementOptions{.priority = priorities[id - 1]}, rng_.Next(), &site.member.core());
+      site.disks = std::make_unique<DiskPressure>(&site.member.core());
+      site.driver =
+          std::make_unique<PlacementDriver>(PlacementOptions{.priority = priorities[id - 1]},
+                                            rng_.Next(), &site.member.core(), site.disks.get());
     }
     SetRoundTrips(10, 70, 80);
     sites_.at(leader).member->Campaign();
@@ -48,7 +50,11 @@ class Sites {
   void SetLoss(uint64_t one_in) { loss_one_in_ = one_in; }
   void StopReports(uint64_t id) { sites_.at(id).reports = false; }
   void StopApplying(uint64_t id) { sites_.at(id).member.hold_apply = true; }
-  void Put() { Send(sites_.at(Leader()).member.Propose("value")); }
+  void Put(size_t bytes = 5) { Send(sites_.at(Leader()).member.Propose(std::string(bytes, 'v'))); }
+  DiskPressure& Disks(uint64_t id) { return *sites_.at(id).disks; }
+  uint64_t EntriesMissingAt(uint64_t id) {
+    return sites_.at(Leader()).member->log().last().value - sites_.at(id).member->commit().value;
+  }
   void MoveLeader(uint64_t to) {
     EXPECT_TRUE(sites_.at(Leader()).member->TransferLeadership(NodeId(to), true).ok());
     Run(1);
@@ -83,6 +89,7 @@ class Sites {
   struct Site {
     explicit Site(Member core) : member(std::move(core)) {}
     Member member;
+    std::unique_ptr<DiskPressure> disks;
     std::unique_ptr<PlacementDriver> driver;
     int64_t flush_ms = 0;
     bool reports = true;
@@ -93,11 +100,13 @@ class Sites {
     site.driver->OnWrite(1, now_ns);
     site.driver->OnDurable(1, now_ns + site.flush_ms * kNsPerMs);
     if (site.reports) Send(site.driver->OnTick(now_ns));
+    site.disks->Tick();
     Send(site.member.Tick());
   }
 
   void Deliver(Message message) {
     Site& site = sites_.at(message.to.value);
+    if (message.type == MessageType::kAppend && !site.disks->Admit(&message)) return;
     if (message.type != MessageType::kReport) return Send(site.member.Step(std::move(message)));
     const int64_t now_ns = now_ms_ * kNsPerMs;
     if (site.reports) Send(site.driver->OnReport(message, now_ns, now_ns));
@@ -121,6 +130,37 @@ class Sites {
   std::multimap<int64_t, Message> network_;
   std::map<std::pair<NodeId, NodeId>, int64_t> last_arrival_;
 };
+
+constexpr DiskState kShortDisk = {.is_low = true, .wants_pause = true};
+
+TEST(DiskPressure, ALeaderHandsOverAndPausesUntilTheQuorumNeedsIt) {
+  Sites sites(kA, {9, 0, 0});
+  sites.Disks(kA).SetDiskState(kShortDisk);
+  ASSERT_NE(sites.Run(30), kA) << "despite its priority";
+  sites.Put();
+  sites.Run(2);
+  EXPECT_EQ(sites.EntriesMissingAt(kB), 0U);
+  EXPECT_GT(sites.EntriesMissingAt(kA), 0U);
+  EXPECT_TRUE(sites.Disks(sites.Leader()).TakeSnapshotOffer(NodeId(kA)));
+  EXPECT_FALSE(sites.Disks(sites.Leader()).TakeSnapshotOffer(NodeId(kA)));
+  sites.Disks(kC).SetDiskState(kShortDisk);
+  sites.Run(3);
+  for (const uint64_t id : {kA, kB, kC}) {
+    EXPECT_FALSE(sites.Disks(id).is_dispensable());
+    EXPECT_EQ(sites.EntriesMissingAt(id), 0U);
+  }
+}
+
+TEST(DiskPressure, AFollowerTakesOnlyTheEntriesThatFit) {
+  Sites sites(kA);
+  sites.Disks(kC).SetDiskState({.entry_bytes = 250'000});
+  for (int i = 0; i < 5; ++i) sites.Put(100'000);
+  sites.Run(2);
+  EXPECT_EQ(sites.EntriesMissingAt(kC), 3U);
+  sites.Disks(kC).SetDiskState({});
+  sites.Run(2);
+  EXPECT_EQ(sites.EntriesMissingAt(kC), 0U);
+}
 
 TEST(Placement, TheCostIsTheFlushTimeOrTheRoundTripToAMajority) {
   Sites sites(kA);

@@ -22,6 +22,7 @@ namespace {
 
 class CompactorTest : public ::testing::Test, protected testing::TestMember {
  protected:
+  static constexpr SpaceUse kFullDisk = {.room = 0, .margin = 10'000'000};
   static constexpr uint64_t kIncarnation = 77;
   static constexpr int64_t kNewest = 1001;
   static constexpr int64_t kRevisionsKept = 100;
@@ -75,7 +76,8 @@ class CompactorTest : public ::testing::Test, protected testing::TestMember {
                        Compactor::Options{.policy = policy,
                                           .history_bytes = history_bytes,
                                           .data_dir = "",
-                                          .space = {.quota_bytes = quota_bytes}},
+                                          .space = {.quota_bytes = quota_bytes},
+                                          .measure = [this] { return disk_; }},
                        &stats_);
   }
   int64_t compacted() const { return machine_->applied_state().compact_revision; }
@@ -98,6 +100,7 @@ class CompactorTest : public ::testing::Test, protected testing::TestMember {
   }
 
   std::atomic<bool> stopped_ = false;
+  SpaceUse disk_;
   HistoryFigures stats_;
   std::optional<Compactor> compactor_;
 };
@@ -120,8 +123,8 @@ TEST_F(CompactorTest, TheNumberOfRevisionsDoesNotLiftTheLimit) {
   EXPECT_TRUE(CompactsTo(kNewest));
 }
 
-TEST_F(CompactorTest, RecentHistoryStaysWhileThereIsSpace) {
-  Start({}, 1, /*quota_bytes=*/100'000'000);
+TEST_F(CompactorTest, RecentHistoryStaysWhileTheDiskHasRoom) {
+  Start({}, 1, /*quota_bytes=*/1);
   ASSERT_TRUE(Eventually([this] { return stats_.bytes > 0; }));  // The compactor has run once.
   compactor_->Stop();
   EXPECT_EQ(compacted(), 0);
@@ -129,9 +132,11 @@ TEST_F(CompactorTest, RecentHistoryStaysWhileThereIsSpace) {
 
 TEST_F(CompactorTest, RecentHistoryIsCompactedWhenSpaceIsShort) {
   BecomeFollower(-absl::Hours(1));
-  Start({}, 0, /*quota_bytes=*/2'000'000);
+  disk_ = kFullDisk;
+  Start({}, 0);
   ASSERT_TRUE(Eventually([this] { return compacted() > 0; }));
   EXPECT_LT(compacted(), kNewest);
+  EXPECT_GT(stats_.early_compactions, 0U);
 }
 
 TEST_F(CompactorTest, WithoutHistoryBytesTheScheduleAloneDecides) {
@@ -186,15 +191,18 @@ TEST_F(CompactorTest, AFollowerLeavesTheHistoryLimitToTheLeader) {
   EXPECT_EQ(CompactedOnceDue(), 0);
 }
 
-TEST_F(CompactorTest, AFollowerThatIsShortOfSpaceCompacts) {
+TEST_F(CompactorTest, ADispensableMemberThatIsShortOfSpaceDoesNotCompact) {
   BecomeFollower(-absl::Hours(1));  // The data stays fresh even on the slowest machine.
-  Start(kShort, 3'000'000, /*quota_bytes=*/1);
-  EXPECT_TRUE(CompactsTo(kNewest));
+  disk_ = kFullDisk;
+  disk_.is_dispensable = true;
+  Start(kShort, 3'000'000);
+  EXPECT_EQ(CompactedOnceDue(), 0);
 }
 
 TEST_F(CompactorTest, AStaleFollowerThatIsShortOfSpaceDoesNotCompact) {
   BecomeFollower(absl::Minutes(1));
-  Start(kShort, 3'000'000, /*quota_bytes=*/1);
+  disk_ = kFullDisk;
+  Start(kShort, 3'000'000);
   EXPECT_EQ(CompactedOnceDue(), 0);
 }
 

@@ -31,14 +31,8 @@ TEST(SpaceForHistory, IsAQuarterOfWhatTheDataLeavesOfTheQuota) {
   EXPECT_EQ(SpaceForHistory(limits, disk, 600 * kMib, 50 * kMib), 0u);
 }
 
-TEST(SpaceForHistory, KeepsAwayFromTheReserveOfAFullDisk) {
-  const auto space = [](const SpaceLimits& limits, uint64_t free_bytes, uint64_t history) {
-    return SpaceForHistory(limits, DiskSpace{free_bytes, 100 * kGib}, kGib, history);
-  };
-  EXPECT_EQ(space({}, (512 + 400) * kMib, 0), 100 * kMib);
-  EXPECT_EQ(space({}, (512 + 300) * kMib, 100 * kMib), 100 * kMib);
-  EXPECT_EQ(space({}, 400 * kMib, 100 * kMib), 0u);
-  EXPECT_EQ(space({.reserve_bytes = 0}, 400 * kMib, 0), 100 * kMib);
+TEST(SpaceForHistory, DoesNotDependOnTheFreeSpace) {
+  EXPECT_EQ(SpaceForHistory({}, DiskSpace{0, 100 * kGib}, kGib, kMib), 5 * kGib);
 }
 
 TEST(SmallestCompaction, GoesAsFarAsNeededAndNoFurtherThanAllowed) {

@@ -111,49 +111,34 @@ raft::NodeStatus LeadingStatus() {
   return status;
 }
 
-TEST(SpaceGuard, AFollowerAppliesItsQuotaOnlyOnceItHasCaughtUpAndDefragmented) {
+TEST(SpaceGuard, AFollowerAppliesItsQuotaOnlyOnceItHasCaughtUp) {
   FakeNode node;
   FakeMachine machine;
   FakePipeline pipeline(&machine);
   node.set_status(LedStatus());
   Admission admission(base::Runtime::System(), &node);
-  int defragmentations = 0;
   SpaceGuard guard({base::Runtime::System(), kIds, &node, &machine, &pipeline, &admission},
-                   testing::TempDir(), {.quota_bytes = 4096, .reserve_bytes = -1},
-                   [&defragmentations] { return ++defragmentations > 0; });
+                   testing::TempDir(), {.quota_bytes = 4096, .reserve_bytes = -1});
   guard.Stop();  // The test does the looking.
   guard.LookNow();
   EXPECT_TRUE(admission.CheckSpace().ok());
-  EXPECT_EQ(defragmentations, 0);
-  const auto look_when_current = [&] {
-    node.claim_ = raft::Claim{.at = base::RealClock::Get()->Sample(), .index = Index()};
-    guard.LookNow();
-  };
-  look_when_current();
-  EXPECT_TRUE(admission.CheckSpace().ok());
-  look_when_current();
+  node.claim_ = raft::Claim{.at = base::RealClock::Get()->Sample(), .index = Index()};
+  guard.LookNow();
   EXPECT_EQ(admission.CheckSpace(), ErrNoSpace());
-  EXPECT_EQ(defragmentations, 1);
 }
 
-TEST(SpaceGuard, AFollowerDefragmentsIfItsReplayHasUsedMostOfTheRoom) {
-  for (const auto& [bytes, expected] : {std::pair{7000, 0}, {9900, 1}}) {
-    FakeNode node;
-    FakeMachine machine;
-    FakePipeline pipeline(&machine);
-    node.set_status(LedStatus());
-    Admission admission(base::Runtime::System(), &node);
-    int defragmentations = 0;
-    SpaceGuard guard({base::Runtime::System(), kIds, &node, &machine, &pipeline, &admission},
-                     testing::TempDir(), {.quota_bytes = 10000, .reserve_bytes = -1},
-                     [&defragmentations] { return ++defragmentations > 0; });
-    guard.Stop();
-    static_cast<FakeStore&>(*machine.store()).disk_bytes_ = bytes;
-    node.claim_ = raft::Claim{.at = base::RealClock::Get()->Sample(), .index = Index()};
-    guard.LookNow();
-    EXPECT_EQ(defragmentations, expected);
-    EXPECT_TRUE(admission.CheckSpace(100).ok());
-  }
+TEST(SpaceReserve, NeitherAnotherUserNorALargeCorrectionUsesUpTheRoomForARevocation) {
+  constexpr uint64_t kSmall = SpaceReserve::kSmallRequestBytes;
+  SpaceReserve reserve;
+  EXPECT_FALSE(reserve.Take(1, /*may_push=*/false, kSmall + 1));
+  uint64_t taken = 0;
+  while (taken < kGib && reserve.Take(1, /*may_push=*/false, kSmall)) taken += kSmall;
+  EXPECT_EQ(taken, SpaceReserve::kUserBytes);
+  EXPECT_TRUE(reserve.Take(2, /*may_push=*/true, SpaceReserve::kCommonBytes));
+  EXPECT_FALSE(reserve.Take(2, /*may_push=*/true, kSmall + 1));
+  EXPECT_TRUE(reserve.Take(2, /*may_push=*/true, kSmall));
+  reserve.Refill();
+  EXPECT_TRUE(reserve.Take(1, /*may_push=*/false, kSmall));
 }
 
 TEST(SpaceGuard, ARequestThatWouldPassTheQuotaIsRefusedAndRaisesTheAlarm) {

@@ -41,5 +41,23 @@ TEST(ReclaimSchedule, RewritesAQuietStoreIfThatFitsAndCanFreeEnough) {
   }
 }
 
+TEST(ReclaimSchedule, RewritesABusyStoreIfSpaceIsShortOrMostOfItIsDead) {
+  ReclaimSchedule::State state = {.now = {},
+                                  .file_bytes = 110 << 20,
+                                  .in_use_bytes = 100 << 20,
+                                  .revision = 9,
+                                  .is_urgent = true};
+  ReclaimSchedule schedule;
+  EXPECT_EQ(schedule.ReclaimableBytes(state), 10U << 20);
+  EXPECT_TRUE(schedule.IsDue(state));
+  schedule.NoteRewritten(state);
+  EXPECT_FALSE(schedule.IsDue(state)) << "the rewrite has freed nothing";
+  state.is_urgent = false;
+  state.file_bytes = state.spare_bytes = ReclaimSchedule::kBusyDeadBytesMin;
+  EXPECT_FALSE(schedule.IsDue(state));
+  state.file_bytes += state.in_use_bytes;
+  EXPECT_TRUE(schedule.IsDue(state));
+}
+
 }  // namespace
 }  // namespace holdfast::server

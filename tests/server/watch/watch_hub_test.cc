@@ -248,6 +248,19 @@ TEST_F(WatchHubTest, ACompactedStartIsCreatedFirstAndThenCanceled) {
   EXPECT_THAT(lines[3], HasSubstr("mod_revision: 6"));
 }
 
+TEST_F(WatchHubTest, ARevisionBeyondTheMemoryLimitCancelsOnlyTheWatchesThatNeedMostOfIt) {
+  WatchWorld world({.limits = {.recent_bytes = 0, .revision_bytes = 300}});
+  world.Txn({"a", "b", "c", "d", "e", "f", "g", "h", "i", "j", "k", "l"});
+  world.Settle();
+  const auto all = world.Open();
+  const auto one = world.Open();
+  all->Send("create_request { key: 'a' range_end: 'z' start_revision: 2 }");
+  one->Send("create_request { key: 'l' start_revision: 2 }");
+  world.Settle();
+  EXPECT_EQ(all->TakeAll().back().compact_revision(), 3);
+  EXPECT_EQ(one->TakeAll().back().events_size(), 1);
+}
+
 TEST_F(WatchHubTest, ARevisionIsNeverTorn) {
   WatchWorld world({.limits = {.response_bytes = 100}});
   const auto stream = world.Open();

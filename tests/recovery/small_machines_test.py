@@ -1,0 +1,177 @@
+#!/usr/bin/env python3
+"""Runs the manual's commands on three members with 1 GiB of disk and 256 MiB of memory each.
+
+The disks exist only in the test's mount namespace. The members read their limit from a stand-in for
+the cgroup, and the test checks their peak memory. To let the kernel enforce the limit, set
+HOLDFAST_MACHINES to a directory with the empty disks a, b and c, and a script holdfastd that starts
+the server in a cgroup.
+"""
+
+import os
+import re
+import shutil
+import sys
+from pathlib import Path
+
+from agent.agents import await_result, main, output, refusal_of, run
+from harness.members import Member
+from harness.programs import NEW
+from harness.waiting import eventually
+from recovery.operators import OperatorTest, health
+
+MIB = 1 << 20
+MEMORY = 256 * MIB
+MACHINES = os.environ.get("HOLDFAST_MACHINES")
+IN_NAMESPACE = "HOLDFAST_IN_NAMESPACE"
+
+
+class SmallMachines(OperatorTest):
+    base_flags = ()
+
+    def setUp(self) -> None:
+        super().setUp()
+        if not MACHINES and IN_NAMESPACE not in os.environ:
+            self.skipTest("this machine allows no mount namespace")
+        self.program = Path(MACHINES, "holdfastd") if MACHINES else NEW
+        disks = Path(MACHINES or self.folder)
+        if not MACHINES:
+            self.mount(Path("/sys/fs/cgroup"))
+            Path("/sys/fs/cgroup/memory").mkdir()
+            Path("/sys/fs/cgroup/memory/memory.limit_in_bytes").write_text(str(MEMORY))
+            for name in "abc":
+                self.mount(disks / name)
+        for member in self.new_cluster("abc"):
+            member.data = disks / member.name / "data"
+        self.start_members(*[self.program] * 3)
+        self.member = self.leader()
+        self.member.await_log("has format 3")
+        self.store = self.client(self.member.client)
+        self.followers = [one for one in self.members if one is not self.member]
+
+    def tearDown(self) -> None:
+        for member in self.members:
+            self.check_memory(member)
+
+    def mount(self, path: Path) -> None:
+        path.mkdir(exist_ok=True)
+        output("mount", "-t", "tmpfs", "-o", "size=1g", "none", path)
+        self.addCleanup(output, "umount", path)
+
+    def check_memory(self, member: Member) -> None:
+        self.assertIsNone(member.process.poll(), member.log[-3000:])
+        status = Path(f"/proc/{member.process.pid}/status").read_text()
+        peak = int(re.search(r"VmHWM:\s*(\d+)", status)[1]) << 10
+        print(f"{member.name} has used up to {peak // MIB} MiB", file=sys.stderr)
+        self.assertLess(peak, MEMORY)
+
+    def leave_free(self, member: Member, size: int) -> Path:
+        """Lets another program take the rest of the disk. Returns its file."""
+        path = member.data.parent / "neighbor"
+        output("fallocate", "-l", str(shutil.disk_usage(member.data).free - size), path)
+        return path
+
+    def put_mebibyte(self, prefix: str = "/data/") -> None:
+        self.store.ask("Txn", success=[
+            {"request_put": {"key": f"{prefix}{self.random.getrandbits(64):016x}".encode(),
+                             "value": self.random.randbytes(MIB // 32)}} for _ in range(32)])
+
+    def await_no_alarm(self) -> None:
+        eventually(lambda: all(health(one) == 200 for one in self.members), "the end of the alarm")
+
+    def fill(self) -> None:
+        """Writes at least 600 MiB. Before that, a burst may be rejected until space is freed."""
+        for _ in range(600):
+            await_result(lambda: [self.put_mebibyte()])
+
+        def is_full() -> bool:
+            while not (refusal := refusal_of(self.put_mebibyte)):
+                pass
+            return "database space exceeded" in refusal.text
+
+        eventually(is_full)
+
+    def test_they_are_filled_and_emptied(self):
+        self.ctl("accounts", "add", "ann", "--no-password")
+        self.ctl("put", "/config/limit", "200")
+        for first in range(0, 256_000, 128):
+            keys = (f"/many/{i % 2}/{i}" for i in range(first, first + 128))
+            await_result(lambda values=dict.fromkeys(keys, ""): self.store.put_all(values))
+        with self.refused("RESOURCE_EXHAUSTED", "holdfast: this write needs more than"):
+            self.store.delete("/many/")
+        self.fill()
+
+        self.ctl("accounts", "disable", "ann")
+        self.ctl("put", "/config/limit", "2", "--push", "a mistake")
+        self.ctl("undo", str(self.store.get("/config/limit").revision), "--yes")
+        self.assertIn("undo", self.ctl("history", "/config/"))
+        self.ctl("get", "--prefix", "/data/00")
+        self.ctl("export", "/config/", str(self.folder / "exported"))
+        self.ctl("snapshot", "save", str(self.folder / "backup"))
+        with self.refused("RESOURCE_EXHAUSTED", "holdfast: the answer is larger than"):
+            self.store.get("/data/")
+        with self.refused("RESOURCE_EXHAUSTED", "holdfast: this write needs more than"):
+            self.store.ask("DeleteRange", key=b"/data/0", range_end=b"/data/2", prev_kv=True)
+        self.check_memory(self.followers[0])
+        self.followers[0].kill()
+        self.followers[0].start(self.program)
+        self.settle()
+
+        for prefix in ["/many/0/", "/many/1/", *(f"/data/{digit}" for digit in range(8)), "/data/"]:
+            self.ctl("del", "--prefix", prefix)
+        self.ctl("compact", "--all")
+        self.ctl("defrag")
+        self.await_no_alarm()
+        self.ctl("put", "/config/a", "2")
+        self.ctl("compact", "--all")
+        for member in self.members:
+            eventually(lambda one=member: shutil.disk_usage(one.data).used < 250 * MIB, "free space")
+            self.assertEqual(self.contents(member), {"/config/limit": "200", "/config/a": "2"})
+
+    def test_one_short_disk_pauses_its_member_and_two_raise_an_alarm_that_clears_itself(self):
+        first = self.store.put("/config/limit", "200")
+        for _ in range(80):
+            self.put_mebibyte()
+        neighbors = [self.leave_free(self.member, 48 * MIB)]
+        eventually(lambda: self.member.metrics()["holdfast_paused_for_space"])
+        self.ctl("put", "/config/limit", "300")
+        self.assertEqual(self.store.get("/config/limit", serializable=True).value, "200")
+        with self.refused("UNAVAILABLE"):
+            self.store.put("/config/limit", "400")
+        self.assertIn("disk is short", self.member.status()["errors"][0])
+        self.assertEqual(self.ctl("alarm", "list"), "")
+        other = self.client(self.followers[0].client)
+        self.assertEqual(other.get("/config/limit", revision=first).value, "200")
+
+        neighbors.append(self.leave_free(self.followers[0], 48 * MIB))
+        eventually(lambda: self.ctl("alarm", "list").count("NOSPACE") == 2)
+        self.member.kill()
+        for neighbor in neighbors:
+            neighbor.unlink()
+        self.member.start(self.program)
+        self.await_no_alarm()
+        self.assertEqual(self.contents(self.member), {"/config/limit": "300"})
+
+    def test_a_snapshot_that_does_not_fit_beside_the_store_replaces_it(self):
+        late = self.followers[0]
+        for _ in range(100):
+            self.put_mebibyte()
+        self.settle()
+        old_id = late.id()
+        late.stop()
+        for _ in range(200):
+            self.store.ask("Put", key=b"/report", value=bytes(MIB))
+        self.ctl("put", "/config/limit", "200")
+        self.leave_free(late, 180 * MIB)
+        late.start(self.program)
+        late.await_log("fits only in place of")
+        self.assertEqual(self.contents(late), {"/config/limit": "200"})
+        self.await_voters(3)
+        self.assertNotEqual(late.id(), old_id)
+
+
+if __name__ == "__main__":
+    needs_namespace = not MACHINES and IN_NAMESPACE not in os.environ
+    if needs_namespace and run("unshare", "-rm", "true").returncode == 0:
+        os.environ[IN_NAMESPACE] = "1"
+        os.execvp("unshare", ["unshare", "-rm", sys.executable, "-B", *sys.argv])
+    main()
