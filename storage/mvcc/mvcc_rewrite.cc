@@ -56,8 +56,8 @@ std::shared_ptr<rocksdb::SstPartitionerFactory> NewRewritePartitioner() {
 FileRewriter::FileRewriter(rocksdb::DB* db, rocksdb::ColumnFamilyHandle* family,
                            const std::atomic<bool>* stop)
     : db_(db), family_(family), stop_(stop), last_level_(db->NumberLevels(family) - 1) {
-  // Despite its name, this value selects the column family's own compression.
-  options_.compression = rocksdb::kDisableCompressionOption;
+  // Left to choose, RocksDB aborts if the output level is above the first one that it uses itself.
+  options_.compression = db->GetOptions(family).compression;
   options_.output_file_size_limit = db->GetOptions(family).target_file_size_base;
 }
 
