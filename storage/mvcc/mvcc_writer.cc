@@ -1,11 +1,13 @@
 #include "storage/mvcc/mvcc_writer.h"
 
+#include <algorithm>
 #include <array>
 #include <utility>
 
 #include "base/check.h"
 #include "base/strings.h"
 #include "storage/damage.h"
+#include "storage/mvcc/compaction_space.h"
 #include "storage/mvcc/mvcc_range.h"
 
 namespace holdfast::storage::mvcc {
@@ -118,8 +120,14 @@ void RocksWriter::Append(const HashedKey& key, Record record, std::string_view p
   }
   if (appender_.has_value()) {
     appender_->Append(key.key, bytes, previous, previous_position);
-    if (appender_->buffered_bytes() >= kBufferedEventBytesMax)
-      WriteSegments().IgnoreError();  // The store has then failed, and Commit reports that.
+    if (appender_->buffered_bytes() < kBufferedEventBytesMax) return;
+    WriteSegments().IgnoreError();  // The store has then failed, and Commit reports that.
+    // A large deletion shares the disk with the compactions that run meanwhile.
+    if (room_for_deleted_.has_value()) {
+      const auto compaction =
+          static_cast<int64_t>(NextCompactionBytes(database_.db(), database_.current()));
+      room_for_deleted_ = std::min(*room_for_deleted_, database_.RoomForDeleted() - compaction);
+    }
     return;
   }
   std::array<char, kVarintBytesMax> key_size;
