@@ -34,7 +34,8 @@ bool ReclaimSchedule::IsDue(const State& state) {
 uint64_t ReclaimSchedule::ReclaimableBytes(const State& state) const {
   uint64_t dead = DeadBytesOf(state);
   if (state.compact_revision < retry_at_.value_or(INT64_MAX)) dead -= std::min(dead, left_bytes_);
-  return dead >= std::max(kDeadBytesMin, state.in_use_bytes / 16) ? dead : 0;
+  // Under overwrites, about a tenth is always dead.
+  return dead >= std::max(kDeadBytesMin, state.in_use_bytes / 8) ? dead : 0;
 }
 
 void ReclaimSchedule::NoteRewritten(const State& state) {

@@ -35,6 +35,8 @@ MvccStore::Options WithBuffersForDisk(MvccStore::Options options) {
   const uint64_t table_bytes = TableBytesFor(options.disk_bytes);
   options.layer_bytes = std::min(options.layer_bytes, table_bytes);
   options.write_buffer_bytes = std::min(options.write_buffer_bytes, 2 * table_bytes);
+  options.segments.segment_bytes_max =
+      std::min(options.segments.segment_bytes_max, 2 * table_bytes);
   return options;
 }
 

@@ -43,12 +43,12 @@ TEST(ReclaimSchedule, RewritesAQuietStoreIfThatFitsAndCanFreeEnough) {
 
 TEST(ReclaimSchedule, RewritesABusyStoreIfSpaceIsShortOrMostOfItIsDead) {
   ReclaimSchedule::State state = {.now = {},
-                                  .file_bytes = 110 << 20,
+                                  .file_bytes = 120 << 20,
                                   .in_use_bytes = 100 << 20,
                                   .revision = 9,
                                   .is_urgent = true};
   ReclaimSchedule schedule;
-  EXPECT_EQ(schedule.ReclaimableBytes(state), 10U << 20);
+  EXPECT_EQ(schedule.ReclaimableBytes(state), 20U << 20);
   EXPECT_TRUE(schedule.IsDue(state));
   schedule.NoteRewritten(state);
   EXPECT_FALSE(schedule.IsDue(state)) << "the rewrite has freed nothing";
