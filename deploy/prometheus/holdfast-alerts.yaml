@@ -141,17 +141,36 @@ groups:
           summary: "{{ $labels.job }} rejects writes: member {{ $labels.member }} is low on space"
           runbook: docs/run/monitor.md#holdfastnospace
 
-      # 20% leaves time to act if the store grows by a few percent a day. The rule never fires
-      # without a quota.
+      # 20% leaves time to act if the store grows by a few percent a day. Members before 0.15.0
+      # report only the size of their files.
       - alert: HoldfastQuotaNearlyUsed
         expr: |
-          etcd_mvcc_db_total_size_in_bytes{job=~".*holdfast.*"}
+          (holdfast_quota_used_bytes{job=~".*holdfast.*"}
+           or etcd_mvcc_db_total_size_in_bytes{job=~".*holdfast.*"})
           / (etcd_server_quota_backend_bytes{job=~".*holdfast.*"} > 0) > 0.8
         for: 10m
         labels: {severity: warning}
         annotations:
           summary: "{{ $labels.instance }} of {{ $labels.job }} has used {{ $value | humanizePercentage }} of its quota"
           runbook: docs/run/monitor.md#holdfastquotanearlyused
+
+      - alert: HoldfastMemberPaused
+        expr: holdfast_paused_for_space{job=~".*holdfast.*"} == 1
+        for: 1m
+        labels: {severity: warning}
+        annotations:
+          summary: "{{ $labels.instance }} of {{ $labels.job }} has paused, because its disk is short of space"
+          runbook: docs/run/monitor.md#holdfastmemberpaused
+
+      # A new cluster has a short history too, and so has one that its clients compact.
+      - alert: HoldfastHistoryShort
+        expr: |
+          min by (job) (holdfast_history_age_seconds{job=~".*holdfast.*"}) < 900
+          and on (job) increase(holdfast_history_early_compactions_total{job=~".*holdfast.*"}[15m]) > 0
+        labels: {severity: warning}
+        annotations:
+          summary: "{{ $labels.job }} is short of disk space, and a rollback reaches back only {{ $value | humanizeDuration }}"
+          runbook: docs/run/monitor.md#holdfasthistoryshort
 
       - alert: HoldfastCorrupt
         expr: max by (job, member) (holdfast_alarm{job=~".*holdfast.*", type="CORRUPT"}) == 1

@@ -46,6 +46,8 @@ tests:
       - {series: 'holdfast_client_mirror_superseded{job="holdfast-agent", instance="n", prefix="/config/"}', values: '0x60'}
     alert_rule_test: &silent
       - {alertname: HoldfastAgentDown, eval_time: 33m}
+      - {alertname: HoldfastHistoryShort, eval_time: 33m}
+      - {alertname: HoldfastMemberPaused, eval_time: 33m}
       - {alertname: HoldfastAgentsBehind, eval_time: 33m}
       - {alertname: HoldfastAgentDisk, eval_time: 33m}
       - {alertname: HoldfastAgentFiles, eval_time: 33m}
@@ -237,6 +239,33 @@ tests:
             exp_annotations:
               summary: "the data of member c1 of holdfast differs from the other members' data"
               runbook: docs/run/monitor.md#holdfastcorrupt
+
+  - interval: 1m
+    name: a paused member, and a history that is short for lack of space or for another reason
+    input_series:
+      - {series: 'holdfast_paused_for_space{job="holdfast", instance="a"}', values: '1x20'}
+      - {series: 'holdfast_history_age_seconds{job="holdfast", instance="b"}', values: '40x20'}
+      - {series: 'holdfast_history_early_compactions_total{job="holdfast", instance="b"}', values: '0x5 1x15'}
+      - {series: 'etcd_mvcc_db_total_size_in_bytes{job="holdfast", instance="b"}', values: '300x20'}
+      - {series: 'holdfast_quota_used_bytes{job="holdfast", instance="b"}', values: '10x20'}
+      - {series: 'etcd_server_quota_backend_bytes{job="holdfast", instance="b"}', values: '100x20'}
+    alert_rule_test:
+      - {alertname: HoldfastQuotaNearlyUsed, eval_time: 15m}
+      - {alertname: HoldfastHistoryShort, eval_time: 4m}
+      - alertname: HoldfastHistoryShort
+        eval_time: 8m
+        exp_alerts:
+          - exp_labels: {severity: warning, job: holdfast}
+            exp_annotations:
+              summary: "holdfast is short of disk space, and a rollback reaches back only 40s"
+              runbook: docs/run/monitor.md#holdfasthistoryshort
+      - alertname: HoldfastMemberPaused
+        eval_time: 2m
+        exp_alerts:
+          - exp_labels: {severity: warning, job: holdfast, instance: a}
+            exp_annotations:
+              summary: "a of holdfast has paused, because its disk is short of space"
+              runbook: docs/run/monitor.md#holdfastmemberpaused
 
   - interval: 1m
     name: a quota, and the file descriptors, that are nearly used
