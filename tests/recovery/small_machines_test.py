@@ -21,6 +21,7 @@ from recovery.operators import OperatorTest, health
 
 MIB = 1 << 20
 MEMORY = 256 * MIB
+UNKNOWN_OUTCOME = 4
 MACHINES = os.environ.get("HOLDFAST_MACHINES")
 IN_NAMESPACE = "HOLDFAST_IN_NAMESPACE"
 
@@ -75,6 +76,14 @@ class SmallMachines(OperatorTest):
             {"request_put": {"key": f"{prefix}{self.random.getrandbits(64):016x}".encode(),
                              "value": self.random.randbytes(MIB // 32)}} for _ in range(32)])
 
+    def delete(self, prefix: str) -> None:
+        """A full store opens no session, so the outcome of a slow deletion may be unknown."""
+        done = run("holdfastctl", self.endpoints(), "--timeout=50s", "del", "--prefix", prefix)
+        self.assertIn(done.returncode, (0, UNKNOWN_OUTCOME), done)
+        keys = {"key": prefix.encode(), "range_end": prefix.encode() + b"z", "count_only": True}
+        for client in (self.client(one.client) for one in self.members):
+            await_result(lambda one=client: one.ask("Range", **keys).body.count == 0)
+
     def await_no_alarm(self) -> None:
         eventually(lambda: all(health(one) == 200 for one in self.members), "the end of the alarm")
 
@@ -117,7 +126,7 @@ class SmallMachines(OperatorTest):
         self.settle()
 
         for prefix in ["/many/0/", "/many/1/", *(f"/data/{digit}" for digit in range(8)), "/data/"]:
-            self.ctl("del", "--prefix", prefix)
+            self.delete(prefix)
         self.ctl("compact", "--all")
         self.ctl("defrag")
         self.await_no_alarm()
