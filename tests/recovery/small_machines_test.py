@@ -7,16 +7,18 @@ HOLDFAST_MACHINES to a directory with the empty disks a, b and c, and a script h
 the server in a cgroup.
 """
 
+import itertools
 import os
 import re
 import shutil
+import subprocess
 import sys
 from pathlib import Path
 
-from agent.agents import await_result, main, output, refusal_of, run
+from agent.agents import ENVIRONMENT, await_result, main, output, refusal_of, run
 from harness.members import Member
 from harness.programs import NEW
-from harness.waiting import eventually
+from harness.waiting import PATIENCE, eventually
 from recovery.operators import OperatorTest, health
 
 MIB = 1 << 20
@@ -47,6 +49,9 @@ class SmallMachines(OperatorTest):
         self.member = self.leader()
         self.member.await_log("has format 3")
         self.store = self.client(self.member.client)
+        # Ascending keys are cheap to load. After 512 MiB, random ones cause large compactions.
+        self.key_numbers = itertools.chain(range(0, 1 << 32, 1 << 18),
+                                           iter(lambda: self.random.getrandbits(32), None))
         self.followers = [one for one in self.members if one is not self.member]
 
     def tearDown(self) -> None:
@@ -71,14 +76,21 @@ class SmallMachines(OperatorTest):
         output("fallocate", "-l", str(shutil.disk_usage(member.data).free - size), path)
         return path
 
-    def put_mebibyte(self, prefix: str = "/data/") -> None:
+    def ctl(self, *words) -> str:
+        """Allows for commands that go through all the data."""
+        done = subprocess.run(["holdfastctl", self.endpoints(), f"--timeout={5 * PATIENCE}s", *words],
+                              env=ENVIRONMENT, capture_output=True, text=True, check=False)
+        self.assertEqual(done.returncode, 0, done.stderr)
+        return done.stdout
+
+    def put_mebibyte(self) -> None:
         self.store.ask("Txn", success=[
-            {"request_put": {"key": f"{prefix}{self.random.getrandbits(64):016x}".encode(),
+            {"request_put": {"key": b"/data/%08x" % next(self.key_numbers),
                              "value": self.random.randbytes(MIB // 32)}} for _ in range(32)])
 
     def delete(self, prefix: str) -> None:
         """A full store opens no session, so the outcome of a slow deletion may be unknown."""
-        done = run("holdfastctl", self.endpoints(), "--timeout=50s", "del", "--prefix", prefix)
+        done = run("holdfastctl", self.endpoints(), "--timeout=30s", "del", "--prefix", prefix)
         self.assertIn(done.returncode, (0, UNKNOWN_OUTCOME), done)
         keys = {"key": prefix.encode(), "range_end": prefix.encode() + b"z", "count_only": True}
         for client in (self.client(one.client) for one in self.members):
