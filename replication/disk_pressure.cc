@@ -22,44 +22,38 @@ void DiskPressure::SetDiskState(const DiskState& disk) {
 
 void DiskPressure::Tick() {
   if (++ticks_ % core_.options().heartbeat_ticks != 0) return;
-  std::erase_if(peers_,
-                [this](const auto& peer) { return core_.membership().Removed(peer.first); });
   if (core_.role() == Role::kLeader) {
-    is_dispensable_ = HasQuorumWithout(core_.id());
-    if (disk_.wants_pause && is_dispensable_ && ticks_ >= next_transfer_tick_) TransferLeadership();
+    room_of_others_ = RoomWithout(core_.id());
+    if (disk_.wants_pause && is_dispensable() && ticks_ >= next_transfer_tick_)
+      TransferLeadership();
     return;
   }
-  // During an election, the last leader's word stands. A leader of an earlier release calls nobody
-  // dispensable.
-  const auto leader = peers_.find(core_.leader());
-  if (leader == peers_.end()) {
-    if (core_.leader()) is_dispensable_ = is_replaceable_ = false;
-  } else if (!leader->second.report.knows_no_quorum) {
-    is_dispensable_ = leader->second.report.recipient_is_dispensable;
-    is_replaceable_ = leader->second.report.recipient_is_replaceable;
-  }
+  // During an election, the last leader's word stands.
+  if (!core_.leader()) return;
+  const Report& report = peers_[core_.leader()].report;
+  if (report.leads) room_of_others_ = report.room_without_recipient;
 }
 
-bool DiskPressure::CanTakeEntries(NodeId peer, const Progress& progress, bool with_space) const {
-  const auto known = peers_.find(peer);
-  return known != peers_.end() && !(with_space && known->second.report.disk_is_low) &&
-         progress.silent_ticks < core_.options().election_ticks &&
-         progress.state != ProgressState::kSnapshot;
+Room DiskPressure::RoomOf(NodeId member) const {
+  if (member == core_.id()) return disk_.room;
+  const Progress& progress = core_.progress().at(member);
+  const bool takes_entries = peers_.contains(member) &&
+                             progress.silent_ticks < core_.options().election_ticks &&
+                             progress.state != ProgressState::kSnapshot;
+  return takes_entries ? peers_.at(member).report.room : Room::kNoQuorum;
 }
 
-bool DiskPressure::HasQuorumWithout(NodeId member, bool with_space) const {
-  if (!core_.membership().IsVoter(member)) return true;
-  std::map<NodeId, bool> able = {{core_.id(), !(with_space && disk_.is_low)}};
-  for (const auto& [peer, progress] : core_.progress())
-    able[peer] = CanTakeEntries(peer, progress, with_space);
-  able[member] = false;
-  return CountVotes(core_.membership(), able) == VoteOutcome::kWon;
+Room DiskPressure::RoomWithout(NodeId member) const {
+  if (!core_.membership().IsVoter(member)) return Room::kAmple;
+  return static_cast<Room>(QuorumValue(core_.membership(), [&](NodeId id) {
+    return static_cast<uint64_t>(id == member ? Room::kNoQuorum : RoomOf(id));
+  }));
 }
 
 void DiskPressure::TransferLeadership() {
   std::pair<Index, NodeId> best;
   for (const auto& [peer, progress] : core_.progress()) {
-    if (core_.membership().IsVoter(peer) && CanTakeEntries(peer, progress))
+    if (core_.membership().IsVoter(peer) && RoomOf(peer) >= room_of_others_)
       best = std::max(best, {progress.match_index, peer});
   }
   if (!core_.TransferLeadership(best.second).ok()) return;
@@ -68,15 +62,30 @@ void DiskPressure::TransferLeadership() {
 }
 
 void DiskPressure::FillReport(NodeId recipient, Report* report) const {
-  report->disk_is_low = disk_.is_low;
-  report->is_paused = is_paused();
-  report->knows_no_quorum = core_.role() != Role::kLeader;
-  if (report->knows_no_quorum) return;
-  report->recipient_is_dispensable = HasQuorumWithout(recipient);
-  report->recipient_is_replaceable = HasQuorumWithout(recipient, /*with_space=*/false);
+  report->room = disk_.room;
+  report->is_paused = is_paused() || is_stuck();
+  report->has_disk_alarm = disk_.has_alarm;
+  report->leads = core_.role() == Role::kLeader;
+  if (report->leads) report->room_without_recipient = RoomWithout(recipient);
 }
 
-void DiskPressure::OnReport(NodeId sender, const Report& report) { peers_[sender].report = report; }
+void DiskPressure::OnReport(NodeId sender, const Report& report) {
+  Peer& peer = peers_[sender];
+  if (!report.has_disk_alarm) {
+    peer.alarm_abandoned_tick = UINT64_MAX;
+  } else if (!peer.report.is_paused || !peer.report.has_disk_alarm) {
+    peer.alarm_abandoned_tick = ticks_ + kUntilAlarmIsAbandoned * core_.options().election_ticks;
+  }
+  peer.report = report;
+}
+
+void DiskPressure::TakeAbandonedAlarms(std::vector<NodeId>* members) {
+  for (auto& [id, peer] : peers_) {
+    if (ticks_ < peer.alarm_abandoned_tick) continue;
+    peer.alarm_abandoned_tick = UINT64_MAX;
+    members->push_back(id);
+  }
+}
 
 bool DiskPressure::Admit(Message* append) {
   // A response even to an empty message would make the leader send all entries again.
@@ -85,11 +94,13 @@ bool DiskPressure::Admit(Message* append) {
   for (size_t i = 0; i < append->entries.size(); ++i) {
     const uint64_t bytes = append->entries[i]->bytes();
     if (admitted_bytes_ + bytes > disk_.entry_bytes) {
+      is_stuck_ = admitted_bytes_ == 0 && unapplied_.empty();
       disk_.entry_bytes = 0;
       append->entries.resize(i);
       return i > 0;
     }
     admitted_bytes_ += bytes;
+    is_stuck_ = false;
   }
   return true;
 }

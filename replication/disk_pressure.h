@@ -1,10 +1,9 @@
 // Lets a member whose disk is short of space drop out, instead of stopping the cluster.
 //
-// Members tell each other in their reports whether their disks are low. The leader tells each
-// member whether it is dispensable: a learner, or a voter without which enough responding voters
-// with space remain for a quorum. A dispensable member that wants to pause ignores new entries, but
-// still votes and responds to heartbeats. A leader first transfers its leadership. To Raft, a pause
-// is only a loss of messages, so it cannot affect safety.
+// Members tell each other in their reports how much room they have. The leader tells each member
+// the room of the best responding quorum without it. A dispensable member that wants to pause
+// ignores new entries, but still votes and responds to heartbeats. A leader first transfers its
+// leadership. To Raft, a pause is only a loss of messages, so it cannot affect safety.
 //
 // Only the thread that is running the node's Raft loop may call this class.
 #pragma once
@@ -13,16 +12,18 @@
 #include <deque>
 #include <map>
 #include <utility>
+#include <vector>
 
+#include "replication/disk_state.h"
 #include "replication/raft_core.h"
-#include "replication/raft_node.h"
 #include "replication/report.h"
 
 namespace holdfast::raft {
 
 class DiskPressure {
  public:
-  // Both are in election timeouts.
+  // These are in election timeouts.
+  static constexpr uint64_t kUntilAlarmIsAbandoned = 3;
   static constexpr uint64_t kBetweenTransfers = 5;
   static constexpr uint64_t kBetweenSnapshotOffers = 300;
 
@@ -39,11 +40,15 @@ class DiskPressure {
   // A paused member can use a snapshot only if the data has shrunk, so it is rarely offered one.
   bool TakeSnapshotOffer(NodeId peer);
 
-  bool is_dispensable() const { return is_dispensable_; }
-  // Whether the others form a quorum without this member, even if their disks are low.
-  bool is_replaceable() const { return is_replaceable_; }
+  // See RaftNode::TakeAbandonedAlarms. It appends to `members`.
+  void TakeAbandonedAlarms(std::vector<NodeId>* members);
+
+  Room room_of_others() const { return room_of_others_; }
+  bool is_dispensable() const { return IsDispensable(disk_.room, room_of_others_); }
+  // The next entry does not fit, whether or not the quorum needs this member.
+  bool is_stuck() const { return is_stuck_ && disk_.wants_pause; }
   bool is_paused() const {
-    return disk_.wants_pause && is_dispensable_ && core_.role() != Role::kLeader;
+    return disk_.wants_pause && is_dispensable() && core_.role() != Role::kLeader;
   }
   bool IsPaused(NodeId peer) const {
     return peers_.contains(peer) && peers_.at(peer).report.is_paused;
@@ -53,18 +58,21 @@ class DiskPressure {
   struct Peer {
     Report report;
     uint64_t next_offer_tick = 0;
+    uint64_t alarm_abandoned_tick = UINT64_MAX;
   };
 
-  bool CanTakeEntries(NodeId peer, const Progress& progress, bool with_space = true) const;
-  bool HasQuorumWithout(NodeId member, bool with_space = true) const;
+  Room RoomOf(NodeId member) const;
+  Room RoomWithout(NodeId member) const;
   void TransferLeadership();
 
   RaftCore& core_;
   DiskState disk_;
   // Until a leader says otherwise, a member that starts on a full disk raises no alarm.
-  bool is_dispensable_ =
-      !core_.membership().IsVoter(core_.id()) || core_.membership().voters.size() > 2;
-  bool is_replaceable_ = false;
+  Room room_of_others_ =
+      !core_.membership().IsVoter(core_.id()) || core_.membership().voters.size() > 2
+          ? Room::kAmple
+          : Room::kNoQuorum;
+  bool is_stuck_ = false;
   std::map<NodeId, Peer> peers_;
   uint64_t ticks_ = 0;
   uint64_t next_transfer_tick_ = 0;

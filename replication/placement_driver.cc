@@ -127,8 +127,9 @@ void PlacementDriver::MaybeMove(absl::Duration now) {
   if (EveryoneReports(now) && core_.membership_settled() && !core_.transferring_to()) {
     for (const auto& [peer, progress] : core_.progress()) {
       const Report* const report = distances_.ReportOf(peer, now);
-      if (report != nullptr && !report->disk_is_low && core_.membership().IsVoter(peer) &&
-          progress.state == ProgressState::kReplicate && report->applied >= commits_.front()) {
+      if (report != nullptr && report->room > Room::kNearlyNone &&
+          core_.membership().IsVoter(peer) && progress.state == ProgressState::kReplicate &&
+          report->applied >= commits_.front()) {
         others.push_back({peer, report->cost, report->priority});
       }
     }

@@ -83,6 +83,10 @@ class RaftNodeImpl final : public SteppedNode {
   void SetDiskState(const DiskState& disk) override {
     Post([this, disk] { disks_.SetDiskState(disk); });
   }
+  std::vector<NodeId> TakeAbandonedAlarms() override {
+    absl::MutexLock lock(&published_mutex_);
+    return std::exchange(abandoned_alarms_, {});
+  }
   void TrimLog() override {
     Post([this] { trim_wanted_ = true; });
   }
@@ -244,6 +248,7 @@ class RaftNodeImpl final : public SteppedNode {
   std::optional<Claim> published_claim_ ABSL_GUARDED_BY(published_mutex_);
   std::deque<Claim> published_pairs_ ABSL_GUARDED_BY(published_mutex_);
   uint64_t published_pairs_taken_ ABSL_GUARDED_BY(published_mutex_) = 0;
+  std::vector<NodeId> abandoned_alarms_ ABSL_GUARDED_BY(published_mutex_);
   std::vector<PeerStatus> published_peers_ ABSL_GUARDED_BY(published_mutex_);
 
   absl::Mutex stop_mutex_;
@@ -854,9 +859,9 @@ void RaftNodeImpl::Publish() {
   published_.role = core_.role();
   published_.id = options_.core.id;
   published_.leader = usable_leader();
-  published_.is_dispensable = disks_.is_dispensable();
-  published_.is_replaceable = disks_.is_replaceable();
-  published_.is_paused = disks_.is_paused();
+  published_.room_of_others = disks_.room_of_others();
+  if (ticked_) disks_.TakeAbandonedAlarms(&abandoned_alarms_);
+  published_.is_paused = disks_.is_paused() || disks_.is_stuck();
   published_.term = core_.term();
   published_.commit = core_.commit();
   published_.applied = core_.applied();

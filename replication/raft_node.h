@@ -33,6 +33,7 @@
 #include "absl/time/time.h"
 #include "absl/types/span.h"
 #include "base/clock.h"
+#include "replication/disk_state.h"
 #include "replication/freshness.h"
 #include "replication/freshness_record.h"
 #include "replication/member_change.h"
@@ -119,15 +120,6 @@ struct NodeOptions {
   std::function<void(const absl::Status&)> on_fatal;
 };
 
-// What the node needs to know about its disk (disk_pressure.h).
-struct DiskState {
-  bool is_low = false;  // No other member may count on this one in order to pause.
-  bool wants_pause = false;
-  uint64_t entry_bytes = UINT64_MAX;  // How much a follower may take until the next report of this.
-
-  friend bool operator==(const DiskState&, const DiskState&) = default;
-};
-
 // A copy of what the node knows of itself; consistent, at most one turn old.
 struct NodeStatus {
   Role role = Role::kFollower;
@@ -144,9 +136,8 @@ struct NodeStatus {
   bool membership_settled = false;               // committed, and not joint
   PlacementStatus placement;
   // See disk_pressure.h. A paused member reports no leader, so that clients turn to the others.
-  bool is_dispensable = false;
+  Room room_of_others = Room::kNoQuorum;
   bool is_paused = false;
-  bool is_replaceable = false;
   // Totals since the start of the process.
   uint64_t follower_commits = 0;    // Entries that were committed by Freshness T2.
   uint64_t proposals_lost = 0;      // Queued again, because they were lost with a leader.
@@ -185,6 +176,8 @@ class RaftNode {
   virtual void SetDiskState(const DiskState& /*disk*/) {}
   // Any thread. Truncates the log soon, and keeps none of it for paused members.
   virtual void TrimLog() {}
+  // Any thread. Returns each member once that has paused or gone silent with an alarm for its disk.
+  virtual std::vector<NodeId> TakeAbandonedAlarms() { return {}; }
 
   // Any thread, never blocks. The payload goes into one log entry. `refused` is called (on the raft
   // thread, or at once) only if it was certainly NOT proposed: Unavailable (no leader, stopping) or

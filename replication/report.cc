@@ -8,6 +8,7 @@ namespace holdfast::raft {
 namespace {
 
 constexpr size_t kFields = 10;
+constexpr size_t kDiskBytes = 5;
 constexpr uint64_t kInfinite = INT64_MAX;
 
 // Abseil converts an infinite duration to INT64_MAX.
@@ -28,9 +29,8 @@ std::string Report::Encode() const {
         move_number, ToWire(move_age), ToWire(move_pause)}) {
     base::AppendBigEndian64(bytes, field);
   }
-  for (const bool flag : {disk_is_low, is_paused, knows_no_quorum, recipient_is_dispensable,
-                          recipient_is_replaceable})
-    bytes.push_back(flag ? 1 : 0);
+  for (const Room one : {room, room_without_recipient}) bytes.push_back(static_cast<char>(one));
+  for (const bool flag : {is_paused, has_disk_alarm, leads}) bytes.push_back(flag ? 1 : 0);
   return bytes;
 }
 
@@ -41,23 +41,23 @@ std::optional<Report> Report::Decode(std::string_view bytes) {
     bytes.remove_prefix(sizeof(field));
     return field;
   };
-  size_t flags = 0;
-  const auto next_flag = [&] { return flags < bytes.size() && bytes[flags++] != 0; };
-  return Report{.number = next(),
-                .echo = next(),
-                .echo_held = FromWire(next()),
-                .flush = FromWire(next()),
-                .cost = FromWire(next()),
-                .priority = next(),
-                .applied = Index(next()),
-                .move_number = next(),
-                .move_age = FromWire(next()),
-                .move_pause = FromWire(next()),
-                .disk_is_low = next_flag(),
-                .is_paused = next_flag(),
-                .knows_no_quorum = next_flag(),
-                .recipient_is_dispensable = next_flag(),
-                .recipient_is_replaceable = next_flag()};
+  Report report = {.number = next(),
+                   .echo = next(),
+                   .echo_held = FromWire(next()),
+                   .flush = FromWire(next()),
+                   .cost = FromWire(next()),
+                   .priority = next(),
+                   .applied = Index(next()),
+                   .move_number = next(),
+                   .move_age = FromWire(next()),
+                   .move_pause = FromWire(next())};
+  if (bytes.size() < kDiskBytes) return report;
+  report.room = std::min(static_cast<Room>(bytes[0]), Room::kAmple);
+  report.room_without_recipient = std::min(static_cast<Room>(bytes[1]), Room::kAmple);
+  report.is_paused = bytes[2] != 0;
+  report.has_disk_alarm = bytes[3] != 0;
+  report.leads = bytes[4] != 0;
+  return report;
 }
 
 }  // namespace holdfast::raft

@@ -10,6 +10,7 @@
 
 #include "absl/time/time.h"
 #include "base/ids.h"
+#include "replication/disk_state.h"
 
 namespace holdfast::raft {
 
@@ -34,12 +35,12 @@ struct Report {
   absl::Duration move_age;
   absl::Duration move_pause;
 
-  // See disk_pressure.h. Releases up to 0.14.0 do not send these, which reads as false.
-  bool disk_is_low = false;
+  // See disk_pressure.h. Releases up to 0.14.0 do not send these, and then the defaults apply.
+  Room room = Room::kAmple;
   bool is_paused = false;
-  bool knows_no_quorum = false;  // The sender does not lead, so the next fields mean nothing.
-  bool recipient_is_dispensable = false;
-  bool recipient_is_replaceable = false;
+  bool has_disk_alarm = false;
+  bool leads = true;  // If not, the next field means nothing.
+  Room room_without_recipient = Room::kNoQuorum;
 
   // Durations are rounded down to microseconds.
   std::string Encode() const;

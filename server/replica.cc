@@ -252,7 +252,7 @@ void Replica::OnSnapshotTooLarge(uint64_t bytes) const {
     return;
   // The others must be able to commit the replacement, and this member must have data to give up.
   const raft::NodeStatus status = node_->status();
-  if (!status.is_replaceable || status.applied == Index() ||
+  if (status.room_of_others == raft::Room::kNoQuorum || status.applied == Index() ||
       !CheckNotRepairedTooOften(config.data_dir, options_.runtime->WallTime()).ok())
     return;
   const uint64_t needed =

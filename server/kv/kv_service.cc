@@ -416,6 +416,7 @@ UnaryReactor* KvServiceImpl::Compact(CallContext* context, const CompactionReque
 absl::Status KvServiceImpl::FreeCompacted() {
   const int64_t compacted = member_.machine->applied_state().compact_revision;
   if (compacted != 0 && compacted == freed_) return absl::OkStatus();
+  if (!member_.machine->store()->FlushFits()) return absl::OkStatus();  // It is freed later.
   const absl::Duration gently_until = member_.runtime->Now() + kFreeingGentlyMax;
   if (absl::Status status = member_.machine->Flush().status(); !status.ok()) {
     member_.on_fatal(status);

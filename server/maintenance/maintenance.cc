@@ -81,7 +81,6 @@ SpaceUse Maintenance::MeasureSpace() {
   const uint64_t old_log = old_log_bytes_();
   SpaceUse use = space_guard_.MeasureRoom();
   use.old_log = static_cast<int64_t>(old_log);
-  use.is_dispensable = member_.node->status().is_dispensable;
   const std::lock_guard lock(reclaim_mutex_);
   use.dead_records = static_cast<int64_t>(reclaim_schedule_.ReclaimableBytes(files));
   return use;
@@ -89,7 +88,8 @@ SpaceUse Maintenance::MeasureSpace() {
 
 void Maintenance::FreeLocalSpace(const SpacePlan& plan) {
   constexpr absl::Duration kBetweenTrims = absl::Seconds(1);
-  if (plan.trim_log && member_.runtime->Now() >= next_trim_) {
+  if (plan.trim_log && member_.machine->store()->FlushFits() &&
+      member_.runtime->Now() >= next_trim_) {
     next_trim_ = member_.runtime->Now() + kBetweenTrims;
     member_.node->TrimLog();
   }
@@ -113,6 +113,7 @@ ReclaimSchedule::State Maintenance::MeasureFiles() const {
 
 void Maintenance::ReclaimIfDue() {
   const std::shared_ptr<storage::MvccStore> store = member_.machine->store();
+  if (!store->FlushFits()) return;
   ReclaimSchedule::State before = MeasureFiles();
   before.is_urgent = reclaim_is_urgent_.exchange(false);
   if (const std::lock_guard lock(reclaim_mutex_); !reclaim_schedule_.IsDue(before)) return;

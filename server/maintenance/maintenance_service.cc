@@ -183,6 +183,9 @@ UnaryReactor* MaintenanceService::Defragment(CallContext* context,
 
 absl::Status MaintenanceService::StartDefragment(std::function<void(const absl::Status&)> done) {
   if (stopping_) return ErrStopped();
+  if (!member_.machine->store()->FlushFits())
+    return absl::ResourceExhaustedError(
+        "holdfast: the disk is too full to defragment: free some space outside the data directory");
   if (defragmenting_.exchange(true)) return ErrTooManyRequests();
   return defragmenter_.Post([this, done = std::move(done)] {
     if (stopping_) return done(ErrStopped());

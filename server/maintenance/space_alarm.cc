@@ -32,7 +32,7 @@ void SpaceAlarm::Raise(Cause cause) {
       member_.machine->alarms().alarms().contains({member_.ids.self.value, AlarmType::kNoSpace});
   if (cause == Cause::kQuota || (!is_active && !was_due)) SetForDisk(cause == Cause::kDisk);
   proposal_->is_due = !is_active;
-  if (!is_active && may_propose) Propose(/*active=*/true);
+  if (!is_active && may_propose) Propose(member_.ids.self, /*active=*/true, proposal_);
 }
 
 void SpaceAlarm::WithdrawIfForDisk() {
@@ -40,7 +40,22 @@ void SpaceAlarm::WithdrawIfForDisk() {
   if (!is_for_disk_) return;
   proposal_->is_due = false;
   // Also if the alarm does not show here: this member may be behind.
-  if (MayPropose() && is_for_disk_) Propose(/*active=*/false);
+  if (MayPropose() && is_for_disk_) Propose(member_.ids.self, /*active=*/false, proposal_);
+}
+
+void SpaceAlarm::ClearAbandoned() {
+  const std::lock_guard lock(mutex_);
+  for (const NodeId member : member_.node->TakeAbandonedAlarms()) {
+    LOG_INFO("clearing the alarm for the disk of member {:x}, which is down or has paused",
+             member.value);
+    abandoned_[member] = std::make_shared<Proposal>();
+  }
+  std::erase_if(abandoned_, [](const auto& one) { return one.second->stage == Stage::kWithdrawn; });
+  // If this is committed, the quorum does not need that member.
+  for (const auto& [member, proposal] : abandoned_) {
+    if (proposal->stage != Stage::kInFlight && member_.node->status().leader)
+      Propose(member, /*active=*/false, proposal);
+  }
 }
 
 bool SpaceAlarm::MayPropose() {
@@ -51,24 +66,25 @@ bool SpaceAlarm::MayPropose() {
     LOG_INFO("cleared the alarm NOSPACE that this member had raised for its disk");
     SetForDisk(false);
   }
-  return member_.runtime->Now() >= retry_at_ && member_.node->status().leader;
+  const raft::NodeStatus status = member_.node->status();
+  return member_.runtime->Now() >= retry_at_ && status.leader && !status.is_paused;
 }
 
-void SpaceAlarm::Propose(bool active) {
+void SpaceAlarm::Propose(NodeId member, bool active,
+                         const std::shared_ptr<Proposal>& proposal) const {
   using command::v1::Alarm;
   command::v1::Command command;
   command.set_by_member(true);
   command.mutable_alarm()->set_action(active ? Alarm::ACTIVATE : Alarm::DEACTIVATE);
-  command.mutable_alarm()->set_member_id(member_.ids.self.value);
+  command.mutable_alarm()->set_member_id(member.value);
   command.mutable_alarm()->set_type(static_cast<uint32_t>(AlarmType::kNoSpace));
-  proposal_->stage = Stage::kInFlight;
-  member_.pipeline->Propose(std::move(command),
-                            [proposal = proposal_, active](const ApplyResult& result) {
-                              if (result.status.ok() && active) proposal->is_due = false;
-                              proposal->stage = !result.status.ok() ? Stage::kFailed
-                                                : active            ? Stage::kIdle
-                                                                    : Stage::kWithdrawn;
-                            });
+  proposal->stage = Stage::kInFlight;
+  member_.pipeline->Propose(std::move(command), [proposal, active](const ApplyResult& result) {
+    if (result.status.ok() && active) proposal->is_due = false;
+    proposal->stage = !result.status.ok() ? Stage::kFailed
+                      : active            ? Stage::kIdle
+                                          : Stage::kWithdrawn;
+  });
 }
 
 void SpaceAlarm::SetForDisk(bool is_for_disk) {

@@ -8,6 +8,7 @@
 
 #include <atomic>
 #include <cstdint>
+#include <map>
 #include <memory>
 #include <mutex>
 #include <string>
@@ -27,6 +28,8 @@ class SpaceAlarm {
 
   void Raise(Cause cause);
   void WithdrawIfForDisk();
+  // Clears the disk alarms of members that cannot do so, because they are down or have paused.
+  void ClearAbandoned();
 
   // True from Raise until the alarm is in force.
   bool is_due() const { return proposal_->is_due; }
@@ -43,7 +46,7 @@ class SpaceAlarm {
 
   // These require mutex_.
   bool MayPropose();
-  void Propose(bool active);
+  void Propose(NodeId member, bool active, const std::shared_ptr<Proposal>& proposal) const;
   void SetForDisk(bool is_for_disk);
 
   const MemberContext member_;
@@ -51,6 +54,7 @@ class SpaceAlarm {
   const std::shared_ptr<Proposal> proposal_ = std::make_shared<Proposal>();
   std::mutex mutex_;
   std::atomic<bool> is_for_disk_;
+  std::map<NodeId, std::shared_ptr<Proposal>> abandoned_;
   absl::Duration retry_at_ = -absl::InfiniteDuration();
 };
 

@@ -27,6 +27,12 @@ int64_t MarginOf(const DiskSpace& disk) {
   return static_cast<int64_t>(std::min(disk.total_bytes / 8, kMarginMax));
 }
 
+raft::Room RoomOf(const SpaceUse& use) {
+  // Equal disks must all have little room before the first of them has to give up history.
+  if (use.room >= use.margin * 3 / 2) return raft::Room::kAmple;
+  return use.room >= use.margin / 2 ? raft::Room::kLittle : raft::Room::kNearlyNone;
+}
+
 double Mib(uint64_t bytes) { return static_cast<double>(bytes) / (1 << 20); }
 
 }  // namespace
@@ -71,7 +77,7 @@ std::optional<std::string> Shortage(const SpaceLimits& limits, const std::option
   if (disk->free_bytes < reserve) {
     return fmt::format(
         "{:.1f} MiB are free on the disk of the data directory, and the reserve is {:.1f} MiB "
-        "(--disk-reserve-bytes)",
+        "(--disk-reserve-bytes, or more for a compaction)",
         Mib(disk->free_bytes), Mib(reserve));
   }
   return std::nullopt;
@@ -101,7 +107,12 @@ int64_t RoomForDeleted(const SpaceLimits& limits, const std::optional<DiskSpace>
   const auto reserve = static_cast<int64_t>(
       chosen == 0 ? ReserveOf({}, disk->total_bytes)
                   : std::min<uint64_t>(chosen, SpaceLimits::kDefaultReserveBytes));
-  return static_cast<int64_t>(disk->free_bytes) - (reserve - reserve / kReservePart);
+  const auto free_bytes = static_cast<int64_t>(disk->free_bytes);
+  // A small deletion is not worth the whole history.
+  constexpr int64_t kSmallBytes = int64_t{2} << 20;
+  const int64_t kept = std::min<int64_t>(reserve, kReserveForWritesMax) / 2;
+  return std::max(free_bytes - (reserve - reserve / kReservePart),
+                  std::min(kSmallBytes, (free_bytes - kept) / 4));
 }
 
 class SpaceGuard::Impl : public ApplyListener {
@@ -157,9 +168,14 @@ class SpaceGuard::Impl : public ApplyListener {
     member_.admission->SetRoom(request_room);
     member_.admission->SetShortOfSpace(is_short);
 
-    const bool is_dispensable = member_.node->status().is_dispensable;
+    const raft::Room room =
+        disk_is_short_
+            ? raft::Room::kNearlyNone
+            : RoomOf({.room = disk_room, .margin = MarginOf(disk.value_or(DiskSpace()))});
+    const bool is_dispensable = IsDispensableWith(room);
     UpdateAlarm(quota_room <= 0, disk_is_short_ && !is_dispensable);
-    if (disk.has_value()) TellNode(*disk, disk_room);
+    if (disk_room != Admission::kNoLimit) TellNode(*disk, room);
+    alarm_.ClearAbandoned();
     const State state = !is_short && !refused            ? State::kEnough
                         : nearer_limit_ == Cause::kQuota ? State::kQuotaFull
                         : is_dispensable                 ? State::kPaused
@@ -172,8 +188,11 @@ class SpaceGuard::Impl : public ApplyListener {
   SpaceUse MeasureRoom() const {
     const std::optional<DiskSpace> disk = ReadDiskSpace(data_dir_);
     if (!disk.has_value()) return {};
-    return {.room = static_cast<int64_t>(disk->free_bytes) - NeededReserve(*disk),
-            .margin = MarginOf(*disk)};
+    SpaceUse use = {.room = static_cast<int64_t>(disk->free_bytes) - NeededReserve(*disk),
+                    .margin = MarginOf(*disk)};
+    // Without a reserve, a member cannot pause.
+    use.is_dispensable = NeededReserve(*disk) > 0 && IsDispensableWith(RoomOf(use));
+    return use;
   }
 
   uint64_t CountedBytes() const {
@@ -197,10 +216,14 @@ class SpaceGuard::Impl : public ApplyListener {
         std::max(reserve, std::min(reserve, kReserveForWritesMax) + compaction_bytes_));
   }
 
+  bool IsDispensableWith(raft::Room own) const {
+    return raft::IsDispensable(own, member_.node->status().room_of_others);
+  }
+
   // Any thread. A member that is about to pause sends the client to another one.
   absl::Status OnRejection() {
     const Cause cause = nearer_limit_;
-    if (cause == Cause::kDisk && member_.node->status().is_dispensable) return ErrNoLeader();
+    if (cause == Cause::kDisk && IsDispensableWith(raft::Room::kNearlyNone)) return ErrNoLeader();
     alarm_.Raise(cause);
     return ErrNoSpace();
   }
@@ -212,12 +235,9 @@ class SpaceGuard::Impl : public ApplyListener {
     if (member_.runtime->Now() >= withdraw_at_) alarm_.WithdrawIfForDisk();
   }
 
-  void TellNode(const DiskSpace& disk, int64_t room) {
-    if (room == Admission::kNoLimit) return;
-    // Members with equal disks must all be low before the first of them has to give up history. A
-    // paused member could not withdraw its alarm.
-    raft::DiskState state = {.is_low = disk_is_short_ || room < MarginOf(disk) * 3 / 2,
-                             .wants_pause = disk_is_short_ && !alarm_.is_for_disk()};
+  void TellNode(const DiskSpace& disk, raft::Room room) {
+    raft::DiskState state = {
+        .room = room, .wants_pause = disk_is_short_, .has_alarm = alarm_.is_for_disk()};
     if (disk.free_bytes < SpaceLimits::kAmpleFreeBytes) {
       const uint64_t kept =
           std::min(disk.free_bytes,

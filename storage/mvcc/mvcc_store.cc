@@ -2,6 +2,7 @@
 
 #include <algorithm>
 #include <atomic>
+#include <filesystem>
 #include <mutex>
 #include <utility>
 
@@ -65,6 +66,14 @@ class RocksMvccStore : public MvccStore {
     if (absl::Status status = database_->Flush(); !status.ok()) return database_->Fail(status);
     database_->horizon().RaiseFlushed(covered.applied.compact_revision);
     return covered.applied.index;
+  }
+
+  bool FlushFits() const override {
+    constexpr uint64_t kOtherFilesBytes = uint64_t{1} << 20;
+    std::error_code error;  // The space is then reported as the largest number.
+    return std::filesystem::space(database_->db()->GetName(), error).available >
+           database_->SumProperty(rocksdb::DB::Properties::kCurSizeAllMemTables) + UnfoldedBytes() +
+               kOtherFilesBytes;
   }
 
   bool FreeSpace(Pace pace) override {

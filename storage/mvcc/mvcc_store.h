@@ -355,6 +355,9 @@ class MvccStore {
   // Writes layers and memtables to synced files; on success everything applied before the call
   // survives a power cut, and the log may be compacted up to the returned index.
   virtual absl::StatusOr<Index> Flush() = 0;
+  // Whether the disk has room for that. Postpone a flush that is only meant to free space until
+  // then.
+  virtual bool FlushFits() const { return true; }
 
   // Gives back the room of history that a flushed compaction has passed and no view needs (Store
   // S6), one segment a call. True: there may be more. A failure only costs room.

@@ -78,8 +78,9 @@ class SmallMachines(OperatorTest):
 
     def ctl(self, *words) -> str:
         """Allows for commands that go through all the data."""
-        done = subprocess.run(["holdfastctl", self.endpoints(), f"--timeout={5 * PATIENCE}s", *words],
-                              env=ENVIRONMENT, capture_output=True, text=True, check=False)
+        command = ["holdfastctl", self.endpoints(), f"--timeout={5 * PATIENCE}s", *words]
+        done = subprocess.run(command, env=ENVIRONMENT, capture_output=True, errors="replace",
+                              check=False)
         self.assertEqual(done.returncode, 0, done.stderr)
         return done.stdout
 
@@ -101,15 +102,18 @@ class SmallMachines(OperatorTest):
 
     def fill(self) -> None:
         """Writes at least 600 MiB. Before that, a burst may be rejected until space is freed."""
+        clients = itertools.cycle([self.client(one.client) for one in self.members])
+
+        def try_put() -> str:
+            if not (refusal := refusal_of(self.put_mebibyte)):
+                return ""
+            self.store = next(clients)  # The member may have paused.
+            return refusal.text
+
         for _ in range(600):
-            await_result(lambda: [self.put_mebibyte()])
-
-        def is_full() -> bool:
-            while not (refusal := refusal_of(self.put_mebibyte)):
-                pass
-            return "database space exceeded" in refusal.text
-
-        eventually(is_full)
+            eventually(lambda: not try_put())
+        eventually(lambda: "space exceeded" in next(filter(None, iter(try_put, None))))
+        self.settle()
 
     def test_they_are_filled_and_emptied(self):
         self.ctl("accounts", "add", "ann", "--no-password")
@@ -123,13 +127,14 @@ class SmallMachines(OperatorTest):
 
         self.ctl("accounts", "disable", "ann")
         self.ctl("put", "/config/limit", "2", "--push", "a mistake")
-        self.ctl("undo", str(self.store.get("/config/limit").revision), "--yes")
+        mistake = await_result(lambda: self.store.get("/config/limit")).revision
+        self.ctl("undo", str(mistake), "--yes")
         self.assertIn("undo", self.ctl("history", "/config/"))
         self.ctl("get", "--prefix", "/data/00")
         self.ctl("export", "/config/", str(self.folder / "exported"))
         self.ctl("snapshot", "save", str(self.folder / "backup"))
         with self.refused("RESOURCE_EXHAUSTED", "holdfast: the answer is larger than"):
-            self.store.get("/data/")
+            self.store.get("/data/", serializable=True)
         with self.refused("RESOURCE_EXHAUSTED", "holdfast: this write needs more than"):
             self.store.ask("DeleteRange", key=b"/data/0", range_end=b"/data/2", prev_kv=True)
         self.check_memory(self.followers[0])
@@ -145,7 +150,7 @@ class SmallMachines(OperatorTest):
         self.ctl("put", "/config/a", "2")
         self.ctl("compact", "--all")
         for member in self.members:
-            eventually(lambda one=member: shutil.disk_usage(one.data).used < 250 * MIB, "free space")
+            eventually(lambda one=member: shutil.disk_usage(one.data).used < 250 * MIB)
             self.assertEqual(self.contents(member), {"/config/limit": "200", "/config/a": "2"})
 
     def test_one_short_disk_pauses_its_member_and_two_raise_an_alarm_that_clears_itself(self):
@@ -171,6 +176,21 @@ class SmallMachines(OperatorTest):
         self.member.start(self.program)
         self.await_no_alarm()
         self.assertEqual(self.contents(self.member), {"/config/limit": "300"})
+
+    def test_no_flush_fills_the_last_of_a_disk_and_a_paused_member_leaves_no_alarm(self):
+        down, short = self.followers
+        for _ in range(6):
+            self.put_mebibyte()
+        self.settle()
+        down.stop()
+        self.leave_free(short, 4 * MIB)
+        eventually(lambda: "NOSPACE" in self.ctl("alarm", "list"))
+        self.ctl("del", "--prefix", "/data/000")
+        output("holdfastctl", self.endpoints(short), "--timeout=30s", "compact", "--all")
+        self.assertIn("too full", run("holdfastctl", self.endpoints(short), "defrag").stderr)
+        down.start(self.program)
+        self.member.await_log("which is down or has paused")
+        await_result(lambda: self.store.put("/config/limit", "200"))
 
     def test_a_snapshot_that_does_not_fit_beside_the_store_replaces_it(self):
         late = self.followers[0]

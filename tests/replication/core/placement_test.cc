@@ -131,12 +131,14 @@ class Sites {
   std::map<std::pair<NodeId, NodeId>, int64_t> last_arrival_;
 };
 
-constexpr DiskState kShortDisk = {.is_low = true, .wants_pause = true};
+constexpr DiskState kShortDisk = {.room = Room::kNearlyNone, .wants_pause = true};
 
 TEST(DiskPressure, ALeaderHandsOverAndPausesUntilTheQuorumNeedsIt) {
   Sites sites(kA, {9, 0, 0});
   sites.Disks(kA).SetDiskState(kShortDisk);
   ASSERT_NE(sites.Run(30), kA) << "despite its priority";
+  sites.Disks(kC).SetDiskState({.room = Room::kLittle});
+  sites.Run(2);
   sites.Put();
   sites.Run(2);
   EXPECT_EQ(sites.EntriesMissingAt(kB), 0U);
@@ -148,6 +150,18 @@ TEST(DiskPressure, ALeaderHandsOverAndPausesUntilTheQuorumNeedsIt) {
   for (const uint64_t id : {kA, kB, kC}) {
     EXPECT_FALSE(sites.Disks(id).is_dispensable());
     EXPECT_EQ(sites.EntriesMissingAt(id), 0U);
+  }
+}
+
+TEST(DiskPressure, TheOthersLearnOnceOfTheAlarmOfASilentMember) {
+  Sites sites(kA);
+  sites.Disks(kC).SetDiskState({.has_alarm = true});
+  std::vector<NodeId> abandoned;
+  for (const size_t expected : {0, 1, 1}) {
+    sites.Run(5);
+    sites.Disks(kB).TakeAbandonedAlarms(&abandoned);
+    EXPECT_EQ(abandoned, std::vector(expected, NodeId(kC)));
+    sites.StopReports(kC);
   }
 }
 
