@@ -100,7 +100,6 @@ absl::Status Replica::OpenDataDir() {
                          AllowedClusterVersion(config.use_segments));
   }
   RemoveRestoreLeftovers(config.data_dir);
-  DeleteOutdatedStores(config.data_dir);
   return absl::OkStatus();
 }
 

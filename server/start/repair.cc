@@ -21,6 +21,7 @@
 #include "server/config/data_dir.h"
 #include "server/members/member_changer.h"
 #include "server/peers/peer_calls.h"
+#include "server/start/outdated_store.h"
 
 namespace holdfast::server {
 namespace {
@@ -363,6 +364,7 @@ absl::Status Repair::MoveAside() {
 }
 
 absl::Status Repair::BeBorn() {
+  DeleteOutdatedStores(dir_);  // The new member may need their space even to start.
   absl::StatusOr<std::unique_ptr<DataDir>> born = DataDir::Open(runtime_, dir_,
                                                                 {.cluster_id = plan_.cluster_id,
                                                                  .member_id = plan_.new_id,
