@@ -213,7 +213,8 @@ TEST(Linearizability, ThreeMembersUnderEveryFault) {
   const uint64_t seed = SeedFromEnvironment();
   SCOPED_TRACE(fmt::format("seed {}", seed));
   // Flushes and log truncation come often, so that faults hit them.
-  const auto cluster = StartProxiedCluster(3, {"--snapshot-count=1000"});
+  // With a reserve, a member would pause before a write to its full disk fails.
+  const auto cluster = StartProxiedCluster(3, {"--snapshot-count=1000", "--disk-reserve-bytes=-1"});
   ASSERT_NE(cluster, nullptr);
   std::vector<std::vector<Fault>> rounds;
   for (int n = FromEnvironment("HOLDFAST_FAULT_ROUNDS", 1); n > 0; --n) {
