@@ -275,7 +275,7 @@ void TcpProxy::Loop() {
     TakeChanges();
     {
       absl::MutexLock lock(&mutex_);
-      changes_seen_ = changes_asked_;
+
       if (stop_) return;
     }
     PollOnce();
@@ -287,6 +287,7 @@ void TcpProxy::TakeChanges() {
   uint64_t ignored = 0;
   (void)!read(wake_fd_, &ignored, sizeof(ignored));
   absl::MutexLock lock(&mutex_);
+  changes_seen_ = changes_asked_;
   for (auto it = connections_.begin(); it != connections_.end();) {
     Connection& c = *it;
     c.rules = {RuleOf(c.ends[kDialer], c.ends[kTarget]), RuleOf(c.ends[kTarget], c.ends[kDialer])};
