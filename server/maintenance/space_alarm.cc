@@ -50,10 +50,18 @@ void SpaceAlarm::ClearAbandoned() {
              member.value);
     abandoned_[member] = std::make_shared<Proposal>();
   }
-  std::erase_if(abandoned_, [](const auto& one) { return one.second->stage == Stage::kWithdrawn; });
+  // A proposal that is kept for later could clear an alarm that has another cause by then.
+  const AlarmSet active = member_.machine->alarms();
+  const raft::NodeStatus status = member_.node->status();
+  std::erase_if(abandoned_, [&](const auto& one) {
+    const Stage stage = one.second->stage;
+    return stage == Stage::kWithdrawn ||
+           (stage == Stage::kFailed &&
+            !active.alarms().contains({one.first.value, AlarmType::kNoSpace}));
+  });
   // If this is committed, the quorum does not need that member.
   for (const auto& [member, proposal] : abandoned_) {
-    if (proposal->stage != Stage::kInFlight && member_.node->status().leader)
+    if (proposal->stage != Stage::kInFlight && status.leader && !status.is_paused)
       Propose(member, /*active=*/false, proposal);
   }
 }
