@@ -136,6 +136,7 @@ absl::StatusOr<bool> TxnExecution::Holds(const Compare& compare) {
 
 absl::Status TxnExecution::CheckBranch(const TxnRequest& txn) {
   for (const RequestOp& op : Branch(txn, path_[next_++])) {
+    if (op.has_request_put() || op.has_request_delete_range()) writes_.push_back(&op);
     absl::Status status;
     switch (op.request_case()) {
       case RequestOp::kRequestRange:

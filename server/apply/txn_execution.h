@@ -50,6 +50,9 @@ class TxnExecution {
     return CheckDelete(request);
   }
 
+  // The puts and deletions on the path of a prepared transaction, in order.
+  const std::vector<const etcdserverpb::RequestOp*>& writes() const { return writes_; }
+
   // The operations, in order. `response` null: nobody waits for the answer, only writes count.
   // Not OK: fatal() is set; or, on a view alone, an answer beyond `max_bytes`.
   // REQUIRES: prepared; for writes an open revision.
@@ -89,6 +92,7 @@ class TxnExecution {
   std::vector<bool> path_;
   size_t next_ = 0;
   std::vector<const etcdserverpb::DeleteRangeRequest*> deletes_on_path_;
+  std::vector<const etcdserverpb::RequestOp*> writes_;
   bool wrote_ = false;
   absl::Status fatal_;
 };
