@@ -54,7 +54,7 @@ class Sizes(Limited):
         self.assertIn(error, fetch(self.member.client, "/v3/lock/lock", {"name": base64_of("/config/lock"), "lease": self.store.lease()}).text)
         (self.folder / "source").mkdir()
         (self.folder / "source/new").write_text("v")
-        self.assertIn(error, self.ctl("apply", "source", "--prefix=/config/", "--yes", code=REFUSED))
+        self.assertIn(error, self.ctl("apply", "/config/", "source", "--yes", code=REFUSED))
         self.ctl("rule", "set", "/config/", "--staged")
         self.assertIn(error, self.ctl("put", "--staged", "/config/new", "v", code=REFUSED))
         self.assertIn('holdfast_prefix_use{prefix="/config/",resource="keys"} 20\n', fetch(self.member.client, "/metrics").text)
