@@ -291,7 +291,7 @@ bool ProposalWriter::CheckLimits() {
   bool accept = IsAccepted(command_);
   for (const auto* rule = counts_->rules()->Find(record_.scope()); rule != nullptr;
        rule = rule->outer)
-    accept |= rule->limits.has_max_delete_percent() && rule->limits.has_max_growth();
+    accept |= rule->has_both_guards();
   record_.set_accept(accept && (!joins_waiting_ || record_.accept()));
   LimitCheck check(command_, *counts_, writer_);
   check.Add(changes_);

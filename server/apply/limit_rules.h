@@ -25,6 +25,10 @@ class LimitRules {
     const Rule* outer = nullptr;  // The rule of the next shorter prefix that contains this one.
 
     const std::string& prefix() const { return limits.prefix(); }
+    // An approval lifts both guards of a mirror, so only such a rule gives one (Limits L6).
+    bool has_both_guards() const {
+      return limits.has_max_delete_percent() && limits.has_max_growth();
+    }
   };
   using Shared = std::shared_ptr<const LimitRules>;
 

@@ -1,4 +1,4 @@
-// Where the cluster guards a prefix at the write, it approves what the same guard of a mirror holds
+// Where the cluster guards a prefix at the write, it approves what the guards of mirrors hold
 // back (Limits L6).
 #pragma once
 

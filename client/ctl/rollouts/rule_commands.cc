@@ -153,6 +153,9 @@ ExitCode SetLimits(const Common& common, const RolloutArgs& args, Io io) {
          << "\n"
          << std::flush;
   if (has_limits) WarnOfOpenPrefix(args.prefix, io);
+  if (limited->limits().has_max_delete_percent() != limited->limits().has_max_growth())
+    io.err << "holdfastctl: mirrors keep their own guards until the prefix has both --max-delete "
+              "and --max-growth, either of which may be off\n";
   return kOk;
 }
 
@@ -217,7 +220,7 @@ ExitCode ListRules(const Common& common, const RolloutArgs& /*args*/, Io io) {
            << "\n";
   io.out << std::flush;
   if (rules.empty() && limits.empty() && !common.json)
-    io.err << "No prefix that you may read is staged.\n";
+    io.err << "No prefix that you may read is staged or limited.\n";
   return kOk;
 }
 

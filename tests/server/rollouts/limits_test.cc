@@ -249,9 +249,11 @@ TEST_F(LimitedStore, ARateAllowsABurstAndThenNamesTheWait) {
   for (const uint64_t wait : {0, 250}) EXPECT_EQ(wait_ms(PutOp("a/k", 1), 250), wait);
 }
 
-TEST_F(LimitedStore, ARuleApprovesOnlyWhatItsOwnGuardHasSeen) {
+TEST_F(LimitedStore, ARuleApprovesOnlyWhatBothOfItsGuardsHaveSeen) {
   Fill(1);
   Limit("a/", "max_delete_percent: 100");
+  Limit("b/", "max_growth: 2");
+  Limit("a/", "max_growth: 0");
   const int64_t since = machine_->applied_state().revision;
   Limit("a/", "max_keys: 9");
   const auto approvals = [&](const char* prefix, int64_t held, const char* why) {
@@ -263,7 +265,7 @@ TEST_F(LimitedStore, ARuleApprovesOnlyWhatItsOwnGuardHasSeen) {
             fmt::format(R"(prefix: "a/" first_revision: {} last_revision: {})", since, since + 1));
   EXPECT_TRUE(approvals("a/", since - 1, "it deletes 5").empty());
   EXPECT_TRUE(approvals("b/", since + 1, "it deletes 5").empty());
-  EXPECT_TRUE(approvals("a/", since + 1, "it grows the data from").empty());
+  EXPECT_TRUE(approvals("b/", since + 1, "it grows the data from").empty());
   EXPECT_TRUE(
       approvals("a/", since + 1, "the store was replaced or rolled back: it deletes 5").empty());
 }
