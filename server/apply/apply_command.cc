@@ -82,18 +82,6 @@ class ViewReader : public KvReader {
 
 ApplyResult Refused(absl::Status status) { return {std::move(status), nullptr}; }
 
-// As LimitCheck::Run, for a command that `execution` has prepared.
-absl::Status CheckPrefixLimits(const Command& command, const TxnExecution& execution,
-                               const PrefixCounts& counts, const MvccStore::Writer& writer,
-                               absl::Status* rejection) {
-  LimitCheck check(command, counts, writer);
-  if (command.has_put()) check.Add(command.put());
-  if (command.has_delete_range()) check.Add(command.delete_range());
-  for (const etcdserverpb::RequestOp* op : execution.writes())
-    op->has_request_put() ? check.Add(op->request_put()) : check.Add(op->request_delete_range());
-  return check.Run(rejection);
-}
-
 // Prepare, then run in one revision. `prepare(execution)` and `run(execution, response)` are the
 // two halves of the operation; `response` is null if nobody waits.
 template <class Response, class Prepare, class Run>
@@ -102,15 +90,16 @@ absl::StatusOr<ApplyResult> Execute(const Command& command, const PrefixCounts* 
                                     Run run) {
   const WriterReader reader(writer);
   TxnExecution execution(reader, &writer, kMaxTxnAnswerBytes);
-  if (absl::Status status = prepare(execution); !status.ok()) {
+  const auto limits = LimitCheck::IsNeeded(command, counts)
+                          ? std::make_unique<LimitCheck>(command, *counts, writer)
+                          : nullptr;
+  execution.set_limits(limits.get());
+  absl::Status status = prepare(execution);
+  if (status.ok() && limits != nullptr) status = limits->Finish();
+  if (!status.ok()) {
     if (!execution.fatal().ok()) return execution.fatal();
+    if (limits != nullptr && !limits->disk_status().ok()) return limits->disk_status();
     return Refused(std::move(status));
-  }
-  if (LimitCheck::IsNeeded(command, counts)) {
-    absl::Status rejection;
-    const absl::Status read = CheckPrefixLimits(command, execution, *counts, writer, &rejection);
-    if (!read.ok()) return read;
-    if (!rejection.ok()) return Refused(std::move(rejection));
   }
   auto response = want_answer ? std::make_unique<Response>() : nullptr;
   writer.BeginRevision();

@@ -295,7 +295,8 @@ bool ProposalWriter::CheckLimits() {
   record_.set_accept(accept && (!joins_waiting_ || record_.accept()));
   LimitCheck check(command_, *counts_, writer_);
   check.Add(changes_);
-  return Check(check.Run(&rejection_)) && rejection_.ok();
+  rejection_ = check.Finish();
+  return Check(check.disk_status()) && rejection_.ok();
 }
 
 void ProposalWriter::Write() {

@@ -5,6 +5,7 @@
 #include <algorithm>
 #include <string>
 
+#include "base/prefix_end.h"
 #include "base/user_text.h"
 #include "protocol/large_values.h"
 #include "protocol/prefix_limits.h"
@@ -23,7 +24,7 @@ int64_t WholeValueBytes(std::string_view key, std::string_view value) {
 
 std::string LimitedPrefixName(const v1::PrefixLimits& limits, const PrefixCount& count) {
   return base::EscapeForMessage(limits.prefix()) +
-         (count.is_complete() ? "" : " (as far as it has been counted)");
+         (count.is_complete() ? "" : " (which is still being counted, so the figures will rise)");
 }
 
 }  // namespace
@@ -56,21 +57,52 @@ LimitCheck::LimitCheck(const command::v1::Command& command, const PrefixCounts& 
       is_revocation_(PushReason(command) == protocol::kAccountPushReason) {}
 
 void LimitCheck::Add(const etcdserverpb::PutRequest& put) {
+  may_be_rejected_ = true;
   if (!put.ignore_value())
     keys_[put.key()] = NewRecord{put.key(), put.value(), put.holdfast_metadata()};
 }
 
-void LimitCheck::Add(const etcdserverpb::DeleteRangeRequest& deletion) {
+absl::Status LimitCheck::Add(const etcdserverpb::DeleteRangeRequest& deletion) {
   using Kind = storage::KeySpan::Kind;
   const auto range = storage::KeySpan::Of(deletion.key(), deletion.range_end());
-  if (!counts_.rules()->Touches(range)) return;
-  if (range.kind == Kind::kSingle) return keys_[range.begin].reset();
-  keys_.erase(keys_.lower_bound(range.begin),
-              range.kind == Kind::kBounded ? keys_.lower_bound(range.end) : keys_.end());
-  ranges_.push_back(range);
+  const std::vector<const LimitRules::Rule*> rules = counts_.rules()->FindAll(range);
+  if (range.kind == Kind::kSingle) {
+    keys_[range.begin].reset();
+  } else if (!rules.empty()) {
+    keys_.erase(keys_.lower_bound(range.begin),
+                range.kind == Kind::kBounded ? keys_.lower_bound(range.end) : keys_.end());
+    ranges_.push_back(range);
+  }
+  for (const LimitRules::Rule* rule : rules) {
+    if (passes_guards_ || !rule->limits.has_max_delete_percent() ||
+        rule->limits.max_delete_percent() == 100)
+      continue;
+    may_be_rejected_ = true;
+    if (range.kind == Kind::kSingle || is_revocation_) continue;
+    if (absl::Status status = CheckLargeRange(rule, range); !status.ok()) return status;
+  }
+  return absl::OkStatus();
+}
+
+// A rejected deletion can be repeated without end, so it must not read all its records. The index
+// of keys gives their number, but not which of them have a lease or an expiry.
+absl::Status LimitCheck::CheckLargeRange(const LimitRules::Rule* rule,
+                                         const storage::KeySpan& range) {
+  const PrefixCount& count = counts_.Of(rule);
+  if (count.is_complete() && count.keys <= kCountedKeysMax) return absl::OkStatus();
+  storage::RangeResult found;
+  disk_status_ = writer_.Range(
+      {.key = std::max(std::string(range.begin), rule->prefix()),
+       .range_end = range.end.starts_with(rule->prefix()) ? std::string(range.end)
+                                                          : base::PrefixEnd(rule->prefix()),
+       .count_only = true},
+      &found);
+  if (!disk_status_.ok() || found.count <= kCountedKeysMax) return disk_status_;
+  return CheckGuards(rule->limits, count, {.keys = -found.count, .deleted_keys = found.count});
 }
 
 void LimitCheck::Add(const ChangeSet& changes) {
+  may_be_rejected_ = true;
   for (const ChangeSet::value_type& change : changes) {
     const std::optional<std::string>& value = change.second;
     std::optional<NewRecord>& record = keys_[change.first];
@@ -78,26 +110,27 @@ void LimitCheck::Add(const ChangeSet& changes) {
   }
 }
 
-absl::Status LimitCheck::Run(absl::Status* rejection) {
+absl::Status LimitCheck::Finish() {
+  if (!may_be_rejected_) return absl::OkStatus();
   for (const auto& entry : keys_) {
     if (counts_.rules()->Find(entry.first) == nullptr) continue;
     const auto found = writer_.Get(entry.first);
-    if (!found.ok()) return found.status();
+    if (!found.ok()) return disk_status_ = found.status();
     const std::optional<storage::KeyValue>& before = *found;
     const std::optional<NewRecord>& after = entry.second;
     AddChange(before.has_value() ? &*before : nullptr, after.has_value() ? &*after : nullptr,
               entry.first);
   }
-  if (absl::Status status = AddRanges(); !status.ok()) return status;
-  *rejection = absl::OkStatus();
-  if (is_revocation_) return absl::OkStatus();
+  disk_status_ = AddRanges();
+  if (!disk_status_.ok() || is_revocation_) return disk_status_;
+  absl::Status rejection;
   // Sizes come first, because --accept would not help against them.
   for (const auto& [rule, effect] : effects_)
-    rejection->Update(CheckSizes(rule->limits, counts_.Of(rule), effect));
-  if (passes_guards_) return absl::OkStatus();
+    rejection.Update(CheckSizes(rule->limits, counts_.Of(rule), effect));
+  if (passes_guards_) return rejection;
   for (const auto& [rule, effect] : effects_)
-    rejection->Update(CheckGuards(rule->limits, counts_.Of(rule), effect));
-  return absl::OkStatus();
+    rejection.Update(CheckGuards(rule->limits, counts_.Of(rule), effect));
+  return rejection;
 }
 
 absl::Status LimitCheck::AddRanges() {

@@ -30,13 +30,14 @@ class LimitCheck {
   LimitCheck(const command::v1::Command& command, const PrefixCounts& counts,
              const storage::MvccStore::Writer& writer);
 
-  // Call these for the operations of the write, in their order.
+  // Call these for the operations of the write, in their order, and then Finish. An error rejects
+  // the write, unless it is also disk_status().
   void Add(const etcdserverpb::PutRequest& put);
-  void Add(const etcdserverpb::DeleteRangeRequest& deletion);
+  absl::Status Add(const etcdserverpb::DeleteRangeRequest& deletion);
   void Add(const ChangeSet& changes);
+  absl::Status Finish();
 
-  // Sets `rejection` to the error for the writer, or to OK. Returns an error if a disk read fails.
-  absl::Status Run(absl::Status* rejection);
+  const absl::Status& disk_status() const { return disk_status_; }
 
  private:
   struct NewRecord {
@@ -59,11 +60,14 @@ class LimitCheck {
                                   const Effect& effect);
   void AddChange(const storage::KeyValue* before, const NewRecord* after, std::string_view key);
   absl::Status AddRanges();
+  absl::Status CheckLargeRange(const LimitRules::Rule* rule, const storage::KeySpan& range);
 
   const PrefixCounts& counts_;
   const storage::MvccStore::Writer& writer_;
   const bool passes_guards_;
   bool is_revocation_;
+  bool may_be_rejected_ = false;
+  absl::Status disk_status_;
   std::map<std::string_view, std::optional<NewRecord>> keys_;  // These override ranges_.
   std::vector<storage::KeySpan> ranges_;
   std::map<const LimitRules::Rule*, Effect> effects_;  // The rules lie in one sorted array.

@@ -50,11 +50,15 @@ const LimitRules::Rule* LimitRules::FindExactly(std::string_view prefix) const {
   return rule != nullptr && rule->prefix() == prefix ? rule : nullptr;
 }
 
-bool LimitRules::Touches(const storage::KeySpan& keys) const {
-  if (keys.empty()) return false;
-  if (Find(keys.begin) != nullptr) return true;
-  const auto after = FirstAfter(keys.begin);
-  return after != rules_.end() && TouchesPrefix(keys, after->prefix());
+std::vector<const LimitRules::Rule*> LimitRules::FindAll(const storage::KeySpan& keys) const {
+  std::vector<const Rule*> found;
+  if (keys.empty()) return found;
+  for (const Rule* rule = Find(keys.begin); rule != nullptr; rule = rule->outer)
+    found.push_back(rule);
+  for (auto rule = FirstAfter(keys.begin);
+       rule != rules_.end() && TouchesPrefix(keys, rule->prefix()); ++rule)
+    found.push_back(&*rule);
+  return found;
 }
 
 }  // namespace holdfast::server

@@ -43,7 +43,8 @@ class LimitRules {
   // Returns the rule of the longest prefix of `key`, or null. Follow `outer` for the others.
   const Rule* Find(std::string_view key) const;
   const Rule* FindExactly(std::string_view prefix) const;
-  bool Touches(const storage::KeySpan& keys) const;
+  // Returns the rules whose prefixes may contain one of the keys.
+  std::vector<const Rule*> FindAll(const storage::KeySpan& keys) const;
   const std::vector<Rule>& rules() const { return rules_; }  // Sorted by prefix.
 
  private:

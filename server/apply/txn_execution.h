@@ -18,6 +18,8 @@
 
 namespace holdfast::server {
 
+class LimitCheck;
+
 // What a transaction reads: the writer at apply, a view otherwise.
 class KvReader {
  public:
@@ -50,8 +52,8 @@ class TxnExecution {
     return CheckDelete(request);
   }
 
-  // The puts and deletions on the path of a prepared transaction, in order.
-  const std::vector<const etcdserverpb::RequestOp*>& writes() const { return writes_; }
+  // Prepare then passes each write on the path to `limits`.
+  void set_limits(LimitCheck* limits) { limits_ = limits; }
 
   // The operations, in order. `response` null: nobody waits for the answer, only writes count.
   // Not OK: fatal() is set; or, on a view alone, an answer beyond `max_bytes`.
@@ -92,7 +94,7 @@ class TxnExecution {
   std::vector<bool> path_;
   size_t next_ = 0;
   std::vector<const etcdserverpb::DeleteRangeRequest*> deletes_on_path_;
-  std::vector<const etcdserverpb::RequestOp*> writes_;
+  LimitCheck* limits_ = nullptr;
   bool wrote_ = false;
   absl::Status fatal_;
 };

@@ -203,6 +203,15 @@ TEST_F(LimitedStore, GuardsNeedAnAccept) {
   EXPECT_THAT(Txn(DeleteOp("a", "z")), HasSubstr("reserved"));
 }
 
+TEST_F(LimitedStore, ALargeRangeIsJudgedByItsNumberOfKeys) {
+  Limit("a/", "max_delete_percent: 60");
+  Fill(10'000, "holdfast_expires: 5");
+  Put("b", 1);
+  EXPECT_THAT(Txn(DeleteOp("A", "c")), HasSubstr("deletes 10000 of the 10000 keys"));
+  EXPECT_THAT(Txn(DeleteOp("a/1", "a/7")), HasSubstr("deletes 6666 of the 10000 keys"));
+  EXPECT_EQ(Txn(DeleteOp("a/1", "a/6")), "ok");
+}
+
 TEST_F(LimitedStore, ExpiryLeasesRevertsAndRevocationsPass) {
   Limit("a/", "max_keys: 10 max_bytes: 40 max_delete_percent: 0");
   Fill(10, "holdfast_expires: 5");
