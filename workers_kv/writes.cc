@@ -183,7 +183,9 @@ Task<WriteResult> Put(Store& store, const Namespace& space, std::vector<Pair>& p
 Task<WriteResult> Delete(Store& store, const Namespace& space,
                          const std::vector<std::string>& keys) {
   WriteResult written;
-  while (written.count < keys.size()) {
+  if (keys.size() > kKeysPerBatch)
+    written.status = co_await store.CheckDeletionGuards(space.prefix, std::ssize(keys));
+  while (written.status.ok() && written.count < keys.size()) {
     const size_t end = std::min(keys.size(), written.count + kKeysPerBatch);
     TxnRequest txn = TransactionIn(space);
     for (size_t i = written.count; i < end; ++i) {

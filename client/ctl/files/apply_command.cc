@@ -257,19 +257,9 @@ std::string ApplyCommand::Obstacle() const {
         proposes_ ? "a rollout cannot be split, so apply the source in parts" : kUseBatches);
   }
   for (const v1::LimitedPrefix& one : limited_) {
-    if (txns_.size() < 2 || common_.staging.accept || !one.limits().has_max_delete_percent())
-      continue;
-    const auto deleted = std::count_if(
-        plan_.differences.begin(), plan_.differences.end(), [&one](const v1::Difference& change) {
-          return !change.has_after() && change.key().starts_with(one.limits().prefix());
-        });
-    if (static_cast<double>(100 * deleted) <=
-        one.limits().max_delete_percent() * static_cast<double>(one.keys()))
-      continue;
-    return fmt::format(
-        "batches would hide the deletion of {} of {} keys from the guard of {}; nothing was "
-        "changed: add --accept if it is intended",
-        deleted, one.keys(), base::EscapeForMessage(one.limits().prefix()));
+    if (txns_.size() < 2) break;
+    if (std::string why = DescribeLimitViolation(plan_, one, common_.staging.accept); !why.empty())
+      return why;
   }
   // A mirror's guard checks each batch separately, and could let most of a mass deletion pass.
   if (txns_.size() > 1 && !passes_guards_ && IsMassDeletion(plan_)) {

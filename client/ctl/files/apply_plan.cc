@@ -1,11 +1,13 @@
 #include "client/ctl/files/apply_plan.h"
 
 #include <algorithm>
+#include <tuple>
 
 #include "base/prefix_end.h"
 
 #include <fmt/format.h>
 
+#include "base/user_text.h"
 #include "holdfast/policy.h"
 
 namespace holdfast::ctl {
@@ -102,6 +104,50 @@ ApplyPlan PlanApply(const std::string& prefix, const std::vector<Entry>& stored,
       plan.bytes_after -= one.key().size() + static_cast<size_t>(one.before().size());
   }
   return plan;
+}
+
+std::string DescribeLimitViolation(const ApplyPlan& plan, const v1::LimitedPrefix& limited,
+                                   bool is_accepted) {
+  const v1::PrefixLimits& limits = limited.limits();
+  const std::string prefix = base::EscapeForMessage(limits.prefix());
+  // The last batches delete, so these are the figures before that.
+  int64_t keys = limited.keys();
+  int64_t bytes = limited.bytes();
+  int64_t largest_value = 0;
+  int64_t deleted_keys = 0;
+  for (const v1::Difference& one : plan.differences) {
+    if (!one.key().starts_with(limits.prefix())) continue;
+    if (!one.has_after()) {
+      ++deleted_keys;
+      continue;
+    }
+    keys += one.has_before() ? 0 : 1;
+    bytes += one.after().size() + (one.has_before() ? -one.before().size() : std::ssize(one.key()));
+    if (one.after().size() > one.before().size())
+      largest_value = std::max(largest_value, one.after().size());
+  }
+  using Need = std::tuple<const char*, int64_t, int64_t, int64_t>;
+  for (const auto& [unit, needed, used, limit] :
+       {Need("keys", keys, limited.keys(), limits.max_keys()),
+        Need("bytes", bytes, limited.bytes(), limits.max_bytes()),
+        Need("bytes in one value", largest_value, 0, limits.max_value_bytes())}) {
+    if (limit == 0 || needed <= std::max(used, limit)) continue;
+    return fmt::format(
+        "the batches need {} {} under {} before they delete anything, and the limit is {}; nothing "
+        "was changed",
+        needed, unit, prefix, limit);
+  }
+  const bool deletes = limits.has_max_delete_percent() &&
+                       static_cast<double>(100 * deleted_keys) >
+                           limits.max_delete_percent() * static_cast<double>(limited.keys());
+  const bool grows =
+      limits.max_growth() > 0 && limited.keys() > 0 &&
+      static_cast<double>(bytes) > limits.max_growth() * static_cast<double>(limited.bytes());
+  if (is_accepted || (!deletes && !grows)) return "";
+  return fmt::format(
+      "the batches delete {} of {} keys and grow {} from {} to {} bytes, which its guards do not "
+      "allow; nothing was changed: add --accept if it is intended",
+      deleted_keys, limited.keys(), prefix, limited.bytes(), bytes);
 }
 
 bool IsMassDeletion(const ApplyPlan& plan) {

@@ -130,6 +130,30 @@ class Guards(Limited):
         self.library(self.member.client).write_accepted({f"/config/{number}": None for number in range(9)}, why="retired")
         eventually(lambda: mirror.get("/config/1").value is None)
 
+    def test_a_change_in_batches_is_rejected_before_its_first(self):
+        self.start_store()
+        spaces = "/client/v4/accounts/a/storage/kv/namespaces"
+        keys = f"/kv/data/{json.loads(fetch(self.member.client, spaces, {'title': 'site'}).text)['result']['id']}/"
+        names = [str(number) for number in range(12_000)]
+
+        def apply(value, code=0):
+            (self.folder / "source.json").write_text(json.dumps(dict.fromkeys(names, value)))
+            return self.ctl("apply", keys, "source.json", "--in-batches", "--yes", code=code)
+
+        self.limit("--max-keys=11000", "--max-delete=90%", "--max-growth=2", of=keys)
+        self.assertIn("need 12000 keys", apply("v", REFUSED))
+        self.limit("--max-keys=none", of=keys)
+        apply("v")
+        before = self.limits()[0]["bytes"]
+        self.assertIn("guards do not allow", apply("v" * 55, REFUSED))
+        with contextlib.closing(connect(self.member.client)) as connection:
+            connection.request("DELETE", spaces + "/site")
+            self.assertIn(b"12000 of the 12000 keys", connection.getresponse().read())
+        self.limit("--max-delete=10%", of=keys)
+        for address in self.member.client, self.agent().address:
+            self.assertIn("2000 of the 12000 keys", fetch(address, spaces + "/site/bulk/delete", names[:2000]).text)
+        self.assertEqual(self.limits()[0]["bytes"], before)
+
     def test_a_restored_store_has_the_limits_but_is_not_approved(self):
         self.start_store()
         self.store.put("/config/a", "old")
