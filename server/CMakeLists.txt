@@ -97,6 +97,9 @@ target_link_libraries(holdfast_server
          absl::inlined_vector absl::span
   PRIVATE holdfast_deps::prometheus-cpp-core OpenSSL::Crypto holdfast_deps::xxhash)
 
-add_executable(holdfastd main.cc)
+# Unlike a program's own source, an object library uses the precompiled headers.
+add_library(holdfastd_main OBJECT main.cc)
+target_link_libraries(holdfastd_main PRIVATE holdfast_deps::jemalloc holdfast_server)
+add_executable(holdfastd $<TARGET_OBJECTS:holdfastd_main>)
 # jemalloc first, so that RocksDB, gRPC and we all allocate through it.
 target_link_libraries(holdfastd PRIVATE holdfast_deps::jemalloc holdfast_server)
