@@ -258,7 +258,8 @@ std::string ApplyCommand::Obstacle() const {
   }
   for (const v1::LimitedPrefix& one : limited_) {
     if (txns_.size() < 2) break;
-    if (std::string why = DescribeLimitViolation(plan_, one, common_.staging.accept); !why.empty())
+    if (std::string why = DescribeLimitViolation(plan_, txns_, one, common_.staging.accept);
+        !why.empty())
       return why;
   }
   // A mirror's guard checks each batch separately, and could let most of a mass deletion pass.

@@ -106,36 +106,41 @@ ApplyPlan PlanApply(const std::string& prefix, const std::vector<Entry>& stored,
   return plan;
 }
 
-std::string DescribeLimitViolation(const ApplyPlan& plan, const v1::LimitedPrefix& limited,
-                                   bool is_accepted) {
+std::string DescribeLimitViolation(const ApplyPlan& plan,
+                                   const std::vector<etcdserverpb::TxnRequest>& batches,
+                                   const v1::LimitedPrefix& limited, bool is_accepted) {
   const v1::PrefixLimits& limits = limited.limits();
   const std::string prefix = base::EscapeForMessage(limits.prefix());
-  // The last batches delete, so these are the figures before that.
   int64_t keys = limited.keys();
   int64_t bytes = limited.bytes();
-  int64_t largest_value = 0;
   int64_t deleted_keys = 0;
-  for (const v1::Difference& one : plan.differences) {
-    if (!one.key().starts_with(limits.prefix())) continue;
-    if (!one.has_after()) {
-      ++deleted_keys;
-      continue;
+  for (const etcdserverpb::TxnRequest& batch : batches) {
+    const int64_t had_keys = keys;
+    const int64_t had_bytes = bytes;
+    int64_t largest_value = 0;
+    const etcdserverpb::Compare& range = batch.compare(0);
+    for (auto one =
+             std::partition_point(plan.differences.begin(), plan.differences.end(),
+                                  [&](const auto& each) { return each.key() < range.key(); });
+         one != plan.differences.end() && one->key() < range.range_end(); ++one) {
+      if (!one->key().starts_with(limits.prefix())) continue;
+      const int added = (one->has_after() ? 1 : 0) - (one->has_before() ? 1 : 0);
+      const int64_t growth = one->after().size() - one->before().size();
+      keys += added;
+      bytes += growth + added * std::ssize(one->key());
+      if (added < 0) ++deleted_keys;
+      if (growth > 0) largest_value = std::max(largest_value, one->after().size());
     }
-    keys += one.has_before() ? 0 : 1;
-    bytes += one.after().size() + (one.has_before() ? -one.before().size() : std::ssize(one.key()));
-    if (one.after().size() > one.before().size())
-      largest_value = std::max(largest_value, one.after().size());
-  }
-  using Need = std::tuple<const char*, int64_t, int64_t, int64_t>;
-  for (const auto& [unit, needed, used, limit] :
-       {Need("keys", keys, limited.keys(), limits.max_keys()),
-        Need("bytes", bytes, limited.bytes(), limits.max_bytes()),
-        Need("bytes in one value", largest_value, 0, limits.max_value_bytes())}) {
-    if (limit == 0 || needed <= std::max(used, limit)) continue;
-    return fmt::format(
-        "the batches need {} {} under {} before they delete anything, and the limit is {}; nothing "
-        "was changed",
-        needed, unit, prefix, limit);
+    using Need = std::tuple<const char*, int64_t, int64_t, int64_t>;
+    for (const auto& [unit, needed, used, limit] :
+         {Need("keys", keys, had_keys, limits.max_keys()),
+          Need("bytes", bytes, had_bytes, limits.max_bytes()),
+          Need("bytes in one value", largest_value, 0, limits.max_value_bytes())}) {
+      if (limit == 0 || needed <= std::max(used, limit)) continue;
+      return fmt::format(
+          "the batches need {} {} under {} at some point, and the limit is {}; nothing was changed",
+          needed, unit, prefix, limit);
+    }
   }
   const bool deletes = limits.has_max_delete_percent() &&
                        static_cast<double>(100 * deleted_keys) >
@@ -145,7 +150,7 @@ std::string DescribeLimitViolation(const ApplyPlan& plan, const v1::LimitedPrefi
       static_cast<double>(bytes) > limits.max_growth() * static_cast<double>(limited.bytes());
   if (is_accepted || (!deletes && !grows)) return "";
   return fmt::format(
-      "the batches delete {} of {} keys and grow {} from {} to {} bytes, which its guards do not "
+      "the batches delete {} of {} keys and take {} from {} to {} bytes, which its guards do not "
       "allow; nothing was changed: add --accept if it is intended",
       deleted_keys, limited.keys(), prefix, limited.bytes(), bytes);
 }
