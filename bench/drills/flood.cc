@@ -37,6 +37,9 @@ absl::Status MeasureFlood(DrillRun& run, const DrillStore& store, const char* pr
   const DataShape large(prefix != nullptr ? prefix : "/", 24, 1024, 1);
   PutLoadOptions options;
   options.endpoints = store.direct();
+  // In a closed loop, the job would slow down, because the load generator pauses after an error.
+  options.rate = 5000;
+  options.clients = 1000;
   options.key = [first = result->job.ok](uint64_t number) { return first + number; };
   absl::StatusOr<std::unique_ptr<PutLoad>> job = nullptr;
   if (prefix != nullptr) job = PutLoad::Start(large, options, run.cancelled());
