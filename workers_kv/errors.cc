@@ -9,7 +9,6 @@
 #include "absl/strings/numbers.h"
 #include "base/strings.h"
 #include "base/user_text.h"
-#include "protocol/prefix_limits.h"
 #include "wire/etcd/etcd_errors.h"
 
 namespace holdfast::workers_kv {
@@ -64,8 +63,7 @@ absl::Status FromStoreError(const absl::Status& error, bool is_write) {
                      ApiCode::kPermissionDenied);
   }
   if (error == server::ErrNoSpace()) return HttpError(507, why);
-  if (why.starts_with(protocol::kPrefixGuardText)) return BadRequest(why);
-  if (error == server::ErrRequestTooLarge() || why.starts_with(protocol::kPrefixLimitText) ||
+  if (error == server::ErrRequestTooLarge() ||
       (absl::IsResourceExhausted(error) && absl::StrContains(error.message(), "larger than"))) {
     return HttpError(413, why);
   }

@@ -50,7 +50,6 @@ Signer SignerNeededBy(const Command& command) {
     case Command::kUseSegments:
     case Command::kUseAttributes:
     case Command::kExpire:
-    case Command::kCountPrefixes:
     case Command::OP_NOT_SET:
       break;
   }

@@ -17,9 +17,7 @@
 #include "base/strings.h"
 #include "base/user_text.h"
 #include "server/apply/apply_command.h"
-#include "server/apply/apply_staging.h"
 #include "server/apply/kv_codec.h"
-#include "server/apply/limit_check.h"
 #include "server/apply/staging_records.h"
 
 namespace holdfast::server {
@@ -53,16 +51,12 @@ std::string EncodeWaiting(const v1::Rollout& rollout) {
 class ProposalWriter {
  public:
   ProposalWriter(const Command& command, const CallerPermissions& permissions, const v1::Rule& rule,
-                 const PrefixCounts* counts, storage::MvccStore::Writer& writer)
-      : command_(command),
-        permissions_(permissions),
-        rule_(rule),
-        counts_(counts),
-        writer_(writer) {}
+                 storage::MvccStore::Writer& writer)
+      : command_(command), permissions_(permissions), rule_(rule), writer_(writer) {}
 
   absl::StatusOr<ApplyResult> Run() {
     if (FillRecord() && FindWaiting() && CollectChanges() && !changes_.empty() &&
-        TakeWaitingSlot() && CountChanges() && CheckLimits()) {
+        TakeWaitingSlot() && CountChanges()) {
       Write();
     }
     if (!disk_status_.ok()) return disk_status_;
@@ -101,13 +95,11 @@ class ProposalWriter {
   bool DeleteProposedKeys(const DeleteRangeRequest& range);
   bool TakeWaitingSlot();
   bool CountChanges();
-  bool CheckLimits();
   void Write();
 
   const Command& command_;
   const CallerPermissions& permissions_;
   const v1::Rule& rule_;
-  const PrefixCounts* const counts_;
   storage::MvccStore::Writer& writer_;
   absl::Status rejection_;
   absl::Status disk_status_;
@@ -285,20 +277,6 @@ bool ProposalWriter::CountChanges() {
   return disk_status_.ok();
 }
 
-bool ProposalWriter::CheckLimits() {
-  if (counts_ == nullptr || counts_->empty()) return true;
-  // Limits L6: where the cluster has both guards, those of the mirrors in the trial do not apply.
-  bool accept = IsAccepted(command_);
-  for (const auto* rule = counts_->rules()->Find(record_.scope()); rule != nullptr;
-       rule = rule->outer)
-    accept |= rule->has_both_guards();
-  record_.set_accept(accept && (!joins_waiting_ || record_.accept()));
-  LimitCheck check(command_, *counts_, writer_);
-  check.Add(changes_);
-  rejection_ = check.Finish();
-  return Check(check.disk_status()) && rejection_.ok();
-}
-
 void ProposalWriter::Write() {
   writer_.BeginRevision();
   if (waiting_.has_value() && !joins_waiting_) {
@@ -317,9 +295,9 @@ void ProposalWriter::Write() {
 
 absl::StatusOr<ApplyResult> ApplyProposal(const Command& command,
                                           const CallerPermissions& permissions,
-                                          const v1::Rule& rule, const PrefixCounts* counts,
+                                          const v1::Rule& rule,
                                           storage::MvccStore::Writer& writer) {
-  return ProposalWriter(command, permissions, rule, counts, writer).Run();
+  return ProposalWriter(command, permissions, rule, writer).Run();
 }
 
 }  // namespace holdfast::server

@@ -2,8 +2,6 @@
 
 #include <algorithm>
 
-#include "base/strings.h"
-#include "protocol/prefix_limits.h"
 #include "wire/etcd/etcd_errors.h"
 
 namespace holdfast::server {
@@ -16,9 +14,8 @@ bool RetryPause::WorthRetrying(const absl::Status& status, bool wants_leader) {
     case absl::StatusCode::kUnknown:    // the same, another time
     case absl::StatusCode::kCancelled:  // by the server: whoever cancels here does not ask
     case absl::StatusCode::kDeadlineExceeded:
-      return true;
     case absl::StatusCode::kResourceExhausted:
-      return !base::Message(status).starts_with(protocol::kPrefixLimitText);
+      return true;
     default:
       return false;
   }

@@ -10,7 +10,6 @@
 #include "base/log_limit.h"
 #include "base/strings.h"
 #include "base/user_text.h"
-#include "protocol/prefix_limits.h"
 #include "server/rollouts/timing.h"
 #include "wire/etcd/etcd_errors.h"
 
@@ -216,8 +215,7 @@ absl::Status RolloutDriver::Commit(const StagedPrefix& staged, std::string_view 
   if (IsLostPermission(status)) {
     return End(staged, v1::Rollout::HALTED, LostPermissionText(rollout));
   }
-  if ((absl::IsAborted(status) && !IsPlanConflict(status)) ||
-      base::Message(status).starts_with(protocol::kPrefixLimitText)) {
+  if (absl::IsAborted(status) && !IsPlanConflict(status)) {
     return End(staged, v1::Rollout::HALTED, base::Message(status));
   }
   return status;

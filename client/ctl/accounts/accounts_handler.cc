@@ -5,7 +5,6 @@
 #include <fmt/format.h>
 
 #include "base/user_text.h"
-#include "protocol/prefix_limits.h"
 
 namespace holdfast::ctl::accounts_handler {
 
@@ -62,7 +61,7 @@ absl::Status AccountsHandler::Commit(const Txn& txn) {
   // The write is a push, which skips any staged rollout, so that revocations take effect at once
   // (Rollout S12). Under a prefix that is not staged, it is an ordinary write.
   const auto result =
-      client.Commit(txn, {.deadline = read.deadline(), .push = protocol::kAccountPushReason});
+      client.Commit(txn, {.deadline = read.deadline(), .push = "accounts are never staged"});
   if (!result.ok() || result->succeeded) return result.status();
   conflicted = true;
   return absl::AbortedError("other clients keep changing these records: try again");

@@ -25,8 +25,7 @@ export const rolloutSources = prefix => ({
 /** @typedef {ReturnType<typeof rolloutSources>} Rollouts */
 
 /** @returns {Source<RolloutStatus>} for the Cluster tab */
-export const currentRollouts = () =>
-  new Source('holdfast/rollout/status', {serializable: true, limits: true});
+export const currentRollouts = () => new Source('holdfast/rollout/status', {serializable: true});
 
 /** @param {Rollout} rollout */
 const stateOf = rollout => rollout.state ?? 'WAITING';
