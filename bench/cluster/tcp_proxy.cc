@@ -275,8 +275,8 @@ void TcpProxy::Loop() {
     TakeChanges();
     {
       absl::MutexLock lock(&mutex_);
-
-      if (stop_) return;
+      // The destructor waits until TakeChanges has confirmed the stop.
+      if (stop_ && changes_seen_ == changes_asked_) return;
     }
     PollOnce();
   }
