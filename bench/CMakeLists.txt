@@ -83,6 +83,7 @@ target_link_libraries(holdfast_drills_core PUBLIC holdfast_bench_core)
 add_library(holdfast_drills STATIC
   drills/all_gone.cc drills/bad_config.cc drills/clocks_apart.cc drills/cold_start.cc
   drills/deposed_leader.cc drills/disk_damage.cc drills/features.cc drills/fork.cc
+  drills/flood.cc
   drills/generations.cc drills/half_open.cc drills/herd.cc drills/leader_killed.cc drills/logins.cc
   drills/november_18.cc drills/paused.cc drills/people_restart.cc drills/quorum_lost.cc
   drills/reboot.cc drills/registry.cc drills/repair.cc drills/restore.cc drills/revoked.cc

@@ -490,6 +490,7 @@ class Client::Impl {
     spec.invalid.Update(internal::CheckWhy(options.why));
     spec.invalid.Update(internal::CheckWhy(options.push));
     if (!options.push.empty() && spec.invalid.ok()) body += internal::EncodePush(options.push);
+    if (options.accept) body += internal::EncodeAccept();
     spec.invalid.Update(internal::CheckAttributes(options.attributes, method == Method::kPut));
     if (spec.write && spec.invalid.ok() && InOwnProcess()) {
       return sessions_.Start({.what = std::move(spec.what),

@@ -16,7 +16,8 @@ set(common_headers
   <absl/functional/function_ref.h> <absl/status/statusor.h> <absl/strings/escaping.h>
   <absl/strings/str_split.h> <absl/synchronization/mutex.h> <absl/time/time.h>
   <google/protobuf/descriptor.h> <google/protobuf/message.h> <google/protobuf/repeated_field.h>
-  <grpcpp/support/byte_buffer.h> <grpcpp/support/status.h>)
+  <grpcpp/support/byte_buffer.h> <grpcpp/support/status.h>
+  <google/protobuf/struct.pb.h>)  # It includes the internal headers that generated messages need.
 
 function(holdfast_precompile name)
   file(CONFIGURE OUTPUT ${PROJECT_BINARY_DIR}/units/${name}.cc CONTENT "")

@@ -36,6 +36,7 @@
 #include "server/peers/peer_port.h"
 #include "server/peers/peers.h"
 #include "server/replica.h"
+#include "server/rollouts/limited_prefixes.h"
 #include "server/rollouts/rollouts.h"
 #include "server/start/fatal.h"
 #include "server/start/first_identity.h"
@@ -341,6 +342,7 @@ void ServerImpl::MakeComponents(const absl::StatusOr<std::string>& root_hash) {
   Add<ChangesService>();
   Add<Rollouts>(config_.site,
                 std::bind_front(&ClientTable::FindRevocations, mirrors->client_table()), board);
+  Add<LimitedPrefixes>();
   Add<Leases>(Leases::Options{.heartbeat_interval = config_.heartbeat_interval,
                               .election_timeout = config_.election_timeout});
   member_.admission->SetAttributeGate(Add<Expiry>());

@@ -9,6 +9,7 @@
 #include "absl/strings/numbers.h"
 #include "base/strings.h"
 #include "base/user_text.h"
+#include "protocol/prefix_limits.h"
 #include "wire/etcd/etcd_errors.h"
 
 namespace holdfast::workers_kv {
@@ -63,7 +64,8 @@ absl::Status FromStoreError(const absl::Status& error, bool is_write) {
                      ApiCode::kPermissionDenied);
   }
   if (error == server::ErrNoSpace()) return HttpError(507, why);
-  if (error == server::ErrRequestTooLarge() ||
+  if (why.starts_with(protocol::kPrefixGuardText)) return BadRequest(why);
+  if (error == server::ErrRequestTooLarge() || why.starts_with(protocol::kPrefixLimitText) ||
       (absl::IsResourceExhausted(error) && absl::StrContains(error.message(), "larger than"))) {
     return HttpError(413, why);
   }

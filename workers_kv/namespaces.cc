@@ -201,7 +201,6 @@ Task<absl::Status> DeleteNamespace(Store& store, const Namespace& space) {
   const std::string end = base::PrefixEnd(space.prefix);
   RangeRequest step = RangeOf(space.prefix, end);
   step.set_keys_only(true);
-  step.set_holdfast_uncounted(true);
   step.set_limit(kKeysPerDeletion);
   const ReadConsistency consistency = ReadConsistency::Linearizable();
   std::vector<std::string> names(1, space.RecordKey());
@@ -214,6 +213,12 @@ Task<absl::Status> DeleteNamespace(Store& store, const Namespace& space) {
     const absl::StatusOr<Records> records = co_await store.Read(step, consistency);
     if (!records.ok()) co_return interrupted(records.status());
     if (!records->ranges[0].more()) break;
+    if (!step.holdfast_uncounted()) {
+      const absl::Status guarded =
+          co_await store.CheckDeletionGuards(space.prefix, records->ranges[0].count());
+      if (!guarded.ok()) co_return guarded;
+      step.set_holdfast_uncounted(true);
+    }
     const std::string next = records->ranges[0].kvs().rbegin()->key() + '\0';
     TxnRequest txn;
     AddDelete(step.key(), next, &txn);

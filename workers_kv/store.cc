@@ -13,6 +13,7 @@
 #include "base/strings.h"
 #include "base/user_text.h"
 #include "etcd/auth.pb.h"
+#include "holdfast/rollouts.pb.h"
 #include "wire/etcd/call_terms.h"
 #include "wire/etcd/etcd_errors.h"
 #include "wire/etcd/gateway_codec.h"
@@ -26,6 +27,7 @@ namespace {
 namespace pb = etcdserverpb;
 
 constexpr std::string_view kTxnMethod = "/etcdserverpb.KV/Txn";
+constexpr std::string_view kRulesMethod = "/holdfast.v1.Rollouts/Status";
 constexpr std::string_view kLoginMethod = "/etcdserverpb.Auth/Authenticate";
 
 // Older data is labeled STALE. The client library uses the same threshold (Freshness W5).
@@ -313,6 +315,32 @@ Task<absl::StatusOr<pb::TxnResponse>> Store::Write(const pb::TxnRequest& txn) {
                                     UptimeOf(*shared_->runtime), kRememberWritesFor);
   }
   co_return response;
+}
+
+Task<absl::Status> Store::CheckDeletionGuards(const std::string& prefix, int64_t keys) {
+  v1::RolloutStatusRequest request;
+  request.set_prefix(prefix);
+  request.set_limits(true);
+  request.set_serializable(true);
+  const CallMetadata none;
+  const BackendReply reply =
+      co_await Call(kRulesMethod, request, kOptionalCallTimeout, none, /*is_write=*/false);
+  v1::RolloutStatusResponse rules;
+  if (!reply.status.ok() || !base::ParseFromBuffer(reply.response, &rules))
+    co_return absl::OkStatus();
+  for (const v1::LimitedPrefix& one : rules.limited()) {
+    const v1::PrefixLimits& limits = one.limits();
+    const int64_t deleted = std::min(keys, one.keys());
+    if (!prefix.starts_with(limits.prefix()) || !limits.has_max_delete_percent() ||
+        static_cast<double>(100 * deleted) <=
+            limits.max_delete_percent() * static_cast<double>(one.keys()))
+      continue;
+    co_return BadRequest(fmt::format(
+        "the request deletes up to {} of the {} keys of {}, and the limit is {:g}%; nothing was "
+        "deleted: if it is intended, delete the keys with `holdfastctl` and --accept",
+        deleted, one.keys(), base::EscapeForMessage(limits.prefix()), limits.max_delete_percent()));
+  }
+  co_return absl::OkStatus();
 }
 
 Task<ExpiryClock::Reading> Store::Now(bool may_wait) {

@@ -77,6 +77,9 @@ class Store {
   // Runs the transaction. A failed compare is not an error, so check succeeded(). After a 504, the
   // write may or may not have taken effect.
   Task<absl::StatusOr<etcdserverpb::TxnResponse>> Write(const etcdserverpb::TxnRequest& txn);
+  // Call this before a deletion of `keys` keys under `prefix` that takes several writes. A guard
+  // sees one at a time, and would stop it halfway. Returns OK if the caller cannot see the limits.
+  Task<absl::Status> CheckDeletionGuards(const std::string& prefix, int64_t keys);
 
   // Returns the time by which expired keys are hidden. If the cluster's time is not known yet, it
   // waits for a response only if `may_wait` is set.

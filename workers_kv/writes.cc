@@ -91,6 +91,16 @@ TxnRequest CommitOfParts(const Namespace& space, const Pair& pair, const Manifes
   return txn;
 }
 
+// Returns `error`. If a limit has rejected the upload, its parts must not keep the prefix full.
+Task<absl::Status> AbandonUpload(Store& store, const Upload& upload, absl::Status error) {
+  if (HttpStatusOf(error) != 400 && HttpStatusOf(error) != 413) co_return error;
+  TxnRequest txn;
+  AddDelete(upload.PartsPrefix(), base::PrefixEnd(upload.PartsPrefix()), &txn);
+  const absl::StatusOr<TxnResponse> deleted = co_await store.Write(txn);
+  deleted.IgnoreError();  // The leader deletes them later.
+  co_return error;
+}
+
 Task<absl::Status> PutInParts(Store& store, const Namespace& space, const Pair& pair) {
   if (absl::Status status = co_await store.LeaveNetworkThreadFor(pair.value.size()); !status.ok()) {
     co_return status;
@@ -110,13 +120,14 @@ Task<absl::Status> PutInParts(Store& store, const Namespace& space, const Pair& 
       protocol::RequireAttributes(put);
     }
     const absl::StatusOr<TxnResponse> written = co_await store.Write(txn);
-    if (!written.ok()) co_return written.status();
+    if (!written.ok()) co_return co_await AbandonUpload(store, upload, written.status());
     if (!written->succeeded()) co_return ForgetNamespace(store, space);
     if (part == 0) first_revision = written->header().revision();
   }
   const TxnRequest txn = CommitOfParts(space, pair, manifest);
   const absl::StatusOr<TxnResponse> response = co_await store.Write(txn);
-  if (!response.ok() || response->succeeded()) co_return response.status();
+  if (!response.ok()) co_return co_await AbandonUpload(store, upload, response.status());
+  if (response->succeeded()) co_return absl::OkStatus();
   // If the key was written during the upload, this write counts as having come just before that one
   // (Workers KV C3).
   const etcdserverpb::RangeResponse& current = response->responses(0).response_range();
@@ -172,7 +183,9 @@ Task<WriteResult> Put(Store& store, const Namespace& space, std::vector<Pair>& p
 Task<WriteResult> Delete(Store& store, const Namespace& space,
                          const std::vector<std::string>& keys) {
   WriteResult written;
-  while (written.count < keys.size()) {
+  if (keys.size() > kKeysPerBatch)
+    written.status = co_await store.CheckDeletionGuards(space.prefix, std::ssize(keys));
+  while (written.status.ok() && written.count < keys.size()) {
     const size_t end = std::min(keys.size(), written.count + kKeysPerBatch);
     TxnRequest txn = TransactionIn(space);
     for (size_t i = written.count; i < end; ++i) {

@@ -10,6 +10,7 @@
 #include "base/strings.h"
 #include "client/call/grpc_time.h"
 #include "client/call/outcome.h"
+#include "protocol/prefix_limits.h"
 #include "wire/etcd/etcd_errors.h"
 
 namespace holdfast::agent {
@@ -171,7 +172,11 @@ Reply MemberClient::ProcessResult(const Envelope& envelope, const Connection& co
                                   const grpc::ClientContext& context, const grpc::Status& status) {
   const bool of_keys = envelope.path.starts_with("/etcdserverpb.KV/");
   const bool writes = of_keys && !envelope.path.ends_with("/Range");
-  const Outcome outcome = internal::Classify(status, {.write = writes});
+  // One prefix's rate must not move all callers to another member.
+  const bool is_over_rate =
+      !status.ok() && context.GetServerTrailingMetadata().contains(protocol::kRateLimitKey);
+  const Outcome outcome =
+      is_over_rate ? Outcome::kRefused : internal::Classify(status, {.write = writes});
   if (internal::Reached(outcome)) dispatcher_.monitor().OnResponse(connection.endpoint);
   // Callers disconnect, and a lock may wait indefinitely. Neither is the member's fault.
   const bool reflects_health = status.error_code() == grpc::StatusCode::UNAVAILABLE ||

@@ -31,6 +31,7 @@ absl::Status PeopleAfterRestart(DrillRun& run);
 absl::Status HasLoginService();
 absl::Status Repair(DrillRun& run);
 absl::Status StagedRollout(DrillRun& run);
+absl::Status FloodedPrefix(DrillRun& run);
 absl::Status June12(DrillRun& run);
 absl::Status November18(DrillRun& run);
 

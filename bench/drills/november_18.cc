@@ -79,7 +79,9 @@ class Replay {
     std::vector<Track*> tracks;
   };
 
-  std::vector<Side*> Sides() { return {&own_, &plain_, &staged_plain_, &staged_mirrors_}; }
+  std::vector<Side*> Sides() {
+    return {&own_, &plain_, &staged_plain_, &staged_mirrors_, &limited_plain_, &limited_mirrors_};
+  }
 
   absl::Duration Probation() const {
     return kProbationInLife / absl::FDivDuration(kPeriodInLife, period_);
@@ -102,6 +104,7 @@ class Replay {
     }
     if (absl::Status status = WriteGood(); !status.ok()) return status;
     if (absl::Status status = StartStaged(); !status.ok()) return status;
+    if (absl::Status status = StartLimited(); !status.ok()) return status;
     for (int i = 0; i < kServices; ++i) {
       if (absl::Status status = AddService(own_, ServiceRole::kFeatures, *store_, i);
           !status.ok()) {
@@ -114,7 +117,8 @@ class Replay {
       }
     }
     const absl::Status served = run_.Await("all services serve", absl::Seconds(20), [&] {
-      return ServesGood(own_) && ServesGood(staged_plain_) && ServesGood(staged_mirrors_);
+      return ServesGood(own_) && ServesGood(staged_plain_) && ServesGood(staged_mirrors_) &&
+             ServesGood(limited_plain_) && ServesGood(limited_mirrors_);
     });
     if (!served.ok()) return served;
     run_.timeline().Begin("good");
@@ -147,6 +151,26 @@ class Replay {
     for (int i = 0; i < kServices && status.ok(); ++i) {
       status = AddService(staged_plain_, ServiceRole::kPlain, *staged_store_, i);
       status.Update(AddService(staged_mirrors_, ServiceRole::kFeatures, *staged_store_, i));
+    }
+    return status;
+  }
+
+  // The same programs on a prefix that has a limit on its values, and no staging.
+  absl::Status StartLimited() {
+    auto store = DrillStore::Start(run_, {.members = 1});
+    if (!store.ok()) return store.status();
+    limited_store_ = *std::move(store);
+    limited_ = std::make_unique<EtcdReader>(limited_store_->direct());
+    const std::string file = FeatureFile(good_, Poison::kNone);
+    absl::Status status = run_.Await("the plain writer has connected", absl::Seconds(20),
+                                     [&] { return limited_->Put(kFeatureKey, file).ok(); });
+    v1::PrefixLimits limits;
+    limits.set_prefix(kFeaturePrefix);
+    limits.set_max_value_bytes(int64_t(file.size() * kMaxFeatures / kGoodFeatures));
+    if (status.ok()) status = LimitPrefix(limited_store_->direct(), limits);
+    for (int i = 0; i < kServices && status.ok(); ++i) {
+      status = AddService(limited_plain_, ServiceRole::kPlain, *limited_store_, i);
+      status.Update(AddService(limited_mirrors_, ServiceRole::kFeatures, *limited_store_, i));
     }
     return status;
   }
@@ -226,6 +250,9 @@ class Replay {
     }
     const auto put = store_->admin().Commit(Txn().Then(std::move(puts)));
     if (!put.ok()) return put.status();
+    if (limited_ != nullptr) {
+      if (absl::Status status = limited_->Put(kFeatureKey, file); !status.ok()) return status;
+    }
     return PutPlain(file);
   }
 
@@ -251,6 +278,7 @@ class Replay {
       const auto put = store_->admin().Put(kFeatureKey, file);
       if (!put.ok()) return put.status();
       if (absl::Status status = PutPlain(file); !status.ok()) return status;
+      if (push.poison == Poison::kDoubled) oversized_.push_back(limited_->Put(kFeatureKey, file));
     }
     if (absl::Status status = Tend(period_); !status.ok()) return status;
     const bool serving = std::ranges::all_of(own_.services, [&](const auto& one) {
@@ -323,23 +351,33 @@ class Replay {
                      "rejections reported"};
     table.rows = rows_;
     run_.AddTable(std::move(table));
-    if (etcd_ != nullptr || staged_ != nullptr) {
-      DrillTable both;
-      both.title = "both sides, over all pushes";
-      both.columns = {"", "answering", "restarts", "bad files used"};
-      const auto add = [&](const char* name, const Side& side) {
-        if (side.services.empty()) return;
-        both.rows.push_back({name, fmt::format("{:.1f} %", MeanOf(Up(side))),
-                             fmt::to_string(Restarts(side)), fmt::to_string(Poisoned(side))});
-      };
-      add("with the Holdfast client", own_);
-      add("plain etcd client", plain_);
-      add("staged prefix: plain etcd client", staged_plain_);
-      add("staged prefix: Holdfast client", staged_mirrors_);
-      run_.AddTable(std::move(both));
-    }
+    DrillTable both;
+    both.title = "both sides, over all pushes";
+    both.columns = {"", "answering", "restarts", "bad files used"};
+    const auto add = [&](const char* name, const Side& side) {
+      if (side.services.empty()) return;
+      both.rows.push_back({name, fmt::format("{:.1f} %", MeanOf(Up(side))),
+                           fmt::to_string(Restarts(side)), fmt::to_string(Poisoned(side))});
+    };
+    add("with the Holdfast client", own_);
+    add("plain etcd client", plain_);
+    add("staged prefix: plain etcd client", staged_plain_);
+    add("staged prefix: Holdfast client", staged_mirrors_);
+    add("limit, oversized files only: plain etcd client", limited_plain_);
+    add("limit, oversized files only: Holdfast client", limited_mirrors_);
+    run_.AddTable(std::move(both));
+    ReportLimited();
     if (staged_ != nullptr) ReportStaged();
     AddPlot();
+  }
+
+  void ReportLimited() {
+    const auto rejected = std::ranges::count_if(oversized_, absl::IsResourceExhausted);
+    run_.AddGoal("limit: oversized files whose writer got an error",
+                 rejected == std::ssize(oversized_),
+                 fmt::format("{} of {}", rejected, oversized_.size()), "all");
+    const int restarts = Restarts(limited_plain_) + Restarts(limited_mirrors_);
+    run_.AddGoal("limit: restarts of all consumers", restarts == 0, fmt::to_string(restarts), "0");
   }
 
   // On a slow machine a file can replace one that still waits, which is then never tried.
@@ -408,7 +446,10 @@ class Replay {
   std::unique_ptr<EtcdReader> etcd_;
   std::unique_ptr<DrillStore> staged_store_;
   std::unique_ptr<EtcdReader> staged_;
-  Side own_, plain_, staged_plain_, staged_mirrors_;
+  std::unique_ptr<DrillStore> limited_store_;
+  std::unique_ptr<EtcdReader> limited_;
+  std::vector<absl::Status> oversized_;  // The results of those puts to the limited prefix.
+  Side own_, plain_, staged_plain_, staged_mirrors_, limited_plain_, limited_mirrors_;
   std::map<std::string, std::set<const Service*>> reached_;  // of staged_plain_, by file
   std::string good_;
   int version_ = 0, bad_ = 0, refusing_ = 0;

@@ -63,6 +63,7 @@ const std::vector<DrillEntry>& AllDrills() {
       {22, "repair", "one command rolls back a bad change or accepts a rejected one", Repair},
       {23, "rollout", "good and bad changes to a staged prefix that many processes mirror",
        StagedRollout},
+      {24, "flood", "a job floods a limited prefix beside another writer", FloodedPrefix},
       kJune12Drill,
       {0, "november-18", "18 November 2025: a bad file every five minutes", November18},
   };

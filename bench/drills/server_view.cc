@@ -17,6 +17,19 @@ constexpr auto kTimeout = std::chrono::seconds(1);
 constexpr auto kSetRuleTimeout = std::chrono::seconds(20);
 constexpr int kPastRollouts = 100;
 
+template <class Request, class Response>
+absl::Status ChangeRule(const std::string& endpoint,
+                        grpc::Status (v1::Rollouts::Stub::*method)(grpc::ClientContext*,
+                                                                   const Request&, Response*),
+                        const Request& request) {
+  grpc::ClientContext context;
+  context.set_deadline(std::chrono::system_clock::now() + kSetRuleTimeout);
+  Response response;
+  v1::Rollouts::Stub stub(ConnectChannel(endpoint));
+  const grpc::Status status = (stub.*method)(&context, request, &response);
+  return {absl::StatusCode(status.error_code()), base::ToAbsl(status.error_message())};
+}
+
 }  // namespace
 
 std::vector<v1::ClientsResponse::Client> ClientsOf(const std::vector<std::string>& endpoints) {
@@ -55,12 +68,14 @@ absl::Status StagePrefix(const std::vector<std::string>& endpoints, const v1::Ru
   v1::SetRuleRequest request;
   *request.mutable_rule() = rule;
   request.mutable_rule()->set_staged(true);
-  grpc::ClientContext context;
-  context.set_deadline(std::chrono::system_clock::now() + kSetRuleTimeout);
-  v1::SetRuleResponse response;
-  const grpc::Status status = v1::Rollouts::NewStub(ConnectChannel(endpoints.front()))
-                                  ->SetRule(&context, request, &response);
-  return {absl::StatusCode(status.error_code()), base::ToAbsl(status.error_message())};
+  return ChangeRule(endpoints.front(), &v1::Rollouts::Stub::SetRule, request);
+}
+
+absl::Status LimitPrefix(const std::vector<std::string>& endpoints,
+                         const v1::PrefixLimits& limits) {
+  v1::SetLimitsRequest request;
+  *request.mutable_limits() = limits;
+  return ChangeRule(endpoints.front(), &v1::Rollouts::Stub::SetLimits, request);
 }
 
 std::vector<v1::Rollout> RolloutsOf(const std::vector<std::string>& endpoints,

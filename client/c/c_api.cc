@@ -467,20 +467,33 @@ hf_code hf_propose_with(hf_client* client, const hf_change* changes, size_t size
   return Finish(id.status(), error);
 }
 
-hf_code hf_push(hf_client* client, const hf_change* changes, size_t size, const char* why,
-                uint64_t deadline_ms, hf_write_result* result, hf_error** error) {
-  if (why == nullptr || why[0] == '\0') {
-    return Fail(absl::InvalidArgumentError("a push needs a reason"), error);
-  }
+static hf_code WriteChanges(hf_client* client, const hf_change* changes, size_t size,
+                            const hf::WriteOptions& options, hf_write_result* result,
+                            hf_error** error) {
   auto ops = OpsOf(changes, size);
   if (!ops.ok()) return Fail(ops.status(), error);
-  const auto done = client->client->Commit(hf::Txn().Then(*std::move(ops)),
-                                           WriteOptionsOf(deadline_ms).Why(why).Push(why));
+  const auto done = client->client->Commit(hf::Txn().Then(*std::move(ops)), options);
   if (!done.ok()) return Fail(done.status(), error);
   int64_t deleted = 0;
   for (const hf::OpResult& one : done->results) deleted += one.deleted;
   FillWriteResult(*done, deleted, true, result);
   return HF_OK;
+}
+
+hf_code hf_push(hf_client* client, const hf_change* changes, size_t size, const char* why,
+                uint64_t deadline_ms, hf_write_result* result, hf_error** error) {
+  if (why == nullptr || why[0] == '\0') {
+    return Fail(absl::InvalidArgumentError("a push needs a reason"), error);
+  }
+  return WriteChanges(client, changes, size, WriteOptionsOf(deadline_ms).Why(why).Push(why), result,
+                      error);
+}
+
+hf_code hf_write_accepted(hf_client* client, const hf_change* changes, size_t size, const char* why,
+                          uint64_t deadline_ms, hf_write_result* result, hf_error** error) {
+  hf::WriteOptions options = WriteOptionsOf(deadline_ms).Why(why != nullptr ? why : "");
+  options.accept = true;
+  return WriteChanges(client, changes, size, options, result, error);
 }
 
 hf_code hf_resolve(hf_client* client, const hf_error* maybe_committed, uint64_t deadline_ms,

@@ -406,6 +406,8 @@ Call::MaybeVerdict Call::HandleReply(const Try& of, RpcReply& reply) {
     }
     return Idle() ? MaybeVerdict(errors_.Cancelled()) : std::nullopt;
   }
+  if (outcome == Outcome::kOverloaded && !reply.rate_limit.empty())
+    return AwaitRate(endpoint, reply, said);
   Report(endpoint, outcome);
   if (outcome == Outcome::kOverloaded && reply.retry_after.has_value()) {
     dispatcher_->router().OnPushBack(endpoint, *reply.retry_after);
@@ -422,6 +424,25 @@ Call::MaybeVerdict Call::HandleReply(const Try& of, RpcReply& reply) {
   }
   if (outcome == Outcome::kTooOld) errors_.OnTooOld(FreshnessOf(reply, 0));
   return Again(endpoint, outcome, said);
+}
+
+// Limits L5. The member is healthy, so other calls keep using it. This write stays with it too,
+// because each member has a rate of its own.
+Call::MaybeVerdict Call::AwaitRate(size_t endpoint, const RpcReply& reply,
+                                   const std::string& said) {
+  const absl::Duration wait = reply.retry_after.value_or(kLongestPause);
+  Report(endpoint, Outcome::kRefused);
+  errors_.OnAttemptFailed(endpoint, Outcome::kOverloaded, /*sent=*/true, said);
+  errors_.OnRateLimit(reply.rate_limit, wait);
+  if (Busy()) return std::nullopt;
+  // An attempt just before the deadline would leave the outcome unknown.
+  const absl::Duration spare = TimeLeft() - wait - std::min(spec_.deadline / 4, kLongestPause);
+  if (spare < absl::ZeroDuration()) return RungOver(GiveUpReason::kPushedBack);
+  --progress_.attempts;
+  next_endpoint_ = endpoint;
+  return Pause(
+      wait + std::min({dispatcher_->router().Jitter(progress_.waits++), kLongestPause, spare}),
+      GiveUpReason::kPushedBack);
 }
 
 Call::MaybeVerdict Call::HandleRefusal(size_t endpoint, const RpcReply& reply,

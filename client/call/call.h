@@ -246,6 +246,8 @@ class Call : public TryOwner, public std::enable_shared_from_this<Call> {
                              const std::string& said) ABSL_EXCLUSIVE_LOCKS_REQUIRED(mutex_);
   MaybeVerdict HandleRefusal(size_t endpoint, const RpcReply& reply, const std::string& said)
       ABSL_EXCLUSIVE_LOCKS_REQUIRED(mutex_);
+  MaybeVerdict AwaitRate(size_t endpoint, const RpcReply& reply, const std::string& said)
+      ABSL_EXCLUSIVE_LOCKS_REQUIRED(mutex_);
   MaybeVerdict HandleNoLogin(const Try& of, const RpcReply& reply, const std::string& said)
       ABSL_EXCLUSIVE_LOCKS_REQUIRED(mutex_);
   MaybeVerdict AwaitLogin(uint64_t refused) ABSL_EXCLUSIVE_LOCKS_REQUIRED(mutex_);

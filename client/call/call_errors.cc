@@ -99,6 +99,7 @@ void CallErrors::OnAttemptFailed(size_t endpoint, Outcome outcome, bool sent,
   log_[endpoint].message = message;
   ++log_[endpoint].times;
   pushed_back_ = outcome == Outcome::kOverloaded;
+  rate_limit_.clear();
   if (Reached(outcome)) {
     progress_ = Progress::kResponded;
   } else if (sent || outcome != Outcome::kTimedOut) {
@@ -176,7 +177,8 @@ absl::Status CallErrors::GaveUp(GiveUpReason why, int attempts, bool skipped) co
         absl::StatusCode::kResourceExhausted,
         fmt::format(
             "{}: {}. {} {}Try again later, with jitter.", DescribeCall(),
-            pushed_back_
+            !rate_limit_.empty() ? rate_limit_.c_str()
+            : pushed_back_
                 ? "the servers are overloaded"
                 : "this client's retry budget is exhausted, so no further endpoint was tried",
             tried, effect));

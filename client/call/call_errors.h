@@ -74,6 +74,10 @@ class CallErrors {
   // asked for a delay. A RESOURCE_EXHAUSTED error passes `retry_after` on to the user.
   void OnNoBudget(absl::Duration retry_after) { retry_after_ = retry_after; }
   void OnPushBack(absl::Duration retry_after);
+  void OnRateLimit(const std::string& limit, absl::Duration retry_after) {
+    OnPushBack(retry_after);
+    rate_limit_ = limit;
+  }
 
   // Returns the error for a call whose last fallback step has ended. `skipped` is true if the call
   // skipped the linearizable step before it. `attempts`, the number of attempts made, scales the
@@ -131,6 +135,7 @@ class CallErrors {
   std::vector<EndpointFailures> log_;  // Indexed by endpoint. Empty until an attempt fails.
   Progress progress_ = Progress::kNotSent;
   bool pushed_back_ = false;             // Whether the last response reported an overload.
+  std::string rate_limit_;               // The rate that the last attempt has exceeded, if any.
   absl::Duration retry_after_;           // The last delay that was requested, or zero.
   std::unique_ptr<Freshness> freshest_;  // The best of the responses that were too old.
 };

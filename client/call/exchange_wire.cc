@@ -165,6 +165,7 @@ RpcReply ToReply(v1::ExchangeReply& from, const v1::ExchangeReplies& message) {
     if (from.retry_after_ms() != 0) {
       const auto most = static_cast<uint64_t>(absl::ToInt64Milliseconds(kRetryAfterMax));
       reply.retry_after = absl::Milliseconds(std::min(from.retry_after_ms(), most));
+      reply.rate_limit = from.rate_limit();
     }
   }
   reply.exchange = &from;

@@ -9,6 +9,7 @@
 #include "client/call/credentials.h"
 #include "client/call/grpc_time.h"
 #include "client/reach/fallback_address.h"
+#include "protocol/prefix_limits.h"
 
 namespace holdfast::internal {
 namespace {
@@ -298,6 +299,8 @@ void Rpc::OnFinished(bool) {
     reply_.deduplicated = told == "1";
   }
   reply_.retry_after = ParseRetryAfter(Find(trailing, kRetryAfterKey));
+  if (reply_.retry_after.has_value())
+    reply_.rate_limit = Find(trailing, protocol::kRateLimitKey).value_or("");
   if (request_.method >= Method::kHealthCheck) reply_.peer = context_.peer();
   std::move(done_)(std::move(reply_));
 }

@@ -135,7 +135,8 @@ struct RpcReply {
   // before.
   std::optional<bool> deduplicated = std::nullopt;
   std::optional<absl::Duration> retry_after = std::nullopt;
-  std::string peer;  // the server's address, for the client's own questions only
+  std::string rate_limit = {};  // Describes the rate of a prefix, if the write has exceeded one.
+  std::string peer;             // the server's address, for the client's own questions only
   // The base::SteadyNow() of its arrival, if the transport has read the clock for many replies.
   std::optional<absl::Duration> received_at = std::nullopt;
 };

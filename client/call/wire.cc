@@ -319,6 +319,12 @@ absl::Status CheckKey(std::string_view key) {
   return absl::InvalidArgumentError("the key is empty; a key has at least one byte");
 }
 
+std::string EncodeAccept() {
+  etcdserverpb::TxnRequest field;
+  field.set_holdfast_accept(true);
+  return field.SerializeAsString();
+}
+
 std::string EncodePush(const std::string& reason) {
   etcdserverpb::TxnRequest field;
   field.set_holdfast_push(reason);

@@ -22,6 +22,8 @@ std::string EncodePut(std::string_view key, std::string_view value,
                       const KeyAttributes& attributes);
 // The field holdfast_push, to be appended to an encoded put, delete or transaction.
 std::string EncodePush(const std::string& reason);
+// The same for holdfast_accept.
+std::string EncodeAccept();
 absl::StatusOr<v1::ProposeRequest> ToProposal(const std::vector<Op>& changes,
                                               const ProposeOptions& options);
 absl::Status CheckAttributes(const KeyAttributes& attributes, bool of_put);

@@ -746,7 +746,9 @@ void RejectEmptyOptionValues(int argc, char** argv) {
     const std::string_view word = argv[i];
     if (!word.starts_with("--") || word.find('=') != word.size() - 1) continue;
     if (word.ends_with("-password=") || word.ends_with("-user=") || word == "--why=" ||
-        word == "--push=" || word == "--steps=" || word == "--check=") {
+        word == "--push=" || word == "--steps=" || word == "--check=" || word == "--max-bytes=" ||
+        word == "--max-keys=" || word == "--max-value-bytes=" || word == "--max-rate=" ||
+        word == "--max-delete=" || word == "--max-growth=") {
       throw CLI::ValidationError(std::string(word.substr(0, word.size() - 1)), CheckTextOption(""));
     }
   }

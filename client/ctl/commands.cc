@@ -113,7 +113,10 @@ bool Confirmed(Client& client, absl::Duration timeout, Io io) {
 WriteOptions WriteOptionsOf(const Common& common) {
   // Under a prefix that is not staged, a push is an ordinary write with a reason.
   const std::string& push = common.staging.push;
-  return {.deadline = common.timeout, .why = common.why.empty() ? push : common.why, .push = push};
+  return {.deadline = common.timeout,
+          .why = common.why.empty() ? push : common.why,
+          .push = push,
+          .accept = common.staging.accept};
 }
 
 template <class Written>
@@ -124,8 +127,12 @@ ExitCode AfterWrite(const Common& common, const std::vector<Op>& writes, const W
   const ExitCode code =
       common.staging.push.empty() ? kOk : OverruleRollouts(common, writes, revision, io);
   if (code != kOk) return code;
+  // Here, --accept passes the guards of rules. A mirror under no such rule may still hold the
+  // write.
+  Common unapproved = common;
+  unapproved.staging.accept = false;
   return result.rollout != 0 ? TellOfUncommitted(common, io)
-                             : TellOfMirrors(common, writes, revision, deleted, io);
+                             : TellOfMirrors(unapproved, writes, revision, deleted, io);
 }
 
 void TellOfProposal(const Common& common, uint64_t rollout, Io io) {

@@ -172,6 +172,16 @@ groups:
           summary: "{{ $labels.job }} is short of disk space, and a rollback reaches back only {{ $value | humanizeDuration }}"
           runbook: docs/run/monitor.md#holdfasthistoryshort
 
+      - alert: HoldfastPrefixNearlyFull
+        expr: >-
+          max by (job, prefix, resource) (
+            holdfast_prefix_use{job=~".*holdfast.*"} / holdfast_prefix_limit{job=~".*holdfast.*"}) >= 0.8
+        for: 1m
+        labels: {severity: warning}
+        annotations:
+          summary: "{{ $labels.prefix }} has reached 80% of its limit on {{ $labels.resource }}."
+          runbook: docs/run/monitor.md#holdfastprefixnearlyfull
+
       - alert: HoldfastCorrupt
         expr: max by (job, member) (holdfast_alarm{job=~".*holdfast.*", type="CORRUPT"}) == 1
         labels: {severity: critical}

@@ -50,6 +50,7 @@ Signer SignerNeededBy(const Command& command) {
     case Command::kUseSegments:
     case Command::kUseAttributes:
     case Command::kExpire:
+    case Command::kCountPrefixes:
     case Command::OP_NOT_SET:
       break;
   }

@@ -18,6 +18,7 @@
 #include "server/apply/kv_codec.h"
 #include "server/apply/kv_validate.h"
 #include "server/apply/lease_record.h"
+#include "server/apply/limit_check.h"
 #include "server/apply/revision_metadata.h"
 #include "server/apply/txn_execution.h"
 #include "wire/etcd/etcd_errors.h"
@@ -84,12 +85,20 @@ ApplyResult Refused(absl::Status status) { return {std::move(status), nullptr}; 
 // Prepare, then run in one revision. `prepare(execution)` and `run(execution, response)` are the
 // two halves of the operation; `response` is null if nobody waits.
 template <class Response, class Prepare, class Run>
-absl::StatusOr<ApplyResult> Execute(bool want_answer, MvccStore::Writer& writer, Prepare prepare,
+absl::StatusOr<ApplyResult> Execute(const Command& command, const PrefixCounts* counts,
+                                    bool want_answer, MvccStore::Writer& writer, Prepare prepare,
                                     Run run) {
   const WriterReader reader(writer);
   TxnExecution execution(reader, &writer, kMaxTxnAnswerBytes);
-  if (absl::Status status = prepare(execution); !status.ok()) {
+  const auto limits = LimitCheck::IsNeeded(command, counts)
+                          ? std::make_unique<LimitCheck>(command, *counts, writer)
+                          : nullptr;
+  execution.set_limits(limits.get());
+  absl::Status status = prepare(execution);
+  if (status.ok() && limits != nullptr) status = limits->Finish();
+  if (!status.ok()) {
     if (!execution.fatal().ok()) return execution.fatal();
+    if (limits != nullptr && !limits->disk_status().ok()) return limits->disk_status();
     return Refused(std::move(status));
   }
   auto response = want_answer ? std::make_unique<Response>() : nullptr;
@@ -245,23 +254,25 @@ bool IsStampable(const Command& command) {
   return command.has_put() || command.has_delete_range() || command.has_txn();
 }
 
-absl::StatusOr<ApplyResult> ExecuteWrite(const Command& command, bool want_answer,
-                                         MvccStore::Writer& writer) {
+absl::StatusOr<ApplyResult> ExecuteWrite(const Command& command, const PrefixCounts* counts,
+                                         bool want_answer, MvccStore::Writer& writer) {
   if (command.has_put()) {
     return Execute<etcdserverpb::PutResponse>(
-        want_answer, writer, [&](TxnExecution& e) { return e.PreparePut(command.put()); },
+        command, counts, want_answer, writer,
+        [&](TxnExecution& e) { return e.PreparePut(command.put()); },
         [&](TxnExecution& e, auto* response) { return e.RunPut(command.put(), response); });
   }
   if (command.has_delete_range()) {
     return Execute<etcdserverpb::DeleteRangeResponse>(
-        want_answer, writer,
+        command, counts, want_answer, writer,
         [&](TxnExecution& e) { return e.PrepareDelete(command.delete_range()); },
         [&](TxnExecution& e, auto* response) {
           return e.RunDelete(command.delete_range(), response);
         });
   }
   return Execute<etcdserverpb::TxnResponse>(
-      want_answer, writer, [&](TxnExecution& e) { return e.Prepare(command.txn()); },
+      command, counts, want_answer, writer,
+      [&](TxnExecution& e) { return e.Prepare(command.txn()); },
       [&](TxnExecution& e, auto* response) { return e.Run(command.txn(), response); });
 }
 
@@ -272,6 +283,9 @@ absl::StatusOr<ApplyResult> WithRulesRead(absl::StatusOr<ApplyResult> result,
   if (!rules.ok()) return rules.status();
   *context.rules = *std::move(rules);
   context.effects->staging_changed = true;
+  if (context.counts != nullptr && context.auth->state.level() >= kPrefixLimits.cluster_version) {
+    if (absl::Status status = context.counts->Reload(writer); !status.ok()) return status;
+  }
   return result;
 }
 
@@ -287,31 +301,32 @@ absl::StatusOr<ApplyResult> ApplyWrite(const Command& command, const CallerPermi
   // The notes of other writes are not parsed, because none of them has such a kind.
   if (command.with_marks() || !PushReason(command).empty()) TellIfDecision(command.note(), context);
   if (context.rules == nullptr || rights.tables().state.level() < kStagedRollouts.cluster_version) {
-    return ExecuteWrite(command, want_answer, writer);
+    return ExecuteWrite(command, context.counts, want_answer, writer);
   }
-  absl::StatusOr<StagingDecision> verdict = CheckStaging(command, rights, *context.rules);
+  const bool has_limits = context.counts != nullptr && !context.counts->empty();
+  absl::StatusOr<StagingDecision> verdict =
+      CheckStaging(command, rights, *context.rules, has_limits);
   if (!verdict.ok()) return Refused(verdict.status());
   *more_note = std::move(verdict->metadata);
   TellIfDecision(*more_note, context);
   context.effects->staging_changed |= verdict->changes_records;
   if (verdict->proposal_under != nullptr) {
-    return ApplyProposal(command, rights, *verdict->proposal_under, writer);
+    return ApplyProposal(command, rights, *verdict->proposal_under, context.counts, writer);
   }
-  absl::StatusOr<ApplyResult> result = ExecuteWrite(command, want_answer, writer);
+  absl::StatusOr<ApplyResult> result = ExecuteWrite(command, context.counts, want_answer, writer);
   if (!verdict->changes_rules) return result;
   return WithRulesRead(std::move(result), context, writer);
 }
 
 absl::StatusOr<ApplyResult> ApplyAuth(const Command& command, const ApplyContext& context,
                                       MvccStore::Writer& writer) {
-  const auto has_rules = [&context] {
-    return context.rules != nullptr && context.auth != nullptr &&
-           context.auth->state.level() >= kStagedRollouts.cluster_version;
+  const auto level = [&context] {
+    return context.rules != nullptr && context.auth != nullptr ? context.auth->state.level() : 0;
   };
-  const bool had_rules = has_rules();
+  const uint32_t before = level();
   absl::StatusOr<ApplyResult> result = ApplyAuthChange(command.auth(), context, writer);
   // A member that restarts reads whatever was written just before the level rose.
-  if (has_rules() == had_rules) return result;
+  if (level() == before || level() < kStagedRollouts.cluster_version) return result;
   return WithRulesRead(std::move(result), context, writer);
 }
 
@@ -372,6 +387,9 @@ absl::StatusOr<ApplyResult> ApplyUnstamped(const Command& command, const CallerP
       return ApplyResult{};
     case Command::kExpire:
       return ApplyExpire(command.expire(), writer);
+    case Command::kCountPrefixes:
+      if (absl::Status status = context.counts->CountMore(writer); !status.ok()) return status;
+      return ApplyResult{};
     case Command::kRaiseRevision:
       if (command.raise_revision().revision() > writer.revision()) {
         writer.SkipTo(command.raise_revision().revision());

@@ -31,6 +31,7 @@ namespace holdfast::server {
 
 class AuthTables;
 class NewestEpoch;
+class PrefixCounts;
 class RuleTable;
 
 // Limits of one transaction. Part of the state machine: all members must have the same, so they are
@@ -68,6 +69,8 @@ struct ApplyContext {
   RuleTable* rules = nullptr;    // as `alarms`; null: no prefix is staged
   // Gets whether the command is a decision, before its first event. May be null.
   bool* is_decision = nullptr;
+  // As `alarms`. The caller passes it the events. If it is null, no prefix is limited.
+  PrefixCounts* counts = nullptr;
 };
 
 // Not OK: the disk failed, or the command is none that this program knows (written by a newer one);

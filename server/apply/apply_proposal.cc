@@ -17,7 +17,9 @@
 #include "base/strings.h"
 #include "base/user_text.h"
 #include "server/apply/apply_command.h"
+#include "server/apply/apply_staging.h"
 #include "server/apply/kv_codec.h"
+#include "server/apply/limit_check.h"
 #include "server/apply/staging_records.h"
 
 namespace holdfast::server {
@@ -51,12 +53,16 @@ std::string EncodeWaiting(const v1::Rollout& rollout) {
 class ProposalWriter {
  public:
   ProposalWriter(const Command& command, const CallerPermissions& permissions, const v1::Rule& rule,
-                 storage::MvccStore::Writer& writer)
-      : command_(command), permissions_(permissions), rule_(rule), writer_(writer) {}
+                 const PrefixCounts* counts, storage::MvccStore::Writer& writer)
+      : command_(command),
+        permissions_(permissions),
+        rule_(rule),
+        counts_(counts),
+        writer_(writer) {}
 
   absl::StatusOr<ApplyResult> Run() {
     if (FillRecord() && FindWaiting() && CollectChanges() && !changes_.empty() &&
-        TakeWaitingSlot() && CountChanges()) {
+        TakeWaitingSlot() && CountChanges() && CheckLimits()) {
       Write();
     }
     if (!disk_status_.ok()) return disk_status_;
@@ -95,11 +101,13 @@ class ProposalWriter {
   bool DeleteProposedKeys(const DeleteRangeRequest& range);
   bool TakeWaitingSlot();
   bool CountChanges();
+  bool CheckLimits();
   void Write();
 
   const Command& command_;
   const CallerPermissions& permissions_;
   const v1::Rule& rule_;
+  const PrefixCounts* const counts_;
   storage::MvccStore::Writer& writer_;
   absl::Status rejection_;
   absl::Status disk_status_;
@@ -277,6 +285,20 @@ bool ProposalWriter::CountChanges() {
   return disk_status_.ok();
 }
 
+bool ProposalWriter::CheckLimits() {
+  if (counts_ == nullptr || counts_->empty()) return true;
+  // Limits L6: where the cluster has both guards, those of the mirrors in the trial do not apply.
+  bool accept = IsAccepted(command_);
+  for (const auto* rule = counts_->rules()->Find(record_.scope()); rule != nullptr;
+       rule = rule->outer)
+    accept |= rule->has_both_guards();
+  record_.set_accept(accept && (!joins_waiting_ || record_.accept()));
+  LimitCheck check(command_, *counts_, writer_);
+  check.Add(changes_);
+  rejection_ = check.Finish();
+  return Check(check.disk_status()) && rejection_.ok();
+}
+
 void ProposalWriter::Write() {
   writer_.BeginRevision();
   if (waiting_.has_value() && !joins_waiting_) {
@@ -295,9 +317,9 @@ void ProposalWriter::Write() {
 
 absl::StatusOr<ApplyResult> ApplyProposal(const Command& command,
                                           const CallerPermissions& permissions,
-                                          const v1::Rule& rule,
+                                          const v1::Rule& rule, const PrefixCounts* counts,
                                           storage::MvccStore::Writer& writer) {
-  return ProposalWriter(command, permissions, rule, writer).Run();
+  return ProposalWriter(command, permissions, rule, counts, writer).Run();
 }
 
 }  // namespace holdfast::server

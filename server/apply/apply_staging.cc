@@ -38,11 +38,11 @@ bool IsWithinPrefix(const storage::KeySpan& keys, std::string_view prefix) {
 
 // Rejects a write to the reserved keys. Without rules those keys do not exist, so ranges are not
 // checked and a client can delete all keys again.
-absl::Status CheckNotReserved(const Command& command, const RuleTable& rules) {
+absl::Status CheckNotReserved(const Command& command, bool has_rules) {
   std::string_view reserved;
   bool in_range = false;
   ForEachWrite(command, [&](const storage::KeySpan& keys) {
-    if (keys.kind != storage::KeySpan::Kind::kSingle && rules.rules().empty()) return;
+    if (keys.kind != storage::KeySpan::Kind::kSingle && !has_rules) return;
     for (const std::string_view kind : kStagingKeys) {
       if (!TouchesPrefix(keys, kind)) continue;
       reserved = kind;
@@ -95,6 +95,11 @@ const std::string& PushReason(const Command& command) {
   return command.txn().holdfast_push();
 }
 
+bool IsAccepted(const Command& command) {
+  return command.staging() == command::v1::ACCEPTED_PROPOSAL || command.put().holdfast_accept() ||
+         command.delete_range().holdfast_accept() || command.txn().holdfast_accept();
+}
+
 void MarkIfPush(Command* command) {
   if (PushReason(*command).empty() || command->staging() != command::v1::NOT_STAGING) return;
   Note note;
@@ -114,7 +119,7 @@ absl::Status MayPush(const CallerPermissions& permissions) {
 
 absl::StatusOr<StagingDecision> CheckStaging(const Command& command,
                                              const CallerPermissions& permissions,
-                                             const RuleTable& rules) {
+                                             const RuleTable& rules, bool has_limits) {
   StagingDecision verdict;
   // Members themselves write rollouts, rollbacks and undos, and none of these is staged.
   if (command.with_marks() || command.by_member()) {
@@ -128,7 +133,9 @@ absl::StatusOr<StagingDecision> CheckStaging(const Command& command,
   ForEachWrite(command, [&](const storage::KeySpan& keys) {
     if (rule == nullptr) rule = rules.Find(keys);
   });
-  if (absl::Status status = CheckNotReserved(command, rules); !status.ok()) return status;
+  if (absl::Status status = CheckNotReserved(command, has_limits || !rules.rules().empty());
+      !status.ok())
+    return status;
   if (command.staging() != command::v1::NOT_STAGING) {
     if (rule != nullptr) return AsProposal(command, *rule);
     return absl::FailedPreconditionError(

@@ -28,13 +28,15 @@ struct StagingDecision {
 // rejected. `permissions` are those of the writer, and are checked only for a push.
 absl::StatusOr<StagingDecision> CheckStaging(const command::v1::Command& command,
                                              const CallerPermissions& permissions,
-                                             const RuleTable& rules);
+                                             const RuleTable& rules, bool has_limits);
 
 // Visits the keys that a put, a delete or any branch of a transaction could write.
 void ForEachWrite(const command::v1::Command& command,
                   absl::FunctionRef<void(const storage::KeySpan&)> visit);
 // Returns the reason given for a push, or an empty string if the command is not a push.
 const std::string& PushReason(const command::v1::Command& command);
+// Returns whether the writer has asked for the command to pass guards.
+bool IsAccepted(const command::v1::Command& command);
 // Gives the note of a push its kind, so that mirrors recognize a push under any prefix. Call it
 // before the command is proposed.
 void MarkIfPush(command::v1::Command* command);

@@ -116,11 +116,20 @@ inline constexpr Feature kSpaceReserve = {
 inline constexpr Feature kSpaceReserveInFormat2 = {
     .cluster_version = 8, .release = "0.15.0", .message = kSpaceReserve.message};
 
+// Limits and guards on a prefix.
+inline constexpr Feature kPrefixLimits = {
+    .cluster_version = 9,
+    .release = "0.15.0",
+    .message =
+        "holdfast: before the first limit on a prefix, every member must confirm that its "
+        "holdfastd supports limits; nothing was changed"};
+
 // All features, in the order of their cluster versions.
 inline constexpr std::array kFeatures = {
     &kUsers,         &kTokenMaintenance,         &kRootRecovery, &kUserMarkerKeys,
     &kAuthBootstrap, &kAuthBootstrapWithoutKeys, &kSegments,     &kRevisionRaise,
-    &kKeyAttributes, &kStagedRollouts,           &kSpaceReserve, &kSpaceReserveInFormat2};
+    &kKeyAttributes, &kStagedRollouts,           &kSpaceReserve, &kSpaceReserveInFormat2,
+    &kPrefixLimits};
 // The highest cluster version that this binary supports.
 inline constexpr uint32_t kMaxClusterVersion = kFeatures.back()->cluster_version;
 

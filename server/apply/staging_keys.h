@@ -29,6 +29,13 @@ using protocol::kWaitingKeys;
 // written.
 inline constexpr std::string_view kPushPermissionKey = "holdfast/push";
 
+// The limits of a prefix lie among the rules, where no staged prefix can have its key. So they need
+// no further reserved keys, and earlier releases ignore them.
+inline constexpr std::string_view kLimitKeys = "holdfast/rules/holdfast/limits/";
+
+inline std::string LimitsKey(std::string_view prefix) {
+  return std::string(kLimitKeys).append(prefix);
+}
 inline std::string RuleKey(std::string_view prefix) {
   return std::string(kRuleKeys).append(prefix);
 }

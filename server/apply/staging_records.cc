@@ -10,7 +10,6 @@
 #include "base/user_text.h"
 
 namespace holdfast::server {
-namespace {
 
 bool ParseStagingRecord(std::string_view json, google::protobuf::Message* record) {
   google::protobuf::util::JsonParseOptions options;
@@ -18,12 +17,11 @@ bool ParseStagingRecord(std::string_view json, google::protobuf::Message* record
   return google::protobuf::util::JsonStringToMessage(std::string(json), record, options).ok();
 }
 
-}  // namespace
-
 std::optional<v1::Rule> DecodeRule(std::string_view key, std::string_view value) {
   v1::Rule rule;
-  if (!key.starts_with(kRuleKeys) || !ParseStagingRecord(value, &rule) || !rule.staged() ||
-      rule.prefix().empty() || key != RuleKey(rule.prefix())) {
+  if (!key.starts_with(kRuleKeys) || key.starts_with(kLimitKeys) ||
+      !ParseStagingRecord(value, &rule) || !rule.staged() || rule.prefix().empty() ||
+      key != RuleKey(rule.prefix())) {
     return std::nullopt;
   }
   return rule;

@@ -29,6 +29,8 @@ inline constexpr int64_t kProposalKeysMax = 10'000;
 inline constexpr int64_t kProposalBytesMax = int64_t{4} << 20;
 inline constexpr int kProposalRangesMax = 128;
 
+// Parses the JSON of a record. Returns false if it is malformed.
+bool ParseStagingRecord(std::string_view json, google::protobuf::Message* record);
 // Returns nullopt unless the value is a valid rule that a member would have written under this key.
 std::optional<v1::Rule> DecodeRule(std::string_view key, std::string_view value);
 // Decodes the value of a rollout's key, whose mod_revision is `mod_revision`. A record cannot

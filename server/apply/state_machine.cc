@@ -20,6 +20,7 @@
 #include "server/apply/db_directory.h"
 #include "server/apply/epochs.h"
 #include "server/apply/feature_table.h"
+#include "server/apply/prefix_counts.h"
 #include "server/apply/session_table.h"
 #include "server/apply/staging_records.h"
 #include "server/rights/auth_records.h"
@@ -269,6 +270,14 @@ class KvStateMachineImpl : public KvStateMachine {
     return auth_;
   }
 
+  LimitRules::Shared limits() const override {
+    absl::MutexLock lock(&mutex_);
+    return limits_;
+  }
+  bool is_counting() const override { return is_counting_.load(); }
+  // Reads the limits and counts of a store that has just been opened.
+  absl::Status LoadCounts();
+
   Pinned Pin() const override;
 
   void AddListener(ApplyListener* listener) override { listeners_.push_back(listener); }
@@ -280,6 +289,8 @@ class KvStateMachineImpl : public KvStateMachine {
   void NewWriter(MvccStore& store);
   // True: somebody listens to the events of the batch that begins.
   bool ChooseEventListeners();
+  void UpdateEventSink();
+  void PublishLimits();
   // Looks up at once what the commands will look up one by one.
   void Prefetch(absl::Span<const raft::EntryRef> entries);
   absl::Status ReloadRecords();
@@ -296,6 +307,7 @@ class KvStateMachineImpl : public KvStateMachine {
   std::atomic<bool> has_segments_;
   std::atomic<bool> has_attributes_;
   std::atomic<uint64_t> staging_version_ = 0;
+  std::atomic<bool> is_counting_ = false;
   // Apply thread. Of store_: goes before it.
   std::unique_ptr<MvccStore::Writer> writer_;
   Command command_;                     // apply thread; kept for its memory
@@ -304,6 +316,7 @@ class KvStateMachineImpl : public KvStateMachine {
   AuthTables tables_;                   // the same
   NewestEpoch epoch_;                   // the same
   RuleTable rules_;                     // the same
+  PrefixCounts counts_;                 // the same
   bool is_decision_ = false;            // The command that is being applied is one.
   std::vector<ApplyListener*> listeners_;
   // Apply thread: who gets the events of the batch under way, in the order of listeners_.
@@ -313,6 +326,7 @@ class KvStateMachineImpl : public KvStateMachine {
   std::shared_ptr<OpenStore> store_ ABSL_GUARDED_BY(mutex_);
   ClusterRecords records_ ABSL_GUARDED_BY(mutex_);
   EpochRun recent_ ABSL_GUARDED_BY(mutex_);
+  LimitRules::Shared limits_ ABSL_GUARDED_BY(mutex_);
   std::optional<storage::LogMark> installed_ ABSL_GUARDED_BY(mutex_);
   std::shared_ptr<const AuthTables> auth_ ABSL_GUARDED_BY(mutex_);
   // What auth_ took the place of, for views from before its batch; null: there is none.
@@ -348,6 +362,7 @@ absl::Status KvStateMachineImpl::Apply(absl::Span<const raft::EntryRef> entries)
   if (absl::Status status = writer_->Commit(last, entries.back()->term); !status.ok()) {
     return status;
   }
+  if (effects.staging_changed || is_counting_) PublishLimits();
   if (effects.staging_changed) ++staging_version_;
   PublishEpoch();
   // The log's commit hint lags by a heartbeat: killed now and restarted alone, it would be open,
@@ -393,13 +408,17 @@ absl::Status KvStateMachineImpl::ApplyEntry(const storage::Entry& entry,
                                 .auth = &tables_,
                                 .epoch = &epoch_,
                                 .rules = &rules_,
-                                .is_decision = &is_decision_};
+                                .is_decision = &is_decision_,
+                                .counts = &counts_};
+  const bool had_no_limits = counts_.empty();
   absl::StatusOr<ApplyResult> result = ApplyCommand(command_, own, context, *writer_);
   is_decision_ = false;
   if (!result.ok()) {
     return storage::Annotate(result.status(),
                              fmt::format("cannot apply entry {}", entry.index.value));
   }
+  counts_.Store(*writer_);
+  if (counts_.empty() != had_no_limits) UpdateEventSink();
   if (own) completions->push_back({command_.sequence(), *std::move(result)});
   return absl::OkStatus();
 }
@@ -416,16 +435,35 @@ bool KvStateMachineImpl::ChooseEventListeners() {
   }
   if (wanting != event_listeners_) {
     event_listeners_ = wanting;
-    if (event_listeners_.empty()) {
-      writer_->SetEventSink(nullptr);
-    } else {
-      writer_->SetEventSink([this](storage::EventView event) {
-        event.is_decision = is_decision_;
-        for (ApplyListener* listener : event_listeners_) listener->OnEvent(event);
-      });
-    }
+    UpdateEventSink();
   }
   return !event_listeners_.empty();
+}
+
+void KvStateMachineImpl::UpdateEventSink() {
+  if (event_listeners_.empty() && counts_.empty()) return writer_->SetEventSink(nullptr);
+  writer_->SetEventSink([this](storage::EventView event) {
+    counts_.OnEvent(event);
+    event.is_decision = is_decision_;
+    for (ApplyListener* listener : event_listeners_) listener->OnEvent(event);
+  });
+}
+
+absl::Status KvStateMachineImpl::LoadCounts() {
+  counts_ = PrefixCounts();
+  if (tables_.state.level() >= kPrefixLimits.cluster_version) {
+    if (absl::Status status = counts_.Load(*writer_); !status.ok()) return status;
+  }
+  UpdateEventSink();
+  PublishLimits();
+  return absl::OkStatus();
+}
+
+void KvStateMachineImpl::PublishLimits() {
+  is_counting_ = counts_.is_counting();
+  LimitRules::Shared other = counts_.empty() ? nullptr : counts_.rules();
+  absl::MutexLock lock(&mutex_);
+  limits_.swap(other);
 }
 
 void KvStateMachineImpl::Prefetch(absl::Span<const raft::EntryRef> entries) {
@@ -562,6 +600,7 @@ absl::Status KvStateMachineImpl::InstallCheckpoint(const std::string& dir,
     auth_before_.reset();
   }
   other->replaced = true;
+  if (absl::Status status = LoadCounts(); !status.ok()) return status;
   ++staging_version_;
   for (ApplyListener* listener : listeners_) listener->OnReplaced(state);
   applied_.store(state.index.value, std::memory_order_release);
@@ -606,9 +645,11 @@ absl::StatusOr<std::unique_ptr<KvStateMachine>> KvStateMachine::Open(const Optio
   if (!epoch.ok()) return epoch.status();
   absl::StatusOr<RuleTable> rules = RulesOf(*(*store)->store, *tables);
   if (!rules.ok()) return rules.status();
-  return std::make_unique<KvStateMachineImpl>(options, *std::move(directory), *std::move(store),
-                                              *std::move(records), *std::move(tables),
-                                              *std::move(epoch), *std::move(rules));
+  auto machine = std::make_unique<KvStateMachineImpl>(
+      options, *std::move(directory), *std::move(store), *std::move(records), *std::move(tables),
+      *std::move(epoch), *std::move(rules));
+  if (absl::Status status = machine->LoadCounts(); !status.ok()) return status;
+  return machine;
 }
 
 }  // namespace holdfast::server

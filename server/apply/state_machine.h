@@ -31,6 +31,7 @@
 namespace holdfast::server {
 
 class AuthTables;
+class LimitRules;
 
 // A member's name and client addresses as published by itself.
 struct MemberAttributes {
@@ -85,6 +86,10 @@ class KvStateMachine : public raft::StateMachine {
   }
   // Changes after each commit that has changed a rule or a rollout.
   virtual uint64_t staging_version() const { return 0; }
+  // The limits of prefixes as of the last Apply, or null if there are none.
+  virtual std::shared_ptr<const LimitRules> limits() const { return nullptr; }
+  // Whether the count of a limited prefix is incomplete.
+  virtual bool is_counting() const { return false; }
   // Stands still without a quorum (Auth T2).
   virtual uint64_t logged_time_ms() const = 0;
 

@@ -10,6 +10,7 @@
 #include "base/strings.h"
 #include "server/apply/apply_command.h"
 #include "server/apply/kv_codec.h"
+#include "server/apply/limit_check.h"
 #include "wire/etcd/etcd_errors.h"
 
 namespace holdfast::server {
@@ -178,6 +179,7 @@ absl::Status TxnExecution::CheckRange(const RangeRequest& request) {
 }
 
 absl::Status TxnExecution::CheckPut(const PutRequest& put) {
+  if (limits_ != nullptr) limits_->Add(put);
   if (put.lease() != 0) {
     const absl::StatusOr<bool> exists = reader_.LeaseExists(put.lease());
     if (!exists.ok()) return FromRead(exists.status(), max_bytes_);
@@ -191,6 +193,9 @@ absl::Status TxnExecution::CheckPut(const PutRequest& put) {
 }
 
 absl::Status TxnExecution::CheckDelete(const DeleteRangeRequest& request) {
+  if (limits_ != nullptr) {
+    if (absl::Status status = limits_->Add(request); !status.ok()) return status;
+  }
   deletes_on_path_.push_back(&request);
   if (request.range_end().empty()) return absl::OkStatus();
   RangeOptions options;

@@ -18,6 +18,8 @@
 
 namespace holdfast::server {
 
+class LimitCheck;
+
 // What a transaction reads: the writer at apply, a view otherwise.
 class KvReader {
  public:
@@ -49,6 +51,9 @@ class TxnExecution {
   absl::Status PrepareDelete(const etcdserverpb::DeleteRangeRequest& request) {
     return CheckDelete(request);
   }
+
+  // Prepare then passes each write on the path to `limits`.
+  void set_limits(LimitCheck* limits) { limits_ = limits; }
 
   // The operations, in order. `response` null: nobody waits for the answer, only writes count.
   // Not OK: fatal() is set; or, on a view alone, an answer beyond `max_bytes`.
@@ -89,6 +94,7 @@ class TxnExecution {
   std::vector<bool> path_;
   size_t next_ = 0;
   std::vector<const etcdserverpb::DeleteRangeRequest*> deletes_on_path_;
+  LimitCheck* limits_ = nullptr;
   bool wrote_ = false;
   absl::Status fatal_;
 };

@@ -2,6 +2,8 @@
 
 #include <algorithm>
 
+#include "base/strings.h"
+#include "protocol/prefix_limits.h"
 #include "wire/etcd/etcd_errors.h"
 
 namespace holdfast::server {
@@ -14,8 +16,9 @@ bool RetryPause::WorthRetrying(const absl::Status& status, bool wants_leader) {
     case absl::StatusCode::kUnknown:    // the same, another time
     case absl::StatusCode::kCancelled:  // by the server: whoever cancels here does not ask
     case absl::StatusCode::kDeadlineExceeded:
-    case absl::StatusCode::kResourceExhausted:
       return true;
+    case absl::StatusCode::kResourceExhausted:
+      return !base::Message(status).starts_with(protocol::kPrefixLimitText);
     default:
       return false;
   }

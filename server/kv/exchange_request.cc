@@ -8,6 +8,7 @@
 #include "base/strings.h"
 #include "server/apply/kv_validate.h"
 #include "server/kv/kv_reads.h"
+#include "server/request/write_rates.h"
 
 namespace holdfast::server {
 
@@ -21,6 +22,10 @@ ExchangeReply ErrorReply(uint64_t id, const absl::Status& status) {
   reply.set_id(id);
   reply.set_code(static_cast<uint32_t>(status.code()));
   reply.set_message(std::string(base::Message(status)));
+  if (const auto rate = RateRejection::Of(status)) {
+    reply.set_rate_limit(rate->limit);
+    reply.set_retry_after_ms(rate->retry_after_ms);
+  }
   return reply;
 }
 

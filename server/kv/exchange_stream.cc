@@ -347,6 +347,10 @@ absl::Status ExchangeStream::Admit(const ExchangeRequest& request, const Caller&
   absl::Status status;
   const bool write = IsWrite(request);
   if (write && (request.has_put() || Puts(request.txn()))) {
+    status = request.has_put()
+                 ? host_->admission->CheckRate(caller, request.put(), *host_->machine)
+                 : host_->admission->CheckRate(caller, request.txn(), *host_->machine);
+    if (!status.ok()) return status;
     status = IsPushWithPut(request) ? host_->admission->CheckSpaceForCorrection(
                                           caller, SizeOf(request), *host_->machine)
                                     : host_->admission->CheckSpace(caller, SizeOf(request));

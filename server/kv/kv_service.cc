@@ -150,7 +150,13 @@ class KvServiceImpl : public KvService, public RpcService {
                                                                : absl::OkStatus();
   }
   template <class Request>
-  absl::Status CheckSpace(const Caller& caller, const Request& request) const {
+  absl::Status CheckRateAndSpace(CallContext* context, const Request& request) const {
+    const Caller& caller = context->caller();
+    if (absl::Status rate = member_.admission->CheckRate(caller, request, *member_.machine);
+        !rate.ok()) {
+      RateRejection::AddTrailers(rate, context);
+      return rate;
+    }
     if (request.holdfast_push().empty())
       return member_.admission->CheckSpace(caller, request.ByteSizeLong());
     return member_.admission->CheckSpaceForCorrection(caller, request.ByteSizeLong(),
@@ -179,7 +185,7 @@ UnaryReactor* KvServiceImpl::Put(CallContext* context, const PutRequest* request
                                  PutResponse* response) {
   absl::Status status = CheckPut(*request);
   if (status.ok()) status = CheckSize(*request);
-  if (status.ok()) status = CheckSpace(context->caller(), *request);
+  if (status.ok()) status = CheckRateAndSpace(context, *request);
   if (!status.ok()) return FinishWith(context, ToGrpc(status));
   Command command;
   *command.mutable_put() = *request;
@@ -205,7 +211,7 @@ UnaryReactor* KvServiceImpl::Txn(CallContext* context, const TxnRequest* request
     return StartRead(context, request, response, IsSerializable(*request));
   }
   if (Puts(*request)) {
-    status = CheckSpace(context->caller(), *request);
+    status = CheckRateAndSpace(context, *request);
     if (!status.ok()) return FinishWith(context, ToGrpc(status));
   }
   Command command;

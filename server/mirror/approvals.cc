@@ -1,4 +1,5 @@
 #include "server/mirror/approvals.h"
+#include "server/request/rule_approvals.h"
 
 #include <algorithm>
 #include <utility>
@@ -43,6 +44,10 @@ absl::Status Approvals::Fill(const Caller& caller, const v1::ReportRequest& repo
   if (rejecting.empty() || !member_.admission->CheckTrust().ok()) return absl::OkStatus();
   const absl::StatusOr<Markers> markers = Recent();
   if (!markers.ok()) return markers.status();
+  for (const v1::PrefixReport* mirror : rejecting) {
+    for (v1::Acceptance& one : ApprovalsByRules(*member_.machine, *mirror))
+      *response->add_accepted() = std::move(one);
+  }
   const uint64_t incarnation = member_.machine->incarnation();
   for (const ApprovalMarker& marker : **markers) {
     const auto concerned = [&marker](const auto* mirror) {

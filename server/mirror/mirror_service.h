@@ -36,6 +36,7 @@
 #include "server/request/client_table.h"
 #include "server/request/response_helpers.h"
 #include "server/rpc/component.h"
+#include "wire/etcd/call_terms.h"
 #include "wire/grpc/service.h"
 
 namespace holdfast::server {
@@ -43,7 +44,6 @@ namespace holdfast::server {
 // Request metadata of Load.
 inline constexpr char kLoadClassKey[] = "holdfast-class";
 // Trailing metadata of a refusal: whole milliseconds.
-inline constexpr char kRetryAfterKey[] = "holdfast-retry-after-ms";
 
 class MirrorService : public Component {
  public:

@@ -24,6 +24,7 @@
 #include "server/request/attribute_gate.h"
 #include "server/request/request_pipeline.h"
 #include "server/request/space_reserve.h"
+#include "server/request/write_rates.h"
 #include "server/rights/caller_permissions.h"
 #include "wire/grpc/call_context.h"
 
@@ -66,6 +67,16 @@ class Admission {
                                        const KvStateMachine& machine) const;
   // Whether this member is short of space, or the alarm NOSPACE is in force.
   bool is_full() const { return short_of_space_ || (alarms_ != nullptr && alarms_->no_space()); }
+
+  // Charges a put or a transaction to the rates of its prefixes. Call it before CheckSpace.
+  template <class Request>
+  absl::Status CheckRate(const Caller& caller, const Request& request,
+                         const KvStateMachine& machine) const {
+    const std::shared_ptr<const LimitRules> limits = machine.limits();
+    if (limits == nullptr || caller.kind == Caller::Kind::kDeniedUser) return absl::OkStatus();
+    return rates_.Take(*limits, request, absl::Nanoseconds(clock_->Sample().boot_ns));
+  }
+  const WriteRates& rates() const { return rates_; }
 
   // Rollout S12: a plain write must not become a proposal if it may be a revocation.
   absl::Status CheckRevocations(const command::v1::Command& command) const;
@@ -135,6 +146,7 @@ class Admission {
   mutable std::atomic<int64_t> room_ = kNoLimit;
   mutable std::atomic<bool> refused_for_room_ = false;
   mutable SpaceReserve reserve_;
+  mutable WriteRates rates_;
 };
 
 }  // namespace holdfast::server

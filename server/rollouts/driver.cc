@@ -10,6 +10,7 @@
 #include "base/log_limit.h"
 #include "base/strings.h"
 #include "base/user_text.h"
+#include "protocol/prefix_limits.h"
 #include "server/rollouts/timing.h"
 #include "wire/etcd/etcd_errors.h"
 
@@ -215,7 +216,8 @@ absl::Status RolloutDriver::Commit(const StagedPrefix& staged, std::string_view 
   if (IsLostPermission(status)) {
     return End(staged, v1::Rollout::HALTED, LostPermissionText(rollout));
   }
-  if (absl::IsAborted(status) && !IsPlanConflict(status)) {
+  if ((absl::IsAborted(status) && !IsPlanConflict(status)) ||
+      base::Message(status).starts_with(protocol::kPrefixLimitText)) {
     return End(staged, v1::Rollout::HALTED, base::Message(status));
   }
   return status;

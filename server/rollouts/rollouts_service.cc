@@ -14,6 +14,8 @@
 #include "server/apply/apply_staging.h"
 #include "server/features/features.h"
 #include "server/request/write_metadata.h"
+#include "server/rollouts/limit_plans.h"
+#include "server/rollouts/limited_prefixes.h"
 #include "server/rollouts/past_rollouts.h"
 #include "server/rollouts/timing.h"
 #include "wire/etcd/call_terms.h"
@@ -25,14 +27,13 @@ namespace {
 
 using Order = v1::SteerRequest;
 
-absl::Status MaySetRule(const CallerPermissions& permissions, const std::string& prefix) {
-  absl::Status verdict =
-      permissions.CheckKeys(AccessMode::kWrite, storage::KeySpan::Of(RuleKey(prefix), ""));
+absl::Status MaySetRule(const CallerPermissions& permissions, const std::string& key) {
+  absl::Status verdict = permissions.CheckKeys(AccessMode::kWrite, storage::KeySpan::Of(key, ""));
   if (!absl::IsPermissionDenied(verdict)) return verdict;
   return absl::PermissionDeniedError(
       fmt::format("holdfast: permission denied: changing this rule needs permission to write the "
                   "key {}",
-                  base::EscapeForMessage(RuleKey(prefix))));
+                  base::EscapeForMessage(key)));
 }
 
 absl::StatusOr<etcdserverpb::TxnRequest> ProposedWrites(const v1::ProposeRequest& request) {
@@ -152,6 +153,8 @@ RolloutsService::RolloutsService(const RolloutParts& parts, std::string site)
         &Self::Enqueue<&Self::SetRule, &Self::proposals_, v1::SetRuleRequest, v1::SetRuleResponse>);
   Serve("RemoveRule", &Self::Enqueue<&Self::RemoveRule, &Self::steering_, v1::RemoveRuleRequest,
                                      v1::RemoveRuleResponse>);
+  Serve("SetLimits", &Self::Enqueue<&Self::SetLimits, &Self::proposals_, v1::SetLimitsRequest,
+                                    v1::SetLimitsResponse>);
   Serve("Propose",
         &Self::Enqueue<&Self::Propose, &Self::proposals_, v1::ProposeRequest, v1::ProposeResponse>);
   Serve("Steer", &Self::Enqueue<&Self::Steer, &Self::steering_, Order, v1::SteerResponse>);
@@ -222,9 +225,9 @@ absl::Status RolloutsService::SetRule(CallContext& context, const v1::SetRuleReq
   const absl::StatusOr<v1::Rule> rule = CompleteRule(request.rule());
   if (!rule.ok()) return rule.status();
   absl::Status status = parts_.writer->CatchUp();
-  if (status.ok()) status = MaySetRule(PermissionsOf(context), rule->prefix());
+  if (status.ok()) status = MaySetRule(PermissionsOf(context), RuleKey(rule->prefix()));
   if (status.ok()) status = CheckNoCredentials(rule->prefix());
-  if (status.ok()) status = RaiseClusterVersion();
+  if (status.ok()) status = RaiseClusterVersion(kStagedRollouts);
   if (!status.ok()) return status;
   const absl::StatusOr<RolloutCache::State> state = parts_.cache->Current();
   absl::StatusOr<RolloutPlan> plan = state.ok() ? PlanSetRule(**state, *rule) : state.status();
@@ -232,6 +235,19 @@ absl::Status RolloutsService::SetRule(CallContext& context, const v1::SetRuleReq
   plan->note.set_why(request.why());
   *response->mutable_rule() = *rule;
   return Write(context, *std::move(plan), response->mutable_header());
+}
+
+absl::Status RolloutsService::SetLimits(CallContext& context, const v1::SetLimitsRequest& request,
+                                        v1::SetLimitsResponse* response) {
+  absl::Status status = parts_.writer->CatchUp();
+  if (status.ok())
+    status = MaySetRule(PermissionsOf(context), LimitsKey(request.limits().prefix()));
+  if (!status.ok()) return status;
+  const LimitRules::Shared rules = parts_.machine->limits();
+  const LimitRules none;
+  absl::StatusOr<RolloutPlan> plan = PlanSetLimits(rules != nullptr ? *rules : none, request);
+  status = plan.ok() ? RaiseClusterVersion(kPrefixLimits) : plan.status();
+  return status.ok() ? Write(context, *std::move(plan), response->mutable_header()) : status;
 }
 
 absl::Status RolloutsService::CheckNoCredentials(const std::string& prefix) const {
@@ -248,22 +264,26 @@ absl::Status RolloutsService::CheckNoCredentials(const std::string& prefix) cons
   return absl::OkStatus();
 }
 
-absl::Status RolloutsService::RaiseClusterVersion() const {
+absl::Status RolloutsService::RaiseClusterVersion(const Feature& feature) const {
   absl::Status foreign = CheckNoForeignKeys(*parts_.machine->store()->NewView());
   // The cluster version is checked after the keys, because another member may have raised it and
   // written them in the meantime.
   if (!foreign.ok() && !parts_.features->IsEnabled(kStagedRollouts)) return foreign;
-  return parts_.writer->Require(kStagedRollouts);
+  return parts_.writer->Require(feature);
 }
 
 absl::Status RolloutsService::RemoveRule(CallContext& context, const v1::RemoveRuleRequest& request,
                                          v1::RemoveRuleResponse* response) {
   const absl::StatusOr<RolloutCache::State> state = NewestState();
   if (!state.ok()) return state.status();
-  absl::Status verdict = MaySetRule(PermissionsOf(context), request.prefix());
+  absl::Status verdict = MaySetRule(PermissionsOf(context), RuleKey(request.prefix()));
   if (!verdict.ok()) return verdict;
   const auto found = (*state)->prefixes.find(request.prefix());
   if (found == (*state)->prefixes.end()) {
+    const LimitRules::Shared limits = parts_.machine->limits();
+    if (limits != nullptr && limits->FindExactly(request.prefix()) != nullptr)
+      return absl::NotFoundError(
+          "holdfast: the prefix is not staged: to remove its limits, add --limits");
     return absl::NotFoundError(
         fmt::format("holdfast: there is no rule for '{}': `holdfastctl rule list` shows the rules",
                     base::EscapeForMessage(request.prefix())));
@@ -299,6 +319,9 @@ absl::Status RolloutsService::Propose(CallContext& context, const v1::ProposeReq
   // executed directly.
   const StagedPrefix* const staged = (*state)->Find(key);
   if (staged == nullptr) return NotStaged(key);
+  absl::Status rate = parts_.admission->CheckRate(context.caller(), *writes, *parts_.machine);
+  RateRejection::AddTrailers(rate, &context);
+  if (!rate.ok()) return rate;
   command::v1::Command command;
   command.mutable_txn()->Swap(&*writes);
   command.set_staging(request.accept() ? command::v1::ACCEPTED_PROPOSAL : command::v1::PROPOSAL);
@@ -378,6 +401,15 @@ absl::Status RolloutsService::Status(CallContext& context, const v1::RolloutStat
     if (shown.rollouts().empty() && !reading.rights.CheckReadPrefix(prefix).ok()) continue;
     *shown.mutable_rule() = staged.rule;
     *response->add_prefixes() = std::move(shown);
+  }
+  if (request.limits()) {
+    const auto is_shown = [&](const std::string& prefix) {
+      return PrefixesOverlap(prefix, request.prefix()) &&
+             (reading.rights.CheckReadPrefix(prefix).ok() ||
+              MaySetRule(reading.rights, LimitsKey(prefix)).ok());
+    };
+    absl::Status listed = ListLimitedPrefixes(*parts_.machine, *reading.view, is_shown, response);
+    if (!listed.ok()) return listed;
   }
   AddFreshness(&context,
                age.has_value() ? std::optional(*age + parts_.runtime->Now() - began) : age,

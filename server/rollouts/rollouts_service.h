@@ -62,6 +62,8 @@ class RolloutsService : public RpcService {
                        v1::SetRuleResponse* response);
   absl::Status RemoveRule(CallContext& context, const v1::RemoveRuleRequest& request,
                           v1::RemoveRuleResponse* response);
+  absl::Status SetLimits(CallContext& context, const v1::SetLimitsRequest& request,
+                         v1::SetLimitsResponse* response);
   absl::Status Propose(CallContext& context, const v1::ProposeRequest& request,
                        v1::ProposeResponse* response);
   absl::Status Steer(CallContext& context, const v1::SteerRequest& request,
@@ -103,7 +105,7 @@ class RolloutsService : public RpcService {
   absl::StatusOr<RolloutCache::State> NewestState() const;
   CallerPermissions PermissionsOf(const CallContext& context) const;
   absl::Status CheckNoCredentials(const std::string& prefix) const;
-  absl::Status RaiseClusterVersion() const;
+  absl::Status RaiseClusterVersion(const Feature& feature) const;
   // Starts the waiting proposal of the key's prefix, unless a rollout is in progress.
   void StartIfIdle(const std::string& key) const;
   absl::Status Write(CallContext& context, RolloutPlan plan,

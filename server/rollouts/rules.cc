@@ -19,7 +19,6 @@ namespace {
 constexpr std::array<std::string_view, 3> kWellKnownCredentialPrefixes = {
     "/accounts/", "/accounts-signing/", "/auth/"};
 constexpr std::string_view kApprovalStep = "approval";
-constexpr std::string_view kMembersPrefix = "holdfast/";
 
 absl::Status InvalidRule(std::string_view why) {
   return absl::InvalidArgumentError(fmt::format("holdfast: {}", why));

@@ -22,6 +22,9 @@ inline constexpr size_t kRulePrefixBytesMax = 1024;
 // The upper limit for each of a rule's step time, watch time and give-up time.
 inline constexpr absl::Duration kRuleTimeMax = absl::Hours(24);
 
+// No rule may overlap this prefix.
+inline constexpr std::string_view kMembersPrefix = "holdfast/";
+
 // One mirror, then 1% of the mirrors, then 10%.
 inline constexpr std::string_view kDefaultSteps = "1, 1%, 10%";
 // How long the mirrors of a step must serve the change.

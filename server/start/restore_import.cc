@@ -135,7 +135,8 @@ class Importer {
   absl::Status Run();
   // After Run: the cluster version that the keys need, apart from users and roles.
   uint32_t level() const {
-    return has_rules_        ? kStagedRollouts.cluster_version
+    return has_limits_       ? kPrefixLimits.cluster_version
+           : has_rules_      ? kStagedRollouts.cluster_version
            : has_attributes_ ? kKeyAttributes.cluster_version
                              : 0;
   }
@@ -148,7 +149,8 @@ class Importer {
   absl::Status WriteLeases();
   absl::Status WriteAuth();
   absl::Status Put(const mvccpb::KeyValue& kv) {
-    has_rules_ |= kv.key().starts_with(kRuleKeys) && DecodeRule(kv.key(), kv.value()).has_value();
+    has_limits_ |= kv.key().starts_with(kLimitKeys);
+    has_rules_ |= has_limits_ || DecodeRule(kv.key(), kv.value()).has_value();
     has_attributes_ |= kv.holdfast_expires() != 0 || !kv.holdfast_metadata().empty();
     return store_.Put({kv.key(), kv.value(), kv.create_revision(), kv.mod_revision(), kv.version(),
                        kv.lease(), kv.holdfast_expires(), kv.holdfast_metadata()});
@@ -161,6 +163,7 @@ class Importer {
   backup::v1::Header header_;          // of the file before
   std::map<int64_t, int64_t> leases_;  // id -> TTL in seconds
   AuthImport auth_;
+  bool has_limits_ = false;
   bool has_rules_ = false;  // A staged prefix stays staged after a restore.
   bool has_attributes_ = false;
 };
@@ -284,8 +287,7 @@ absl::Status Importer::WriteAuth() {
   if (plan_.without_users) auth_.DropUsers();
   absl::StatusOr<AuthTables> tables = std::move(auth_).Finish(plan_.root_password_hash);
   if (!tables.ok() || (tables->never_modified() && !has_rules_)) return tables.status();
-  tables->state.set_level(has_rules_ ? kStagedRollouts.cluster_version
-                                     : kTokenMaintenance.cluster_version);
+  tables->state.set_level(has_rules_ ? level() : kTokenMaintenance.cluster_version);
   LOG_INFO("restoring {} user(s) and {} role(s); auth is {}", tables->users().size(),
            tables->roles().size(), tables->enabled() ? "on" : "off");
   return WriteAuthTables(*tables, [this](const std::string& key, const std::string& value) {
@@ -309,8 +311,9 @@ absl::Status ImportData(const RestorePlan& plan, const std::string& data_dir,
     return absl::FailedPreconditionError(fmt::format(
         "the backup has {}, which --store-format=2 does not allow: start the member '{}' without "
         "that flag, or restore an earlier backup",
-        importer.level() == kStagedRollouts.cluster_version ? "rules for staged prefixes"
-                                                            : "keys with an expiry or metadata",
+        importer.level() == kPrefixLimits.cluster_version     ? "limits on prefixes"
+        : importer.level() == kStagedRollouts.cluster_version ? "rules for staged prefixes"
+                                                              : "keys with an expiry or metadata",
         base::EscapeForMessage(plan.name)));
   }
   const int64_t revision = plan.revision + plan.bump_revision;

@@ -8,6 +8,7 @@
 
 #include "absl/container/flat_hash_map.h"
 #include "server/apply/state_machine.h"
+#include "server/request/rule_approvals.h"
 #include "server/ui/client_census.h"
 
 namespace holdfast::server {
@@ -122,7 +123,11 @@ v1::WriteStatus LocalWriteStatus(const MemberContext& member, ClientTable& clien
                              const std::string& peer, absl::Duration ago) {
     if (!matches(mirror.prefix())) return;
     --unreported[mirror.prefix()][peer];
-    MirrorGroup& group = JoinGroup(GroupOfOne(mirror, query), groups);
+    MirrorGroup one = GroupOfOne(mirror, query);
+    // The response to this report has approved the write, so the verdict is still to come.
+    if (one.state() == v1::WriteStatus::HELD && !ApprovalsByRules(*member.machine, mirror).empty())
+      one.set_is_approved(true);
+    MirrorGroup& group = JoinGroup(one, groups);
     if (group.example().empty())
       group.set_example((client.name().empty() ? "unnamed" : client.name()) + " at " + peer);
     group.add_ids(Fnv1a(client.client_id() + mirror.prefix()));

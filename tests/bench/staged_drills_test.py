@@ -37,6 +37,13 @@ class StagedDrills(BenchTest):
         self.assertEqual(measured["staged: good files that reached plain etcd consumers"], "1 of 1")
         self.assertIn("staged prefix: plain etcd client",
                       [row[0] for row in drill["tables"][1]["rows"]])
+        self.assertEqual(measured["limit: oversized files whose writer got an error"], "1 of 1")
+        self.assertEqual(measured["limit: restarts of all consumers"], "0")
+
+    def test_a_flood_fails_no_other_write(self):
+        drill, measured = self.drill(*self.together(["drill flood --correctness-only --duration 4s"]))
+        self.assertEqual(measured["failed puts beside a limited prefix"], "0")
+        self.assertEqual(len(drill["tables"][0]["rows"]), 4)
 
 
 if __name__ == "__main__":

@@ -47,6 +47,7 @@ tests:
     alert_rule_test: &silent
       - {alertname: HoldfastAgentDown, eval_time: 33m}
       - {alertname: HoldfastHistoryShort, eval_time: 33m}
+      - {alertname: HoldfastPrefixNearlyFull, eval_time: 33m}
       - {alertname: HoldfastMemberPaused, eval_time: 33m}
       - {alertname: HoldfastAgentsBehind, eval_time: 33m}
       - {alertname: HoldfastAgentDisk, eval_time: 33m}
@@ -506,3 +507,19 @@ tests:
             exp_annotations:
               summary: "holdfast would lose its quorum if site east failed"
               runbook: docs/run/monitor.md#holdfastsiteholdsquorum
+
+  - interval: 1m
+    name: a prefix fills
+    input_series:
+      - {series: 'holdfast_prefix_use{job="holdfast", instance="a", prefix="/j/", resource="keys"}', values: '79x5 80x5'}
+      - {series: 'holdfast_prefix_use{job="holdfast", instance="a", prefix="/j/", resource="bytes"}', values: '900x11'}
+      - {series: 'holdfast_prefix_limit{job="holdfast", instance="a", prefix="/j/", resource="keys"}', values: '100x11'}
+    alert_rule_test:
+      - {alertname: HoldfastPrefixNearlyFull, eval_time: 5m}
+      - alertname: HoldfastPrefixNearlyFull
+        eval_time: 9m
+        exp_alerts:
+          - exp_labels: {severity: warning, job: holdfast, prefix: /j/, resource: keys}
+            exp_annotations:
+              summary: /j/ has reached 80% of its limit on keys.
+              runbook: docs/run/monitor.md#holdfastprefixnearlyfull

@@ -81,9 +81,11 @@ class Deployed(unittest.TestCase):
     def test_each_metric_that_is_asked_for_exists(self) -> None:
         """Also checks the labels by which the queries select each metric."""
         members = self.start("--auto-tls", "--listen-metrics-urls=https://127.0.0.1:0")
-        # The metrics of rollouts have a series only for a staged prefix.
+        # The metrics of rollouts and limits have a series only for a prefix with such a rule.
         rule = json.dumps({"rule": {"prefix": "L2Mv", "staged": True}})
         self.assertEqual(members[0].request("POST", "/v3/holdfast/rollout/set-rule", rule)[0], 200)
+        limits = json.dumps({"limits": {"prefix": "L2Mv", "max_keys": 1}})
+        self.assertEqual(members[0].request("POST", "/v3/holdfast/rollout/set-limits", limits)[0], 200)
         # A member updates them in the background, and before it reports the status.
         self.assertEqual(members[0].request("POST", "/v3/holdfast/rollout/status", "{}")[0], 200)
         pages = ""

@@ -63,7 +63,6 @@ const std::map<std::string_view, std::string_view> kExpectedViolations = {
     {"G18/other-cluster-supplies-data/reused-address",
      "A mirror loads from any cluster at one of its addresses."},
     {"G18/other-cluster-supplies-data/shared-cache", "A cache is not bound to its cluster."},
-    {"G19/one-writer-stops-all", "All writers share one quota."},
     {"G20/backup-fails/after-large-delete", "A revision must fit into one frame of a backup."},
     {"G20/other-store-displaces-backups", "--keep counts the generations of unrelated stores."},
     {"G20/restore-lacks-newest-data/incomplete-or-mixed-copy",

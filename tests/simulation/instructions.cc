@@ -12,6 +12,7 @@
 #include <string>
 #include <vector>
 
+#include "absl/strings/escaping.h"
 #include "absl/synchronization/mutex.h"
 #include "base/check.h"
 #include "base/rng.h"
@@ -53,6 +54,7 @@ constexpr int kMembers = 3;
 constexpr int kKeys = 100;
 constexpr int kCalls = 200;
 constexpr int kLargeCalls = 20;
+constexpr int kLimitedPrefixes = 1000;
 constexpr int kWatches = 20;
 constexpr int kMirrorReads = 10'000;
 constexpr size_t kValueBytes = 256;
@@ -176,6 +178,19 @@ void CountMirrorReads(const Process* member) {
         [&](int i) { CHECK(mirror->Get(keys[i % kKeys]).ok()); });
 }
 
+// One of the prefixes is that of the puts.
+void SetManyLimits(const Process* member) {
+  for (int i = 0; i < kLimitedPrefixes; ++i) {
+    const std::string body = fmt::format(
+        R"({{"limits": {{"prefix": "{}", "max_bytes": 1000000, "max_keys": 1000, "max_growth": 2,
+            "max_value_bytes": 1000, "max_writes_per_second": 100000, "max_delete_percent": 30}}}})",
+        absl::Base64Escape(i == 0 ? "/data/" : fmt::format("/data{}/", i)));
+    CHECK(CallHttp(AddressOf(member), "POST /v3/holdfast/rollout/set-limits", "", body).status ==
+          200);
+  }
+  Sleep(kSettleTime);
+}
+
 void CountEverything() {
   std::vector<Process*> members = StartMembers("member", kMembers);
   const Process* const single = StartMembers("single", 1).front();
@@ -205,6 +220,12 @@ void CountEverything() {
         [&](int) { Put(of_single, "/large", large_value); });
   CountMirrorReads(leader);
   CountWatchEvents(follower, put);
+  CALLGRIND_STOP_INSTRUMENTATION;
+  SetManyLimits(leader);
+  CALLGRIND_START_INSTRUMENTATION;
+  // The size changes each time, so that the count of the prefix has to be stored.
+  const auto resize = [&](int i) { Put(client, KeyOf(i), value.substr(i < kKeys ? 1 : 0)); };
+  Count("put, 1,000 limits, leader", leader, kCalls, resize);
 }
 
 }  // namespace

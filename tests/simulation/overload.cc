@@ -73,6 +73,29 @@ void CheckHistoryIsKept(World& world, int64_t revision, Moment since, std::strin
 
 }  // namespace
 
+void FloodLimitedPrefix(World& world, Dice dice) {
+  const OperatorLock lock(world.filling);
+  const Moment began = Now();
+  world.Require("a limit", [&] {
+    return world
+        .Run({"rule", "limit", "/batch/", fmt::format("--max-bytes={}", kSmallQuotaBytes / 4)})
+        .ok();
+  });
+  EtcdClient job(dice.Pick(world.cluster.Members())->Address(), world.RootUser());
+  etcdserverpb::PutRequest put;
+  put.set_value("load." + dice.Bytes(kLoadValueBytes));
+  for (uint64_t sent = 0; sent < 2 * kSmallQuotaBytes; sent += kLoadValueBytes) {
+    put.set_key(fmt::format("/batch/{}", sent));
+    job.Put(put);  // The job ignores errors.
+    Sleep(absl::Milliseconds(50));
+    const CommandResult other = world.RunQuietly({"put", "/heartbeat", world.NewValue("beat")});
+    Judge<"G19/one-writer-stops-all">()
+        .Unless(!world.IsHealthy(began, Now()), kDuringFault)
+        .Expect(other.ok(), "{}", other.errors);
+  }
+}
+
+// This prefix has no limit, so its writer may use the whole quota.
 void FloodStore(World& world, Dice dice) {
   const OperatorLock lock(world.filling);
   world.quota_may_be_full = true;
@@ -80,10 +103,7 @@ void FloodStore(World& world, Dice dice) {
   const int64_t revision = world.cluster.store().timeline.last();
   Load(world, *dice.Pick(world.cluster.Members()), "/jobs/", 2 * kSmallQuotaBytes, dice)
       .IgnoreError();
-  const CommandResult other = WriteHeartbeats(world);
-  Judge<"G19/one-writer-stops-all">()
-      .Unless(!world.IsHealthy(began, Now()), kDuringFault)
-      .Expect(other.ok(), "{}", other.errors);
+  WriteHeartbeats(world);
   CheckHistoryIsKept(world, revision, began, "by-one-writer");
   DisableAccount(world, dice.Fork());
   const Moment deleting_at = Now();

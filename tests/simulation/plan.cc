@@ -112,6 +112,7 @@ class Planner {
     }
     if (dice_.OneIn(3)) Start("StartReadProbe");
     if (settings_.theme == Theme::kBackups) AddBackups();
+    if (settings_.theme != Theme::kBackups && dice_.OneIn(4)) Start("StartTenant");
   }
 
   void AddFleet() {
@@ -157,8 +158,8 @@ class Planner {
     settings_.compacts_by_time = false;
     Start("StartLoginService");
     AddAt(dice_.Seconds(3, 10),
-          dice_.Pick({"FloodStore", "DeleteByMistake", "ReplaceDataSet", "SqueezeOneDisk",
-                      "RewriteOnSmallDisk", "StrainMemory"}));
+          dice_.Pick({"FloodStore", "FloodLimitedPrefix", "DeleteByMistake", "ReplaceDataSet",
+                      "SqueezeOneDisk", "RewriteOnSmallDisk", "StrainMemory"}));
   }
 
   // Most kinds of fault are disabled in a run, so that the remaining ones happen often.

@@ -186,7 +186,12 @@ void RunDrill(World& world, Dice dice, const StepOptions& options);
 // backups.cc: a backup job that meets a `mishap` halfway, and restores of what it has saved.
 void RunBackupJob(World& world, Dice dice, const StepOptions& options);
 
+// prefix_limits.cc: a client writes and rolls back a limited prefix, and recounts it.
+void StartTenant(World& world, Dice dice);
+void SettleCounts(World& world);
+
 // overload.cc: one writer, reader or disk reaches a limit.
+void FloodLimitedPrefix(World& world, Dice dice);
 void FloodStore(World& world, Dice dice);
 void DeleteByMistake(World& world, Dice dice);
 void ReplaceDataSet(World& world, Dice dice);

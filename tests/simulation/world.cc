@@ -78,7 +78,7 @@ int Operate(uint64_t seed, const Plan& plan) {
   while (running > 0) Sleep(kAwaitPoll);
   world.settling = true;
   for (const auto settle : {SettleCluster, SettleConfiguration, SettleServices, SettleAgent,
-                            SettleLifetimes, SettleSpace, CompareMembers}) {
+                            SettleLifetimes, SettleSpace, SettleCounts, CompareMembers}) {
     settle(world);
   }
   CheckAndExit(world);

@@ -170,6 +170,7 @@ struct World {
   // A step has filled the small quota, which the operator repairs only when the steps are over.
   bool quota_may_be_full = false;
   bool has_approved = false;  // The operator has run `holdfastctl accept`.
+  bool has_limits = false;
   bool rewrote_large_value = false;
   bool compacted_large_value = false;
   // True once the steps are over. Clients then stop writing.

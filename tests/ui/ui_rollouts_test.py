@@ -32,6 +32,15 @@ class Staged(CheckedPages):
 
 
 class Viewing(Staged):
+    def test_the_cluster_tab_shows_the_use_of_limited_prefixes(self):
+        member = self.start()
+        member.write({f"/{HTML}/{number}": "v" for number in range(4)})
+        member.call("holdfast/rollout/set-limits", limits={"prefix": b64(f"/{HTML}/"), "max_keys": 5, "max_growth": 0})
+        self.visit()
+        self.tab.sees(HTML, "#limits")
+        self.assertEqual(self.tab.texts("#limits .warn"), ["4 of 5 (80 %)"])
+        self.assertEqual(self.tab.texts("#limits td")[-2:], ["", "off"])
+
     def test_from_no_rule_to_a_commit_while_the_tab_is_open(self):
         tab, member = self.tab, self.start()
         self.visit()

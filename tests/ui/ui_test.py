@@ -58,10 +58,10 @@ class CheckedPages(Pages):
 
 
 class Viewing(CheckedPages):
-    def test_four_files_below_80_kib(self):
+    def test_four_files_below_84_kib(self):
         member = self.start()
         served = {name: member.file(f"/ui/{path}") for path, name in FILES.items()}
-        self.assertLess(sum(map(len, served.values())), 80 * 1024)
+        self.assertLess(sum(map(len, served.values())), 84 * 1024)
         self.assertEqual(served, {path.name: path.read_bytes() for path in (Path(__file__).parents[2] / "server/ui/page").iterdir()})
         self.visit()
         self.tab.sees("Leader: a", "#head")

@@ -16,6 +16,7 @@
 namespace holdfast::server {
 
 // What they mean: server/kv/kv_service.h.
+inline constexpr char kRetryAfterKey[] = "holdfast-retry-after-ms";
 inline constexpr char kAgeKey[] = "holdfast-age-ms";
 inline constexpr char kProofKey[] = "holdfast-proof";
 inline constexpr char kSourceKey[] = "holdfast-source";

@@ -71,6 +71,7 @@ const std::vector<GatewayRoute>& GatewayRoutes() {
       {"/v3/holdfast/change/abandon", "holdfast.v1.Changes.Abandon"},
       {"/v3/holdfast/rollout/set-rule", "holdfast.v1.Rollouts.SetRule"},
       {"/v3/holdfast/rollout/remove-rule", "holdfast.v1.Rollouts.RemoveRule"},
+      {"/v3/holdfast/rollout/set-limits", "holdfast.v1.Rollouts.SetLimits"},
       {"/v3/holdfast/rollout/propose", "holdfast.v1.Rollouts.Propose"},
       {"/v3/holdfast/rollout/steer", "holdfast.v1.Rollouts.Steer"},
       {"/v3/holdfast/rollout/status", "holdfast.v1.Rollouts.Status"},

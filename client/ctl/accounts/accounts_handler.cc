@@ -5,6 +5,7 @@
 #include <fmt/format.h>
 
 #include "base/user_text.h"
+#include "protocol/prefix_limits.h"
 
 namespace holdfast::ctl::accounts_handler {
 
@@ -61,7 +62,7 @@ absl::Status AccountsHandler::Commit(const Txn& txn) {
   // The write is a push, which skips any staged rollout, so that revocations take effect at once
   // (Rollout S12). Under a prefix that is not staged, it is an ordinary write.
   const auto result =
-      client.Commit(txn, {.deadline = read.deadline(), .push = "accounts are never staged"});
+      client.Commit(txn, {.deadline = read.deadline(), .push = protocol::kAccountPushReason});
   if (!result.ok() || result->succeeded) return result.status();
   conflicted = true;
   return absl::AbortedError("other clients keep changing these records: try again");

@@ -114,7 +114,7 @@ ExitCode WaitUntilServed(const Common& common, v1::WriteQuery query, Io io) {
     if (group.state() == WriteStatus::SERVED) return false;
     if (group.state() == WriteStatus::UNCONFIRMED) return true;
     if (group.hold() == "quarantine" || group.hold() == "slow_validator") return true;
-    if (group.awaits_accept() && common.staging.accept) return true;
+    if (group.is_approved() || (group.awaits_accept() && common.staging.accept)) return true;
     return (group.state() == WriteStatus::HELD_BEFORE && ChangesKeys(query)) ||
            base::SteadyNow() < settled;
   });
@@ -158,7 +158,8 @@ ExitCode TellOfMirrors(const Common& common, const std::vector<Op>& writes, uint
   // Only a mirror knows whether a large change passes as a revert, or whether a change corrects
   // what it holds back, so this waits for its verdict.
   const auto is_pending = [&](const auto& group) {
-    return concerns(group) && group.state() != WriteStatus::HELD && ChangesKeys(query);
+    return concerns(group) && (group.state() != WriteStatus::HELD || group.is_approved()) &&
+           ChangesKeys(query);
   };
   const auto status = PollMirrors(common, query, kVerdictWait, is_pending);
   if (!status.ok()) return kOk;

@@ -149,6 +149,7 @@ class ApplyCommand {
   std::vector<int64_t> committed_;  // The revision of each batch.
   bool proposes_ = false;
   bool passes_guards_ = false;  // It is accepted, or the connected mirrors have no guards.
+  google::protobuf::RepeatedPtrField<v1::LimitedPrefix> limited_;  // Those that overlap the prefix.
   // Set if an earlier rollout is not committed yet, and may still change keys that match the
   // source.
   bool follows_rollout_ = false;
@@ -181,13 +182,15 @@ absl::Status ApplyCommand::Compare() {
 absl::Status ApplyCommand::FindRule() {
   proposes_ = common_.staging.propose;
   follows_rollout_ = follows_revertible_rollout_ = false;
-  if (!common_.staging.push.empty()) return absl::OkStatus();
   v1::RolloutStatusRequest request;
+  request.set_limits(true);
   request.set_prefix(args_.prefix);
   const auto status = remote_.Read(&v1::Rollouts::Stub::Status, request);
   if (!status.ok()) {
     return absl::IsUnimplemented(status.status()) ? absl::OkStatus() : status.status();
   }
+  limited_ = status->limited();
+  if (!common_.staging.push.empty()) return absl::OkStatus();
   for (const auto& staged : status->prefixes()) {
     if (!args_.prefix.starts_with(staged.rule().prefix())) continue;
     proposes_ = true;
@@ -205,8 +208,12 @@ std::optional<ExitCode> ApplyCommand::Attempt() {
   absl::Status status = FindRule();
   if (status.ok()) status = Compare();
   if (!status.ok()) return Complain(status, io_.err);
+  const auto guards_all = [this](const v1::LimitedPrefix& one) {
+    return args_.prefix.starts_with(one.limits().prefix()) &&
+           one.limits().has_max_delete_percent() && one.limits().has_max_growth();
+  };
   passes_guards_ =
-      common_.staging.accept ||
+      common_.staging.accept || std::any_of(limited_.begin(), limited_.end(), guards_all) ||
       (!DescribeGuardViolation(plan_).empty() &&
        HasOnlyUnguardedMirrors(common_, args_.prefix, static_cast<uint64_t>(read_at_)));
   const bool asks = !args_.dry_run && !args_.yes && io_.terminal && args_.path != "-";
@@ -248,6 +255,12 @@ std::string ApplyCommand::Obstacle() const {
     return fmt::format(
         "one revision can change at most {} keys; nothing was changed: {}", kAppliedKeysMax,
         proposes_ ? "a rollout cannot be split, so apply the source in parts" : kUseBatches);
+  }
+  for (const v1::LimitedPrefix& one : limited_) {
+    if (txns_.size() < 2) break;
+    if (std::string why = DescribeLimitViolation(plan_, txns_, one, common_.staging.accept);
+        !why.empty())
+      return why;
   }
   // A mirror's guard checks each batch separately, and could let most of a mass deletion pass.
   if (txns_.size() > 1 && !passes_guards_ && IsMassDeletion(plan_)) {
@@ -365,6 +378,7 @@ std::optional<ExitCode> ApplyCommand::Commit() {
                   txns_.size() > 1 ? "be partly done" : "have been committed"));
   for (etcdserverpb::TxnRequest& txn : txns_) {
     txn.set_holdfast_push(common_.staging.push);
+    txn.set_holdfast_accept(common_.staging.accept);
     const auto response = remote_.Write(&etcdserverpb::KV::Stub::Txn, txn);
     if (response.ok() && response->succeeded()) {
       committed_.push_back(response->header().revision());

@@ -1,11 +1,13 @@
 #include "client/ctl/files/apply_plan.h"
 
 #include <algorithm>
+#include <tuple>
 
 #include "base/prefix_end.h"
 
 #include <fmt/format.h>
 
+#include "base/user_text.h"
 #include "holdfast/policy.h"
 
 namespace holdfast::ctl {
@@ -102,6 +104,55 @@ ApplyPlan PlanApply(const std::string& prefix, const std::vector<Entry>& stored,
       plan.bytes_after -= one.key().size() + static_cast<size_t>(one.before().size());
   }
   return plan;
+}
+
+std::string DescribeLimitViolation(const ApplyPlan& plan,
+                                   const std::vector<etcdserverpb::TxnRequest>& batches,
+                                   const v1::LimitedPrefix& limited, bool is_accepted) {
+  const v1::PrefixLimits& limits = limited.limits();
+  const std::string prefix = base::EscapeForMessage(limits.prefix());
+  int64_t keys = limited.keys();
+  int64_t bytes = limited.bytes();
+  int64_t deleted_keys = 0;
+  for (const etcdserverpb::TxnRequest& batch : batches) {
+    const int64_t had_keys = keys;
+    const int64_t had_bytes = bytes;
+    int64_t largest_value = 0;
+    const etcdserverpb::Compare& range = batch.compare(0);
+    for (auto one =
+             std::partition_point(plan.differences.begin(), plan.differences.end(),
+                                  [&](const auto& each) { return each.key() < range.key(); });
+         one != plan.differences.end() && one->key() < range.range_end(); ++one) {
+      if (!one->key().starts_with(limits.prefix())) continue;
+      const int added = (one->has_after() ? 1 : 0) - (one->has_before() ? 1 : 0);
+      const int64_t growth = one->after().size() - one->before().size();
+      keys += added;
+      bytes += growth + added * std::ssize(one->key());
+      if (added < 0) ++deleted_keys;
+      if (growth > 0) largest_value = std::max(largest_value, one->after().size());
+    }
+    using Need = std::tuple<const char*, int64_t, int64_t, int64_t>;
+    for (const auto& [unit, needed, used, limit] :
+         {Need("keys", keys, had_keys, limits.max_keys()),
+          Need("bytes", bytes, had_bytes, limits.max_bytes()),
+          Need("bytes in one value", largest_value, 0, limits.max_value_bytes())}) {
+      if (limit == 0 || needed <= std::max(used, limit)) continue;
+      return fmt::format(
+          "the batches need {} {} under {} at some point, and the limit is {}; nothing was changed",
+          needed, unit, prefix, limit);
+    }
+  }
+  const bool deletes = limits.has_max_delete_percent() &&
+                       static_cast<double>(100 * deleted_keys) >
+                           limits.max_delete_percent() * static_cast<double>(limited.keys());
+  const bool grows =
+      limits.max_growth() > 0 && limited.keys() > 0 &&
+      static_cast<double>(bytes) > limits.max_growth() * static_cast<double>(limited.bytes());
+  if (is_accepted || (!deletes && !grows)) return "";
+  return fmt::format(
+      "the batches delete {} of {} keys and take {} from {} to {} bytes, which its guards do not "
+      "allow; nothing was changed: add --accept if it is intended",
+      deleted_keys, limited.keys(), prefix, limited.bytes(), bytes);
 }
 
 bool IsMassDeletion(const ApplyPlan& plan) {

@@ -11,6 +11,7 @@
 #include "etcd/rpc.pb.h"
 #include "holdfast/changes.pb.h"
 #include "holdfast/entry.h"
+#include "holdfast/rollouts.pb.h"
 
 namespace holdfast::ctl {
 
@@ -46,6 +47,11 @@ std::string DescribeGuardViolation(const ApplyPlan& plan);
 // Returns whether the plan deletes more than the 30 % of the stored keys that the default guard
 // allows. With fewer than 10 stored keys, that counts only if no key remains.
 bool IsMassDeletion(const ApplyPlan& plan);
+// Returns why a plan in several batches must not begin under this prefix, or an empty string.
+// Members check only one batch at a time. `batches` is the result of TxnsOfPlan.
+std::string DescribeLimitViolation(const ApplyPlan& plan,
+                                   const std::vector<etcdserverpb::TxnRequest>& batches,
+                                   const v1::LimitedPrefix& limited, bool is_accepted);
 
 // Returns one transaction, or with `in_batches` one for each range of keys. Each fails its compare
 // if a key in its part of the prefix was written after `revision`, at which the stored keys were

@@ -21,7 +21,9 @@ namespace holdfast::ctl {
 // The options of these commands. Each command uses only some of the fields.
 struct RolloutArgs {
   std::string prefix;
-  v1::Rule rule;  // The rule's own prefix is not set.
+  v1::Rule rule;            // The rule's own prefix is not set.
+  v1::PrefixLimits limits;  // The limits to change, also without their prefix.
+  bool removes_limits = false;
   v1::SteerRequest::Action action = v1::SteerRequest::NO_ACTION;
   // If this is not 0, the command applies only to the rollout with this id.
   int64_t id = 0;
@@ -48,6 +50,8 @@ inline constexpr absl::Duration kRolloutCallSlack = absl::Seconds(10);
 ExitCode SetRule(const Common& common, const RolloutArgs& args, Io io);
 ExitCode RemoveRule(const Common& common, const RolloutArgs& args, Io io);
 ExitCode ListRules(const Common& common, const RolloutArgs& args, Io io);
+// Runs `rule limit` and `rule remove --limits`. It waits until the prefix has been counted.
+ExitCode SetLimits(const Common& common, const RolloutArgs& args, Io io);
 
 // Proposes `changes` as a rollout. Unless `common.staging.no_wait` is set, shows the progress until
 // the change is committed or fails.

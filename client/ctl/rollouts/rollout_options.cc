@@ -7,6 +7,7 @@
 
 #include <fmt/format.h>
 
+#include "absl/strings/numbers.h"
 #include "base/strings.h"
 #include "base/user_text.h"
 #include "client/ctl/changes/changes_options.h"
@@ -65,10 +66,9 @@ void AddStagedWrite(CLI::App& write, Common::Staging& staging) {
       "Propose the change to a staged prefix, and wait until its rollout commits or halts it");
   write.add_flag("--no-wait", staging.no_wait, "With --staged, do not wait for the rollout")
       ->needs(staged);
-  write
-      .add_flag("--accept", staging.accept,
-                "With --staged, let the change pass the guards against mass deletion and growth")
-      ->needs(staged);
+  write.add_flag("--accept", staging.accept,
+                 "Let the change pass a rule's guards against mass deletion and growth; with "
+                 "--staged, also those of mirrors");
   write
       .add_flag("--retry", staging.retry,
                 "With --staged, try the change even if it has failed before")
@@ -79,7 +79,7 @@ void AddStagedWrite(CLI::App& write, Common::Staging& staging) {
 void AddRuleSet(CLI::App& rules, CommandLine& line) {
   v1::Rule& rule = line.rollouts.rule;
   CLI::App& set = *rules.add_subcommand(
-      "set", "Create or replace the rule of a prefix; an option that is omitted gets its default");
+      "set", "Stage a prefix, or replace its steps; an option that is omitted gets its default");
   AddStagedPrefix(set, line.rollouts, "The prefix");
   set.add_flag_callback(
          "--staged", [&rule] { rule.set_staged(true); },
@@ -111,14 +111,75 @@ void AddRuleSet(CLI::App& rules, CommandLine& line) {
   AddWhy(set, line.common);
 }
 
+absl::StatusOr<int64_t> ParseByteLimit(std::string_view text) {
+  return base::ParseSize<int64_t>(text, 1);
+}
+
+absl::StatusOr<int64_t> ParseCountLimit(std::string_view text) {
+  return base::ParseInteger<int64_t>(text, 1);
+}
+
+// The percent sign is required, because 0.3 could mean either 30% or 0.3%.
+absl::StatusOr<double> ParseDeleteGuard(std::string_view text) {
+  double percent = 100;
+  if (text == "off" || (text.ends_with('%') &&
+                        absl::SimpleAtod(base::ToAbsl(text.substr(0, text.size() - 1)), &percent) &&
+                        percent >= 0 && percent <= 100)) {
+    return percent;
+  }
+  return absl::InvalidArgumentError("write a share from 0% to 100%, such as 30%, or off");
+}
+
+absl::StatusOr<double> ParseGrowthGuard(std::string_view text) {
+  double factor = 0;
+  if (text == "off" || (absl::SimpleAtod(base::ToAbsl(text), &factor) && factor > 1)) return factor;
+  return absl::InvalidArgumentError("write a factor above 1, such as 2 or 1.5, or off");
+}
+
+void AddRuleLimit(CLI::App& rules, CommandLine& line) {
+  using Limits = v1::PrefixLimits;
+  CLI::App& limit = *rules.add_subcommand(
+      "limit",
+      "Change the limits of a prefix; an omitted one stays, and the value none removes one");
+  AddStagedPrefix(limit, line.rollouts, "The prefix");
+  const auto add = [&](const char* name, const char* type, auto parse, auto set, const char* help) {
+    const auto store = [=, limits = &line.rollouts.limits](const std::string& text) {
+      const auto value = parse(text);
+      if (!value.ok() && text != "none")
+        throw CLI::ValidationError(
+            name, fmt::format("{}; none removes the limit", base::Message(value.status())));
+      (limits->*set)(value.value_or(-1));
+    };
+    limit.add_option_function<std::string>(name, store, help)->type_name(type);
+  };
+  add("--max-bytes", "SIZE", ParseByteLimit, &Limits::set_max_bytes,
+      "The total size of its keys, values and metadata, such as 100M");
+  add("--max-keys", "N", ParseCountLimit, &Limits::set_max_keys, "The number of its keys");
+  add("--max-value-bytes", "SIZE", ParseByteLimit, &Limits::set_max_value_bytes,
+      "The size of one value");
+  add("--max-rate", "N", ParseCountLimit, &Limits::set_max_writes_per_second,
+      "Writes per second, at each member");
+  add("--max-delete", "PERCENT", ParseDeleteGuard, &Limits::set_max_delete_percent,
+      "The share of its keys that one write may delete, such as 30%; off also turns this guard off "
+      "in mirrors");
+  add("--max-growth", "FACTOR", ParseGrowthGuard, &Limits::set_max_growth,
+      "The factor by which one write may grow it, such as 2; off also turns this guard off in "
+      "mirrors");
+  AddWhy(limit, line.common);
+}
+
 void AddRule(CLI::App& app, CommandLine& line) {
-  CLI::App& rules = *app.add_subcommand("rule", "Show and change which prefixes are staged");
+  CLI::App& rules =
+      *app.add_subcommand("rule", "Show and change which prefixes are staged or limited");
   rules.require_subcommand(1);
   AddRuleSet(rules, line);
-  rules.add_subcommand("list", "Print the rules");
+  AddRuleLimit(rules, line);
+  rules.add_subcommand("list", "Print the rules, and the use of limited prefixes");
   CLI::App& remove = *rules.add_subcommand(
-      "remove", "Remove the rule of a prefix, and drop the changes that it has not committed");
+      "remove", "Stop staging a prefix, and drop the changes that it has not committed");
   AddStagedPrefix(remove, line.rollouts, "The prefix");
+  remove.add_flag("--limits", line.rollouts.removes_limits,
+                  "Remove the limits of the prefix instead");
   AddWhy(remove, line.common);
 }
 

@@ -1,10 +1,14 @@
-// Implements `holdfastctl rule`, which sets, removes and lists the rules that make prefixes staged.
+// Implements `holdfastctl rule`, which sets, removes and lists the rules that stage or limit
+// prefixes.
+#include <chrono>
 #include <map>
 #include <string>
+#include <thread>
 
 #include <fmt/format.h>
 #include <nlohmann/json.hpp>
 
+#include "absl/strings/escaping.h"
 #include "base/user_text.h"
 #include "client/ctl/changes/changes_json.h"
 #include "client/ctl/changes/changes_remote.h"
@@ -50,7 +54,110 @@ std::string RecentWritersText(ChangesRemote& remote, const v1::Rule& rule) {
   return text;
 }
 
+void WarnOfOpenPrefix(const std::string& prefix, Io io) {
+  if (prefix.ends_with('/')) return;
+  io.err << fmt::format(
+      "holdfastctl: warning: the prefix does not end with /, so the rule applies to every key that "
+      "begins with {}\n",
+      base::EscapeForMessage(prefix));
+}
+
+std::string LimitsText(const v1::LimitedPrefix& limited) {
+  const v1::PrefixLimits& limits = limited.limits();
+  const auto use = [](int64_t used, int64_t limit, std::string_view unit) {
+    return limit == 0
+               ? Pluralize(used, unit)
+               : fmt::format("{} of {} ({}%)", used, Pluralize(limit, unit), 100 * used / limit);
+  };
+  std::string text =
+      fmt::format("{} is limited: {}{}; {}", base::EscapeForMessage(limits.prefix(), SIZE_MAX),
+                  limited.counting() ? "still counting; " : "",
+                  use(limited.bytes(), limits.max_bytes(), "byte"),
+                  use(limited.keys(), limits.max_keys(), "key"));
+  if (limits.has_max_value_bytes())
+    text += fmt::format("; values up to {} bytes", limits.max_value_bytes());
+  if (limits.has_max_writes_per_second())
+    text += fmt::format("; {} per second", Pluralize(limits.max_writes_per_second(), "write"));
+  if (const double percent = limits.max_delete_percent(); limits.has_max_delete_percent())
+    text += "; deletion guard " + (percent == 100 ? "off" : fmt::format("{:g}%", percent));
+  if (const double factor = limits.max_growth(); limits.has_max_growth())
+    text += "; growth guard " + (factor == 0 ? "off" : fmt::format("{:g} times", factor));
+  return text;
+}
+
+nlohmann::json LimitsJson(const v1::LimitedPrefix& limited) {
+  const v1::PrefixLimits& limits = limited.limits();
+  nlohmann::json json = {{"prefix", absl::Base64Escape(limits.prefix())},
+                         {"bytes", limited.bytes()},
+                         {"keys", limited.keys()},
+                         {"counting", limited.counting()}};
+  if (limits.has_max_bytes()) json["max_bytes"] = limits.max_bytes();
+  if (limits.has_max_keys()) json["max_keys"] = limits.max_keys();
+  if (limits.has_max_value_bytes()) json["max_value_bytes"] = limits.max_value_bytes();
+  if (limits.has_max_writes_per_second())
+    json["max_writes_per_second"] = limits.max_writes_per_second();
+  if (limits.has_max_delete_percent()) json["max_delete_percent"] = limits.max_delete_percent();
+  if (limits.has_max_growth()) json["max_growth"] = limits.max_growth();
+  return json;
+}
+
+// Returns the prefix once its count is complete. The result has no limits if the prefix has none.
+absl::StatusOr<v1::LimitedPrefix> AwaitCount(ChangesRemote& remote, const std::string& prefix,
+                                             Io io) {
+  constexpr std::chrono::milliseconds kPause{200};
+  v1::RolloutStatusRequest request;
+  request.set_prefix(prefix);
+  request.set_limits(true);
+  for (bool is_first = true;; is_first = false) {
+    const auto status = remote.Read(&v1::Rollouts::Stub::Status, request);
+    if (!status.ok()) return status.status();
+    v1::LimitedPrefix found;
+    for (const v1::LimitedPrefix& one : status->limited()) {
+      if (one.limits().prefix() == prefix) found = one;
+    }
+    if (!found.counting()) return found;
+    if (is_first) io.err << "The limits are set. Waiting until the existing keys are counted.\n";
+    std::this_thread::sleep_for(kPause);
+  }
+}
+
 }  // namespace
+
+ExitCode SetLimits(const Common& common, const RolloutArgs& args, Io io) {
+  auto remote = ChangesRemote::Open(common, common.timeout + kRolloutCallSlack);
+  if (!remote.ok()) return Complain(remote.status(), io.err);
+  v1::SetLimitsRequest request;
+  *request.mutable_limits() = args.limits;
+  request.mutable_limits()->set_prefix(args.prefix);
+  request.set_remove(args.removes_limits);
+  request.set_why(common.why);
+  const auto response = remote->Write(&v1::Rollouts::Stub::SetLimits, request);
+  if (absl::IsUnimplemented(response.status())) {
+    io.err << "holdfastctl: limits need Holdfast 0.15.0 on every member; nothing was changed\n";
+    return kRefused;
+  }
+  if (!response.ok() && !absl::IsUnknown(response.status()))
+    return Complain(response.status(), io.err);
+  const auto limited = response.ok() ? AwaitCount(*remote, args.prefix, io) : response.status();
+  if (!limited.ok()) {
+    Complain(limited.status(), io.err);
+    io.err << "holdfastctl: it was sent, and may have taken effect: see `holdfastctl rule list`\n";
+    return kMaybeCommitted;
+  }
+  const bool has_limits = limited->has_limits();
+  io.out << (common.json
+                 ? SafeJson({{"header", HeaderJson(response->header())},
+                             {"limits", has_limits ? LimitsJson(*limited) : nlohmann::json()}})
+             : has_limits ? LimitsText(*limited)
+                          : base::EscapeForMessage(args.prefix) + " is no longer limited.")
+         << "\n"
+         << std::flush;
+  if (has_limits) WarnOfOpenPrefix(args.prefix, io);
+  if (limited->limits().has_max_delete_percent() != limited->limits().has_max_growth())
+    io.err << "holdfastctl: mirrors keep their own guards until the prefix has both --max-delete "
+              "and --max-growth, either of which may be off\n";
+  return kOk;
+}
 
 ExitCode SetRule(const Common& common, const RolloutArgs& args, Io io) {
   auto remote = ChangesRemote::Open(common, common.timeout + kRolloutCallSlack);
@@ -66,12 +173,7 @@ ExitCode SetRule(const Common& common, const RolloutArgs& args, Io io) {
                          : RuleText(response->rule()))
          << "\n"
          << std::flush;
-  if (!args.prefix.ends_with('/')) {
-    io.err << fmt::format(
-        "holdfastctl: warning: the prefix does not end with /, so the rule applies "
-        "to every key that begins with {}\n",
-        base::EscapeForMessage(args.prefix));
-  }
+  WarnOfOpenPrefix(args.prefix, io);
   io.err << RecentWritersText(*remote, response->rule());
   return kOk;
 }
@@ -98,18 +200,27 @@ ExitCode RemoveRule(const Common& common, const RolloutArgs& args, Io io) {
 ExitCode ListRules(const Common& common, const RolloutArgs& /*args*/, Io io) {
   auto remote = ChangesRemote::Open(common, common.timeout + kRolloutCallSlack);
   if (!remote.ok()) return Complain(remote.status(), io.err);
-  const auto all =
-      remote->ReadOrStale(&v1::Rollouts::Stub::Status, v1::RolloutStatusRequest(), io.err);
+  v1::RolloutStatusRequest request;
+  request.set_limits(true);
+  const auto all = remote->ReadOrStale(&v1::Rollouts::Stub::Status, request, io.err);
   if (!all.ok()) return ReportRolloutError(all.status(), io);
   nlohmann::json rules = nlohmann::json::array();
   for (const auto& staged : all->prefixes()) {
     rules.push_back(RuleJson(staged.rule()));
     if (!common.json) io.out << RuleText(staged.rule()) << "\n";
   }
+  nlohmann::json limits = nlohmann::json::array();
+  for (const v1::LimitedPrefix& limited : all->limited()) {
+    limits.push_back(LimitsJson(limited));
+    if (!common.json) io.out << LimitsText(limited) << "\n";
+  }
   if (common.json)
-    io.out << SafeJson({{"header", HeaderJson(all->header())}, {"rules", rules}}) << "\n";
+    io.out << SafeJson(
+                  {{"header", HeaderJson(all->header())}, {"rules", rules}, {"limits", limits}})
+           << "\n";
   io.out << std::flush;
-  if (rules.empty() && !common.json) io.err << "No prefix that you may read is staged.\n";
+  if (rules.empty() && limits.empty() && !common.json)
+    io.err << "No prefix that you may read is staged or limited.\n";
   return kOk;
 }
 

@@ -234,6 +234,9 @@ struct WriteOptions {
   // Not empty: the write takes effect at once even under a staged prefix, and the history keeps
   // this reason for it. It is limited as `why` is.
   std::string push = {};
+  // The write is meant to delete or add much, so it passes the guards that `holdfastctl rule limit`
+  // has set. It does not pass limits on sizes.
+  bool accept = false;
 
   WriteOptions& Why(std::string_view reason);
   WriteOptions& Push(std::string_view reason);

@@ -25,7 +25,8 @@ export const rolloutSources = prefix => ({
 /** @typedef {ReturnType<typeof rolloutSources>} Rollouts */
 
 /** @returns {Source<RolloutStatus>} for the Cluster tab */
-export const currentRollouts = () => new Source('holdfast/rollout/status', {serializable: true});
+export const currentRollouts = () =>
+  new Source('holdfast/rollout/status', {serializable: true, limits: true});
 
 /** @param {Rollout} rollout */
 const stateOf = rollout => rollout.state ?? 'WAITING';

@@ -1123,6 +1123,24 @@ function clientRow(group) {
 const lastReport = ({peers = [], heard_ms_ago: ms}) =>
   `${peers.join(', ')}; last report ${span(num(ms))} ago`;
 
+/** @param {LimitedPrefix[]} [limited] */
+function limitsCard(limited) {
+  /** @type {(used: number, limit: number, show: (n: number) => string) => Child} */
+  const use = (used, limit, show) => !limit ? show(used) :
+    h(used >= limit ? 'span.bad' : used >= 0.8 * limit ? 'span.warn' : 'span',
+      `${show(used)} of ${show(limit)} (${Math.floor(100 * used / limit)} %)`);
+  /** @type {(value: number | undefined, off: number, unit: string) => string} */
+  const guard = (value, off, unit) =>
+    value === undefined ? '' : value === off ? 'off' : `${value} ${unit}`;
+  return limited && card('limits', h('h2.grow', 'Limited prefixes'), table(
+    ['Prefix', 'Size', 'Keys', 'Value limit', 'Writes/s', 'Deletion guard', 'Growth guard'],
+    limited.map(({limits, bytes, keys, counting}) => row(limits.prefix,
+      [prefixLink(limits.prefix), counting && h('small', ' still counting')],
+      use(num(bytes), num(limits.max_bytes), size), use(num(keys), num(limits.max_keys), String),
+      limits.max_value_bytes && size(limits.max_value_bytes), limits.max_writes_per_second,
+      guard(limits.max_delete_percent, 100, '%'), guard(limits.max_growth, 0, 'times')))));
+}
+
 function clusterView() {
   const {data} = cluster.overview;
   if (!data) return !cluster.overview.error && h('p.dim', 'Loading…');
@@ -1130,6 +1148,7 @@ function clusterView() {
   const reachable = members.filter(one => one.state).length;
   return [
     progressCard(progress?.data),
+    limitsCard(progress?.data?.limited),
     card('members',
       [h('h2.grow', 'Members'), h('small', `${reachable} of ${members.length} reachable`)],
       table(['Name', 'Role', 'Data age', 'Revision', 'Store size', 'Disk free', 'Version',

@@ -1,0 +1,58 @@
+// Enforces the write rates of limited prefixes at this member (Limits L5). Each prefix has a token
+// bucket that holds the writes of one second. Thread-safe.
+#pragma once
+
+#include <cstdint>
+#include <mutex>
+#include <optional>
+#include <string>
+
+#include "absl/container/flat_hash_map.h"
+#include "absl/status/status.h"
+#include "absl/time/time.h"
+#include "etcd/rpc.pb.h"
+#include "wire/grpc/call_context.h"
+
+namespace holdfast::server {
+
+class LimitRules;
+
+class WriteRates {
+ public:
+  // Takes one token from each prefix under which the request may put a key, or takes none and
+  // returns ErrTooManyRequests with a RateRejection. `now` is monotonic.
+  absl::Status Take(const LimitRules& rules, const etcdserverpb::PutRequest& put,
+                    absl::Duration now);
+  absl::Status Take(const LimitRules& rules, const etcdserverpb::TxnRequest& txn,
+                    absl::Duration now);
+
+  struct Totals {
+    uint64_t admitted = 0;
+    uint64_t rejected = 0;
+  };
+  Totals TotalsOf(const std::string& prefix) const;
+
+ private:
+  struct Bucket : Totals {
+    int64_t full_at_ns = 0;
+  };
+
+  template <class Request>
+  absl::Status TakeFor(const LimitRules& rules, const Request& request, absl::Duration now);
+
+  mutable std::mutex mutex_;
+  absl::flat_hash_map<std::string, Bucket> buckets_;
+};
+
+// etcd's clients recognize the error by its exact text, so these details travel beside it.
+struct RateRejection {
+  std::string limit;  // A phrase in ASCII.
+  uint64_t retry_after_ms = 0;
+
+  // Returns nullopt for any other error.
+  static std::optional<RateRejection> Of(const absl::Status& status);
+  // Adds the details to the call's trailers, if `status` has any.
+  static void AddTrailers(const absl::Status& status, CallContext* context);
+};
+
+}  // namespace holdfast::server
