@@ -29,7 +29,7 @@ ARGUMENTS = {
     "accounts remove-key": "0123456789abcdef", "accounts remove-signer": "0123456789abcdef",
     "apply": "/k/ source.env --yes", "export": "/k/ exported", "canary": "/k/ --check true",
     "rule set": "/k/ --staged", "rule remove": "/k/", "rollout halt": "/k/", "rollout next": "/k/",
-    "rollout push": "/k/ --why now", "rollout confirm": "/k/",
+    "rollout push": "/k/ --why now", "rollout confirm": "/k/", "rule limit": "/k/ --max-keys 1",
     **{f"accounts {name}": "u" for name in ("disable", "enable", "end-sessions", "key", "remove", "show")},
 }
 HASH = "$2b$04$38Li2XCJlgJGBlAroeRz6.FNGSnUGQKbHcM/d/48ynSQX2mGCs0RW"
