@@ -62,6 +62,8 @@ void LimitedPrefixes::RegisterMetrics(MetricsRegistry* registry) {
           samples.push_back({{{"prefix", prefix}, {label, value}}, static_cast<double>(figure)});
         });
       }
+      // Without a series, a cluster without limits would look like a metric that is missing.
+      if (samples.empty()) samples.push_back({{}, 0});
       return samples;
     });
   };
