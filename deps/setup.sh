@@ -31,6 +31,7 @@ PACKAGES=(
   patchelf              # lets the wheel's library find the libraries beside it
   python3-yaml          # reads what deploy/ gives to Prometheus and Kubernetes
   nginx git             # the manual's page on files configures nginx from a git repository
+  restic                # the manual's page on off-site backups uploads with it
   groff-base            # checks the man pages for errors
   etcd-server etcd-client          # the reference for compatibility tests and benchmarks
   curl python3-grpcio python3-protobuf   # third-party clients, for outside_clients_test

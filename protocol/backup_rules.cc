@@ -48,11 +48,11 @@ absl::Status BackupRules::CheckOpen(std::string_view what) const {
 
 absl::Status BackupRules::OnHeader(const Header& header) {
   if (state_ != State::kEmpty) return Broken("a second header");
-  if (header.format < kBackupFormat || header.format > kBackupFormatWithBoth) {
+  if (header.format < kBackupFormat || header.format > kBackupFormatMax) {
     return absl::FailedPreconditionError(base::ToAbsl(
         fmt::format("the backup has format {}, and this program reads formats up to {}: use "
                     "the release that wrote it, or a newer one",
-                    header.format, kBackupFormatWithBoth)));
+                    header.format, kBackupFormatMax)));
   }
   // Users and roles change without a revision.
   const bool holds_nothing =
@@ -97,7 +97,9 @@ absl::Status BackupRules::OnLease(int64_t id, int64_t granted_ttl_s) {
 absl::Status BackupRules::OnRevision(int64_t revision, int events) {
   if (absl::Status status = CheckOpen("a revision"); !status.ok()) return status;
   if (header_.after_revision == 0) return Broken("a full backup contains events");
-  if (revision <= last_revision_ || revision > header_.revision) {
+  const bool continues =
+      BackupSpansFrames(header_.format) && revision == last_revision_ && counts_.events > 0;
+  if ((revision <= last_revision_ && !continues) || revision > header_.revision) {
     return Broken(
         "revision {} is out of order: it follows {}, in an incremental backup that ends at {}",
         revision, last_revision_, header_.revision);

@@ -28,11 +28,14 @@ inline constexpr uint32_t kBackupFormatWithAuth = 2;
 // The same two with attributes of keys. An older program would restore keys that never expire.
 inline constexpr uint32_t kBackupFormatWithAttributes = 3;
 inline constexpr uint32_t kBackupFormatWithBoth = 4;
-constexpr bool BackupHasAuth(uint32_t format) {
-  return format == kBackupFormatWithAuth || format == kBackupFormatWithBoth;
-}
+// Added to one of those four if the events of one revision may continue in the next frame.
+inline constexpr uint32_t kBackupFormatSpanning = 4;
+inline constexpr uint32_t kBackupFormatMax = kBackupFormatWithBoth + kBackupFormatSpanning;
+constexpr bool BackupSpansFrames(uint32_t format) { return format > kBackupFormatSpanning; }
+constexpr bool BackupHasAuth(uint32_t format) { return format != 0 && format % 2 == 0; }
 constexpr bool BackupHasAttributes(uint32_t format) {
-  return format >= kBackupFormatWithAttributes;
+  return format >=
+         kBackupFormatWithAttributes + (BackupSpansFrames(format) ? kBackupFormatSpanning : 0);
 }
 constexpr uint32_t BackupFormatFor(bool auth, bool attributes) {
   if (attributes) return auth ? kBackupFormatWithBoth : kBackupFormatWithAttributes;
@@ -41,6 +44,11 @@ constexpr uint32_t BackupFormatFor(bool auth, bool attributes) {
 // Metadata of Maintenance.Snapshot, of any value: asks for users and roles alone, as an increment
 // whose after_revision is its revision. A cluster that never had any sends its usual format 1.
 inline constexpr char kAuthOnlyKey[] = "holdfast-auth-only";
+// Metadata of Maintenance.Snapshot whose value is a revision. It asks for what an increment needs
+// besides events and users: all leases, and the times of the revisions after that one.
+inline constexpr char kTimesAfterKey[] = "holdfast-times-after";
+// Metadata of Maintenance.Status whose value is a store id. It reports a successful backup.
+inline constexpr char kBackedUpKey[] = "holdfast-backed-up";
 // Behind the padding: etcdctl takes size % 512 == 32 for "there is a SHA-256 at the end".
 inline constexpr uint64_t kBackupAlignment = 512;
 inline constexpr uint64_t kBackupHashBytes = 32;

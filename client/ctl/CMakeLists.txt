@@ -5,7 +5,10 @@ add_library(holdfast_ctl STATIC
   auth/auth_recover.cc
   backup/backup_directory.cc
   backup/backup_file.cc
+  backup/backup_increment.cc
+  backup/backup_job.cc
   backup/backup_users.cc
+  backup/restore_point.cc
   certs/certs_command.cc
   certs/cluster_directory.cc
   certs/member_settings.cc
@@ -27,6 +30,7 @@ add_library(holdfast_ctl STATIC
   run.cc
   remote/remote.cc remote/first_to_connect.cc
   backup/snapshot_commands.cc
+  backup/snapshot_drill.cc
   backup/snapshot_restore.cc
   backup/snapshot_stream.cc
   keys/attribute_options.cc keys/txn_script.cc

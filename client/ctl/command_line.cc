@@ -11,6 +11,7 @@
 #include "base/strings.h"
 #include "base/user_text.h"
 #include "client/ctl/changes/changes_options.h"
+#include "client/ctl/changes/moment.h"
 #include "client/ctl/files/file_options.h"
 #include "client/ctl/keys/attribute_options.h"
 #include "client/ctl/rollouts/rollout_options.h"
@@ -237,6 +238,58 @@ void AddMemberCommands(CLI::App& app, CommandLine& line) {
   AddId(app.add_subcommand("move-leader", "Transfer leadership to another voter"), line);
 }
 
+CLI::Option* AddIntervalOption(CLI::App& app, const std::string& name, absl::Duration& value,
+                               const std::string& help) {
+  const auto parse = [name, &value](const std::string& text) {
+    if (!base::ParseDuration(text, &value) || value <= absl::ZeroDuration()) {
+      throw CLI::ValidationError(name, "'" + text + "' is not a duration above zero, such as 1m");
+    }
+  };
+  return app.add_option_function<std::string>(name, parse, help);
+}
+
+void AddRestorePoint(CLI::App& command, RestorePoint& point) {
+  command
+      .add_option("--revision", point.revision,
+                  "Restore this revision; 0 for the newest in the backup")
+      ->transform(IntegerInRange(0));
+  // A relative time would mean another revision on each member, so there is no time to count from.
+  const auto parse = [&point](const std::string& text) {
+    point.unix_ms = ParseMoment(text, absl::UnixEpoch()).value_or(v1::Moment()).unix_ms();
+    if (point.unix_ms == 0) {
+      throw CLI::ValidationError(
+          "--at", "'" + text + "' is not a date with a time and a zone, such as 2025-11-18T11:20Z");
+    }
+  };
+  command
+      .add_option_function<std::string>("--at", parse,
+                                        "Restore the data of this time, such as 2025-11-18T11:20Z")
+      ->type_name("TIME")
+      ->excludes("--revision");
+  command
+      .add_option("--generation", point.generation,
+                  "Restore from this generation, even if the directory has newer files")
+      ->transform(IntegerInRange(1, INT32_MAX));
+}
+
+void AddDrillCommand(CLI::App& snapshot, CommandLine& line) {
+  CLI::App* drill = snapshot.add_subcommand(
+      "drill", "Restore a temporary copy on this machine, verify it, and report the time");
+  drill
+      ->add_option("SOURCE", line.restore.source,
+                   "A backup file or directory; '-' for standard input")
+      ->required();
+  AddRestorePoint(*drill, line.restore.point);
+  AddTextOption(*drill, "--run", "COMMAND", line.drill.command,
+                "Shell command in which holdfastctl uses the copy");
+  AddTextOption(*drill, "--work-dir", "DIR", line.drill.work_dir,
+                "Where the copy is stored during the drill")
+      ->capture_default_str();
+  AddTextOption(*drill, "--holdfastd", "FILE", line.drill.server,
+                "The server to run; by default the one beside holdfastctl, or in PATH");
+  drill->footer(kFooter);
+}
+
 void AddSnapshotCommands(CLI::App& app, CommandLine& line) {
   CLI::App* snapshot = app.add_subcommand("snapshot", "Save, inspect and restore a full backup");
   snapshot->require_subcommand(1);
@@ -273,10 +326,7 @@ void AddSnapshotCommands(CLI::App& app, CommandLine& line) {
       ->add_option("--initial-advertise-peer-urls", args.initial_advertise_peer_urls,
                    "The URLs at which other members reach this member")
       ->capture_default_str();
-  restore
-      ->add_option("--revision", args.revision,
-                   "Restore this revision; 0 for the newest in the backup")
-      ->transform(IntegerInRange(0));
+  AddRestorePoint(*restore, args.point);
   restore
       ->add_option(
           "--bump-revision", args.bump_revision,
@@ -298,6 +348,7 @@ void AddSnapshotCommands(CLI::App& app, CommandLine& line) {
   restore->add_flag("--copy", args.copy,
                     "The new cluster is an independent copy, even if it reuses a peer URL");
   restore->footer(kFooter);
+  AddDrillCommand(*snapshot, line);
 }
 
 void AddBackupCommands(CLI::App& app, CommandLine& line) {
@@ -307,8 +358,8 @@ void AddBackupCommands(CLI::App& app, CommandLine& line) {
   BackupArgs& args = line.backup;
   backup->add_flag("--full", args.full,
                    "Start with a full backup, even if an incremental one is possible");
-  backup->add_option("--every", line.every,
-                     "Keep running, and back up at this interval, such as 1m");
+  AddIntervalOption(*backup, "--every", args.every,
+                    "Keep running, and back up at this interval, such as 1m");
   backup
       ->add_option(
           "--keep", args.keep,
@@ -319,11 +370,23 @@ void AddBackupCommands(CLI::App& app, CommandLine& line) {
                    "Start a new generation after this many increments")
       ->transform(IntegerInRange(1, 1'000'000))
       ->capture_default_str();
+  backup
+      ->add_option("--keep-days", args.keep_days,
+                   "Keep what is needed to restore any time in this many days")
+      ->transform(IntegerInRange(1, 1'000'000));
+  AddTextOption(*backup, "--after", "COMMAND", args.after,
+                "Shell command to run after each round, such as an upload of $BACKUP_DIR; the "
+                "round fails if it does");
+  AddIntervalOption(*backup, "--after-timeout", args.after_timeout,
+                    "Kill that command after this time; 1h by default")
+      ->needs("--after");
+  backup->add_flag("--no-report", args.no_report,
+                   "Do not count this backup for the alert on overdue backups");
   backup->require_subcommand(0, 1);
   backup->footer(kFooter);
   for (const auto& [name, help] :
        {std::pair("verify", "Read every file in a backup directory, and report corrupt ones"),
-        std::pair("list", "Show which revisions a backup directory contains")}) {
+        std::pair("list", "Show which revisions and times a backup directory contains")}) {
     CLI::App* command = backup->add_subcommand(name, help);
     command->add_option("DIR", args.dir, "The backup directory")->required();
     command->footer(kFooter);
@@ -769,12 +832,6 @@ void FinishCommandLine(const CLI::App& app, CommandLine& line) {
     line.changes.call_timeout = line.maintenance.call_timeout = line.common.timeout;
   line.common.program = ProgramInvocation(app, line);
   line.get.consistency = ConsistencyOrThrow(line.consistency);
-  const bool repeats = app.get_subcommand("backup")->count("--every") > 0;
-  if (repeats && (!base::ParseDuration(line.every, &line.backup.every) ||
-                  line.backup.every <= absl::ZeroDuration())) {
-    throw CLI::ValidationError("--every",
-                               "'" + line.every + "' is not a duration above zero, such as 1m");
-  }
 }
 
 std::string UsageText(const CLI::App& app, const CLI::ParseError& error) {

@@ -12,7 +12,7 @@
 #include "client/ctl/accounts/accounts_command.h"
 #include "client/ctl/auth/auth_commands.h"
 #include "client/ctl/auth/auth_recover.h"
-#include "client/ctl/backup/backup_directory.h"
+#include "client/ctl/backup/backup_job.h"
 #include "client/ctl/backup/snapshot_commands.h"
 #include "client/ctl/certs/certs_command.h"
 #include "client/ctl/changes/changes_command.h"
@@ -46,9 +46,8 @@ struct CommandLine {
   bool learner = false;
   std::string path;  // The file of `snapshot save` and `snapshot status`.
   RestoreArgs restore;
+  DrillArgs drill;
   BackupArgs backup;
-  // The text of `backup --every`, which FinishCommandLine parses into `backup`.
-  std::string every;
   MaintenanceArgs maintenance;
   MigrateArgs migrate;
   WatchArgs watch;

@@ -10,6 +10,7 @@
 #include "base/command_line.h"
 #include "base/strings.h"
 #include "client/config/tls_files.h"
+#include "client/ctl/backup/backup_directory.h"
 #include "client/ctl/clients/clients_command.h"
 #include "client/ctl/command_line.h"
 #include "client/ctl/members/member_commands.h"
@@ -22,6 +23,7 @@ ExitCode RunSnapshot(const CLI::App& snapshot, const CommandLine& line, Io io) {
   const Common& common = line.common;
   if (snapshot.got_subcommand("save")) return SnapshotSave(common, line.path, io);
   if (snapshot.got_subcommand("restore")) return SnapshotRestore(common, line.restore, io);
+  if (snapshot.got_subcommand("drill")) return SnapshotDrill(common, line.restore, line.drill, io);
   const TableStyle style = line.output == "table" ? TableStyle::kTable : TableStyle::kSimple;
   return SnapshotStatus(common, line.path, style, io);
 }

@@ -182,6 +182,18 @@ groups:
           summary: "{{ $labels.prefix }} has reached 80% of its limit on {{ $labels.resource }}."
           runbook: docs/run/monitor.md#holdfastprefixnearlyfull
 
+      # An hour is twelve rounds of the shipped timer. A member reports 0 from its start until the
+      # next backup, so this looks back over restarts, and also fires if there never was a backup.
+      - alert: HoldfastBackupOverdue
+        expr: >-
+          time() - max by (job) (
+            max_over_time(holdfast_backup_last_success_timestamp_seconds{job=~".*holdfast.*"}[1h])) > 3600
+        for: 10m
+        labels: {severity: warning}
+        annotations:
+          summary: "{{ $labels.job }} has had no successful backup in the last hour"
+          runbook: docs/run/monitor.md#holdfastbackupoverdue
+
       - alert: HoldfastCorrupt
         expr: max by (job, member) (holdfast_alarm{job=~".*holdfast.*", type="CORRUPT"}) == 1
         labels: {severity: critical}

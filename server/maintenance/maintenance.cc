@@ -29,6 +29,10 @@ Maintenance::Maintenance(const MemberContext& member, const Options& options)
 
 void Maintenance::RegisterMetrics(MetricsRegistry* registry) {
   registry->AddGauge(
+      "holdfast_backup_last_success_timestamp_seconds",
+      "When a backup last succeeded, in Unix time. 0 if none has since this member started.",
+      [this] { return service_.backed_up_at(); });
+  registry->AddGauge(
       "etcd_server_quota_backend_bytes",
       "The quota; without one, the size at which the store would fill its disk.", [this] {
         return CapacityOf(space_, ReadDiskSpace(data_dir_), member_.machine->store()->disk_bytes());

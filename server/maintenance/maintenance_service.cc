@@ -10,6 +10,7 @@
 #include "base/check.h"
 #include "base/log.h"
 #include "base/strings.h"
+#include "base/user_text.h"
 #include "protocol/backup_rules.h"
 #include "server/apply/apply_command.h"
 #include "server/apply/feature_table.h"
@@ -88,10 +89,23 @@ absl::StatusOr<etcdserverpb::DowngradeInfo> MaintenanceService::ReadDowngrade() 
   return info;
 }
 
+absl::Status MaintenanceService::RecordBackup(const CallContext& context) {
+  const auto store = context.Metadata(protocol::kBackedUpKey);
+  if (!store.has_value()) return absl::OkStatus();
+  absl::Status status = member_.admission->RightsOf(context.caller(), *member_.machine).CheckRoot();
+  if (status.ok() && protocol::StoreId::Parse(*store) == member_.machine->store_id()) {
+    backed_up_at_ = absl::ToUnixSeconds(member_.runtime->WallTime());
+  }
+  return status;
+}
+
 UnaryReactor* MaintenanceService::Status(CallContext* context, const etcdserverpb::StatusRequest*,
                                          etcdserverpb::StatusResponse* response) {
   if (grpc::Status status = Admit(*context, Admission::Call::kLocal); !status.ok()) {
     return FinishWith(context, status);
+  }
+  if (absl::Status status = RecordBackup(*context); !status.ok()) {
+    return FinishWith(context, ToGrpc(status));
   }
   // The claim first: the state looked at after it is at least as new.
   const std::optional<raft::Claim> claim = member_.node->claim();
@@ -260,7 +274,16 @@ WriteReactor<etcdserverpb::SnapshotResponse>* MaintenanceService::Snapshot(
     return SnapshotStreams::Refuse(status);
   }
   const bool auth_only = context->Metadata(protocol::kAuthOnlyKey).has_value();
-  return snapshots_.Start(context, [this, auth_only] {
+  const auto after =
+      base::ParseInteger<int64_t>(context->Metadata(protocol::kTimesAfterKey).value_or("0"), 0);
+  if (!after.ok()) return SnapshotStreams::Refuse(after.status());
+  // A member publishes its attributes after it has joined, so they prove that it once caught up.
+  if (!member_.machine->member(member_.ids.self.value).has_value() &&
+      !member_.node->claim().has_value() && member_.node->status().role != raft::Role::kLeader) {
+    return SnapshotStreams::Refuse(absl::UnavailableError(
+        "holdfast: this member has not yet received the cluster's data: use another member"));
+  }
+  return snapshots_.Start(context, [this, auth_only, after = *after] {
     auto [store, view, auth] = member_.machine->Pin();
     // Decision 029.
     const MemberAttributes record =
@@ -274,7 +297,8 @@ WriteReactor<etcdserverpb::SnapshotResponse>* MaintenanceService::Snapshot(
          .auth = std::move(auth),
          .auth_only = auth_only,
          .peer_urls = member_.node->status().membership->AllPeerUrls(),
-         .given_up = record.client_urls});
+         .given_up = record.client_urls,
+         .times_after = after});
   });
 }
 

@@ -37,6 +37,9 @@ class MaintenanceService final : public RpcService {
   // shut down, which would wait for them. Idempotent.
   void Stop();
 
+  // When a backup last reported its success to this process, in Unix seconds, or 0 if none has.
+  int64_t backed_up_at() const { return backed_up_at_; }
+
   // Of this member alone, with or without a leader, at once. Carries kv_service.h's freshness
   // trailers.
   UnaryReactor* Status(CallContext* context, const etcdserverpb::StatusRequest* request,
@@ -67,6 +70,7 @@ class MaintenanceService final : public RpcService {
   grpc::Status Admit(const CallContext& context, Admission::Call call) const;
   void FillHeader(etcdserverpb::ResponseHeader* header) const;  // all but the revision
   void StopIfFatal(const absl::Status& status) const;
+  absl::Status RecordBackup(const CallContext& context);
   // Calls `done` afterwards, unless it returns an error.
   absl::Status StartDefragment(std::function<void(const absl::Status&)> done);
   // Runs `hash` on the thread for it, with a view and its StopScan.
@@ -79,6 +83,7 @@ class MaintenanceService final : public RpcService {
   const MemberContext member_;
   const Options options_;
   SnapshotStreams snapshots_;
+  std::atomic<int64_t> backed_up_at_ = 0;
   std::atomic<bool> stopping_ = false;
   std::atomic<bool> defragmenting_ = false;
   ScanPool hasher_{member_.runtime, 1, kHashesMax};

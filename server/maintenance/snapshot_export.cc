@@ -1,7 +1,11 @@
 #include "server/maintenance/snapshot_export.h"
 
 #include <algorithm>
+#include <cstdlib>
+#include <map>
 #include <optional>
+#include <queue>
+#include <tuple>
 #include <utility>
 
 #include "base/check.h"
@@ -10,6 +14,7 @@
 #include "protocol/backup_rules.h"
 #include "server/apply/epochs.h"
 #include "server/apply/lease_record.h"
+#include "server/apply/revision_metadata.h"
 #include "server/rights/auth_backup.h"
 
 namespace holdfast::server {
@@ -19,6 +24,43 @@ using backup::v1::Frame;
 
 // Leases of one frame; some 20 bytes each.
 constexpr int kLeasesPerFrame = 8192;
+
+// Adds the times of the revisions after `after`. If there are too many, it keeps halving the run
+// of revisions that spans the longest time, so that only those inside bursts are left out.
+absl::Status AddRevisionTimes(const storage::MvccStore::View& view, int64_t after,
+                              backup::v1::End* end) {
+  if (after >= view.applied().revision) return absl::OkStatus();
+  absl::Status status;
+  std::map<int64_t, int64_t> times;
+  const auto time_of = [&](int64_t revision) {
+    const auto [entry, is_new] = times.try_emplace(revision, 0);
+    if (!is_new) return entry->second;
+    const auto note = RevisionMetadataAt(view, revision);
+    status.Update(note.status());
+    if (note.ok() && note->has_value()) entry->second = (*note)->at_ms();
+    return entry->second;
+  };
+  std::priority_queue<std::tuple<int64_t, int64_t, int64_t>> runs;
+  const auto add_run = [&](int64_t first, int64_t last) {
+    const int64_t span = std::abs(time_of(last) - time_of(first));
+    if (last - first > 1) runs.emplace(span, first, last);
+  };
+  add_run(after + 1, view.applied().revision);
+  while (status.ok() && !runs.empty() && times.size() < kRevisionTimesMax) {
+    const auto [span, first, last] = runs.top();
+    runs.pop();
+    const int64_t middle = first + (last - first) / 2;
+    add_run(first, middle);
+    add_run(middle, last);
+  }
+  for (const auto& [revision, unix_ms] : times) {
+    if (unix_ms == 0) continue;
+    backup::v1::RevisionTime& time = *end->add_times();
+    time.set_revision(revision);
+    time.set_unix_ms(unix_ms);
+  }
+  return status;
+}
 
 class SnapshotExportImpl : public SnapshotExport {
  public:
@@ -123,7 +165,12 @@ absl::Status SnapshotExportImpl::AddHeader() {
   header.set_version(origin_.version);
   header.set_wall_time_unix_ms(origin_.wall_time_unix_ms);
   step_ = Step::kRecords;
-  if (origin_.auth != nullptr && !origin_.auth->never_modified()) {
+  if (origin_.times_after != 0) {
+    header.set_without_keys(true);
+    step_ = Step::kLeases;
+    if (absl::Status status = AddRevisionTimes(*view_, origin_.times_after, &counts_); !status.ok())
+      return status;
+  } else if (origin_.auth != nullptr && !origin_.auth->never_modified()) {
     auth_ = std::make_unique<AuthExport>(origin_.auth);
     header.set_format(protocol::BackupFormatFor(/*auth=*/true, attributes && !origin_.auth_only));
     if (origin_.auth_only) header.set_after_revision(header.revision());

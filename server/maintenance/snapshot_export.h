@@ -30,6 +30,9 @@ inline constexpr size_t kExportFrameBytes = size_t{256} << 10;
 // etcdctl takes size % 512 == 32 for "there is a SHA-256 at the end".
 inline constexpr size_t kExportAlignment = 512;
 
+// An increment with more revisions has the times of only this many.
+inline constexpr size_t kRevisionTimesMax = 10'000;
+
 class SnapshotExport {
  public:
   // What goes into the backup beside the view.
@@ -41,6 +44,7 @@ class SnapshotExport {
     bool auth_only = false;                            // protocol::kAuthOnlyKey
     std::vector<std::string> peer_urls = {};           // of all members
     std::vector<std::string> given_up = {};            // as in backup.proto
+    int64_t times_after = 0;                           // protocol::kTimesAfterKey
   };
 
   virtual ~SnapshotExport() = default;

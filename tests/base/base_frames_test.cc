@@ -17,7 +17,7 @@ using protocol::BackupPadding;
 using protocol::BackupRules;
 using protocol::kBackupAlignment;
 using protocol::kBackupFormat;
-using protocol::kBackupFormatWithBoth;
+using protocol::kBackupFormatMax;
 using protocol::kNoPadding;
 
 std::string Written(const std::vector<std::string>& frames) {
@@ -159,7 +159,7 @@ TEST_F(Rules, NothingComesBeforeTheHeaderOrBehindTheEnd) {
 }
 
 TEST_F(Rules, ANewerFormatIsNotDamage) {
-  EXPECT_TRUE(absl::IsFailedPrecondition(rules_.OnHeader({kBackupFormatWithBoth + 1, 9, 0})));
+  EXPECT_TRUE(absl::IsFailedPrecondition(rules_.OnHeader({kBackupFormatMax + 1, 9, 0})));
 }
 
 TEST_F(Rules, KeysAscendAndAreNotNewerThanTheBackup) {

@@ -32,7 +32,7 @@ const std::map<std::string, std::string> kDates = {
     {"base/runtime.h", "the wall clock of members and agents"},
     {"base/steady_absl.cc", "turns Abseil's wall-clock deadlines into durations"},
     {"client/ctl/auth/auth_recover.cc", "the date of a recovery request"},
-    {"client/ctl/backup/backup_directory.cc", "the date in a backup's head"},
+    {"client/ctl/backup/backup_job.cc", "the date of a backup, and the age of earlier ones"},
     {"client/ctl/certs/certs_command.cc", "the dates between which a certificate is valid"},
     {"client/ctl/changes/changes_options.cc", "the time that '10m ago' means"},
     {"client/ctl/keys/attribute_options.cc", "whether a time of expiry is in the future"},

@@ -523,3 +523,27 @@ tests:
             exp_annotations:
               summary: /j/ has reached 80% of its limit on keys.
               runbook: docs/run/monitor.md#holdfastprefixnearlyfull
+
+  - interval: 1m
+    name: one cluster has no backups, and those of another stop before its member restarts
+    input_series:
+      - {series: 'holdfast_backup_last_success_timestamp_seconds{job="holdfast-never"}', values: '0x150'}
+      - {series: 'holdfast_backup_last_success_timestamp_seconds{job="holdfast"}', values: '0+60x70 0x80'}
+    alert_rule_test:
+      - {alertname: HoldfastBackupOverdue, eval_time: 65m}
+      - alertname: HoldfastBackupOverdue
+        eval_time: 125m
+        exp_alerts:
+          - &never
+            exp_labels: {severity: warning, job: holdfast-never}
+            exp_annotations:
+              summary: holdfast-never has had no successful backup in the last hour
+              runbook: docs/run/monitor.md#holdfastbackupoverdue
+      - alertname: HoldfastBackupOverdue
+        eval_time: 145m
+        exp_alerts:
+          - *never
+          - exp_labels: {severity: warning, job: holdfast}
+            exp_annotations:
+              summary: holdfast has had no successful backup in the last hour
+              runbook: docs/run/monitor.md#holdfastbackupoverdue

@@ -303,6 +303,7 @@ class Packages(unittest.TestCase):
         self.assertEqual((calls, glob.glob(machine.path("/etc/systemd/system/*/holdfast-agent.*"))), ([], []), "installing starts it")
         self.assertFalse(os.path.exists(machine.path("/usr/bin/holdfastd")))
         self.assertEqual(machine.run("systemd-analyze", "verify", "holdfast-agent.service", "holdfast-agent.socket"), "")
+        self.assertEqual(machine.run("systemd-analyze", "verify", "holdfast-backup@root.service", "holdfast-backup@root.timer"), "")
         self.assertEqual(machine.run("stat", "-c", "%U:%G %a", AGENT_FILE, CACHES),
                          "root:holdfast-agent 640\nholdfast-agent:holdfast-agent 700\n")
 

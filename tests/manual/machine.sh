@@ -41,7 +41,7 @@ for user in holdfast holdfast-agent; do
 done
 install -D -m 0644 -t /etc/holdfast "$source/deploy/systemd/holdfastd.toml"
 install -m 0640 -g holdfast-agent -t /etc/holdfast "$source/deploy/systemd/agent.json"
-install -D -m 0644 -t /usr/lib/systemd/system "$source"/deploy/systemd/*.{service,socket}
+install -D -m 0644 -t /usr/lib/systemd/system "$source"/deploy/systemd/*.{service,socket,timer}
 
 echo ready
 read -r || true

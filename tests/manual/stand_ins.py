@@ -139,7 +139,24 @@ def pid_of(name, role):
         return None
 
 
+def start_instance(name):
+    """Runs an instance of a one-shot template to its end. A timer must exist, but never elapses."""
+    template, instance = name.split("@")
+    kind = "timer" if instance.endswith(".timer") else "service"
+    settings = settings_of(f"{template}@.{kind}")
+    if not settings:
+        sys.exit(f"Unit {name} not found.")
+    if kind == "service":
+        user = settings["User"][-1].replace("%i", instance)
+        home = os.path.expanduser(f"~{user}")
+        subprocess.run([*as_user(user), *shlex.split(settings["ExecStart"][-1])], check=True,
+                       cwd=settings["WorkingDirectory"][-1].replace("~", home),
+                       env={"HOME": home, "PATH": os.environ["PATH"]})
+
+
 def start(name):
+    if "@" in name:
+        return start_instance(name)
     if pid_of(name, "supervisor"):
         return
     settings = settings_of(f"{name}.service")

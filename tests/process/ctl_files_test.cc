@@ -73,18 +73,12 @@ TEST_F(CtlFilesTest, ABackupIsRestoredFromAPipeOntoAFreshDisk) {
 }
 
 TEST_F(CtlFilesTest, AnIncrementWithoutItsPredecessorIsReported) {
-  // A new cluster gets its incarnation shortly after it starts. A backup from before then cannot be
-  // continued incrementally.
-  ASSERT_TRUE(Eventually([this] {
-    const auto status = shell_->Run("ctl snapshot save - | ctl -w json snapshot status -");
-    return nlohmann::json::parse(status.out).at("incarnation") != "0";
-  }));
   ExpectSuccess(
       "ctl backup b; ctl put k w; ctl backup b; ctl put k x; ctl backup b; ctl backup verify b");
   ExpectSuccess("gzip b/g00001-inc-*2-*3.hfb");
   for (const std::string command : {"backup verify b", "snapshot restore b --data-dir r"}) {
     const auto end = shell_->Run("ctl " + command);
-    EXPECT_EQ(end.exit_code, command.starts_with("backup") ? 5 : 0) << command;
+    EXPECT_EQ(end.exit_code, 5) << command;
     EXPECT_THAT(end.err, AllOf(HasSubstr("3.hfb.gz: compressed or renamed"),
                                HasSubstr("4.hfb: the backup that it continues is missing")));
   }

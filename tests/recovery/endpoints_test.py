@@ -12,7 +12,7 @@ from recovery.operators import UNAVAILABLE, OperatorTest
 
 # These commands need no server, except for `watch`, which is meant to wait for one.
 LEFT_OUT = ("cache", "certs", "snapshot status", "snapshot restore", "backup verify", "backup list",
-            "watch")
+            "snapshot drill", "watch")
 ARGUMENTS = {
     "get": "k", "put": "k v", "del": "k", "history": "k", "diff": "1", "rollback": "k --to 1 --yes",
     "undo": "2 --yes", "accept": "k", "move-leader": "1", "compact": "1", "backup": "backups",

@@ -63,7 +63,8 @@ class BackupJob {
         .When(has_deleted_much_, "after-large-delete")
         .Expect(result.ok(), "{}", result.errors);
     if (!result.ok()) return;
-    if (!result.errors.empty()) gap_through_ = world_.cluster.store().timeline.last();
+    if (result.errors.find("cannot be restored") != std::string::npos)
+      gap_through_ = world_.cluster.store().timeline.last();
     if (revision != 0) saved_.push_back(revision);
     fs::copy(local_, offsite_, fs::copy_options::recursive | fs::copy_options::skip_existing);
   }
@@ -110,7 +111,7 @@ class BackupJob {
     bool is_newest = false;
     for (int64_t revision = saved_.back(); revision <= timeline_.last(); ++revision)
       is_newest = is_newest || restored == timeline_.ValuesAt(kLedger, revision);
-    const bool is_damaged = mishap_ == "rebuilt-machine" || mishap_ == "lost-increment";
+    const bool is_damaged = mishap_ == "lost-increment";
     Judge<"G20/restore-lacks-newest-data">()
         .Unless(!timeline_.Knows(saved_.back()), kHistoryUnknown)
         .When(is_damaged, "incomplete-or-mixed-copy")

@@ -63,11 +63,6 @@ const std::map<std::string_view, std::string_view> kExpectedViolations = {
     {"G18/other-cluster-supplies-data/reused-address",
      "A mirror loads from any cluster at one of its addresses."},
     {"G18/other-cluster-supplies-data/shared-cache", "A cache is not bound to its cluster."},
-    {"G20/backup-fails/after-large-delete", "A revision must fit into one frame of a backup."},
-    {"G20/other-store-displaces-backups", "--keep counts the generations of unrelated stores."},
-    {"G20/restore-lacks-newest-data/incomplete-or-mixed-copy",
-     "A restore only warns about newer files that it does not use."},
-    {"G20/snapshot-is-empty", "A member serves snapshots before it has caught up."},
 };
 
 }  // namespace

@@ -10,7 +10,8 @@
 // There is no manifest: a file has its name only once it is whole and synced (DurableFile), and its
 // header says what it continues. So nothing can disagree with the files, and they may be copied
 // one by one, in any order, by whatever tool. Generations are counted, because revisions alone do
-// not tell which came later: they may go back with a new incarnation.
+// not tell which came later: they may go back with a new incarnation. The headers overrule the
+// count where the files of several directories were mixed.
 //
 // A release that knows no users takes the first of those two for an increment, and refuses its
 // format: so it restores no store without its locks.
@@ -19,13 +20,13 @@
 #pragma once
 
 #include <cstdint>
-#include <memory>
+#include <optional>
 #include <string>
 #include <vector>
 
 #include "absl/status/status.h"
 #include "absl/status/statusor.h"
-#include "absl/time/time.h"
+#include "client/ctl/backup/backup_file.h"
 #include "client/ctl/commands.h"
 
 namespace holdfast::ctl {
@@ -37,36 +38,47 @@ struct BackupFile {
   int64_t revision = 0;
   int64_t repeat = 0;  // tells those of users alone at one revision apart
 
+  backup::v1::Header header = {};  // Empty if it cannot be read.
+
   bool users_alone() const { return after == revision; }
+  bool is_readable() const { return header.format() != 0; }
+  int64_t unix_ms() const { return header.wall_time_unix_ms(); }
 };
 
 struct Generation {
   int number = 0;
   std::vector<BackupFile> files;  // a full one, then increments without a gap
+
+  protocol::StoreId store() const { return StoreOf(files.front().header); }
+  // Those of users alone do not count: they must not push old generations out.
+  int64_t increments() const;
 };
 
-// By the names alone, the oldest first. Files of other names are passed over, and so are increments
-// that nothing leads to. `left_out`, if given, gets a line on each that was once a backup of `dir`:
-// what a restore will not have. NotFound: there is no such directory.
+// A file that was once a backup of the directory, and that no restore can use.
+struct StrayBackup {
+  BackupFile file;
+  std::string message;  // Its path, and the reason.
+};
+
+// Lists the generations by their names and headers, the oldest first. Files of other names are
+// passed over. NotFound: there is no such directory.
 absl::StatusOr<std::vector<Generation>> ListBackups(const std::string& dir,
-                                                    std::vector<std::string>* left_out = nullptr);
+                                                    std::vector<StrayBackup>* strays = nullptr);
 std::string BackupName(int generation, int64_t after, int64_t revision, int64_t repeat = 0);
 
-// The files that lead to `revision` (0: the newest), of the newest generation that holds it. The
-// last has the users: the newest that were saved at that revision, or else the first behind it.
-absl::StatusOr<std::vector<std::string>> ChainTo(const std::string& dir, int64_t revision);
+// Returns whether `file` may have newer data than `other`.
+bool MayBeNewer(const BackupFile& file, const BackupFile& other);
+// Returns a sentence about the revisions of one store that lie between two files and that neither
+// has, or "" if there are none.
+std::string DescribeGap(const backup::v1::Header& last, const backup::v1::Header& next);
 
-struct BackupArgs {
-  std::string dir;
-  bool full = false;
-  absl::Duration every = absl::ZeroDuration();  // 0: once
-  int keep = 0;                                 // generations; 0: all
-  // Then a new generation begins, so that a restore need not replay for ever.
-  int increments_max = 100;
-};
+// Returns DataLoss unless the increment was made on top of the file with the header `previous`.
+absl::Status CheckFollows(const BackupInfo& increment, const backup::v1::Header& previous);
+// Reads the whole file at `index`, and checks it against its name and the file before it.
+absl::StatusOr<BackupInfo> VerifyBackup(const Generation& generation, size_t index);
+// Returns the users and roles that a restore of the whole generation would have.
+absl::StatusOr<std::optional<AuthSummary>> AuthOf(const Generation& generation);
 
-// Once, or until a signal ends the process.
-ExitCode Backup(const Common& common, const BackupArgs& args, Io io);
 ExitCode BackupVerify(const Common& common, const std::string& dir, Io io);
 ExitCode BackupList(const Common& common, const std::string& dir, Io io);
 

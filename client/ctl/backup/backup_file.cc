@@ -182,6 +182,7 @@ absl::Status ReadFrames(const base::FrameReader::Source& source,
     }
     if (absl::Status status = CheckFrame(frame, rules); !status.ok()) return status;
     if (frame.has_header()) info->header = frame.header();
+    if (frame.has_end()) info->end = frame.end();
     for (const auto& item : frame.auth().items()) {
       // The rules have seen to it that the state comes first.
       if (item.has_state()) info->auth = {item.state().enabled(), item.state().revision()};
@@ -367,9 +368,10 @@ absl::Status BackupWriter::Write(const Frame& frame) {
   return frame.part_case() == Frame::PART_NOT_SET ? absl::OkStatus() : Put(frame);
 }
 
-absl::Status BackupWriter::Finish() {
+absl::Status BackupWriter::Finish(const backup::v1::End& end) {
   if (absl::Status status = Write({}); !status.ok()) return status;
   Frame frame;
+  *frame.mutable_end() = end;
   frame.mutable_end()->set_records(rules_.counts().records);
   frame.mutable_end()->set_leases(rules_.counts().leases);
   frame.mutable_end()->set_events(rules_.counts().events);

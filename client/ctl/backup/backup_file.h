@@ -91,6 +91,7 @@ inline protocol::StoreId StoreOf(const backup::v1::Header& header) {
 
 struct BackupInfo {
   backup::v1::Header header;
+  backup::v1::End end;
   protocol::BackupRules::Counts counts;
   std::optional<AuthSummary> auth;  // in format 2
   uint64_t frame_bytes = 0;         // without the hash
@@ -123,8 +124,8 @@ class BackupWriter {
   BackupWriter(DurableFile* file, const backup::v1::Header& header);
   // Records, leases, revisions or auth.
   absl::Status Write(const backup::v1::Frame& frame);
-  // End, padding, hash. The file is not committed.
-  absl::Status Finish();
+  // `end` with the counts, padding, hash. The file is not committed.
+  absl::Status Finish(const backup::v1::End& end = {});
 
  private:
   absl::Status Put(const backup::v1::Frame& frame);

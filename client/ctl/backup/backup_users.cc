@@ -33,7 +33,7 @@ absl::StatusOr<AuthPart> FetchAuthPart(Remote& remote, const StoreState& expecte
     return frame.has_header() ? CheckAuthHeader(frame.header(), expected) : absl::OkStatus();
   };
   absl::Status status =
-      TakeCurrentSnapshot(remote, SnapshotContent::kUsers, [&](SnapshotStream& stream) {
+      TakeCurrentSnapshot(remote, {.users_only = true}, [&](SnapshotStream& stream) {
         part.frames.clear();
         const auto info =
             ReadBackup([&](char* out, size_t n) { return stream.Read(out, n); }, keep);

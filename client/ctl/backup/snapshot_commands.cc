@@ -34,9 +34,7 @@ std::string BackupTimeText(int64_t unix_ms) {
 }
 
 // `disk` gets the error of the file, if that is what ended it: no other endpoint would help.
-absl::Status StreamInto(const Route& route, const internal::AuthToken& token, DurableFile* file,
-                        absl::Status* disk) {
-  SnapshotStream backup(route, token);
+absl::Status StreamInto(SnapshotStream& backup, DurableFile* file, absl::Status* disk) {
   while (true) {
     const absl::StatusOr<std::string_view> piece = backup.Next();
     if (!piece.ok() || piece->empty()) return piece.status();
@@ -89,33 +87,26 @@ absl::StatusOr<std::optional<Stream>> OpenStream(const std::string& path) {
 }
 
 // Verified while it goes through: whoever reads it has it by then, but not without a word.
-absl::StatusOr<BackupInfo> PassOn(const Remote& remote, int fd, const std::string& path) {
-  absl::Status last;
-  for (const Route& route : remote.routes()) {
+absl::StatusOr<BackupInfo> PassOn(Remote& remote, int fd, const std::string& path,
+                                  std::string* warning) {
+  absl::StatusOr<BackupInfo> info;
+  const absl::Status taken = TakeNewestSnapshot(remote, warning, [&](SnapshotStream& backup) {
     bool begun = false;
-    absl::StatusOr<BackupInfo> info;
-    last = remote.LoggedIn(route, [&](const internal::AuthToken& token) {
-      if (begun) return info.status();  // what was written cannot be taken back
-      SnapshotStream backup(route, token);
-      info = ReadBackup([&](char* out, size_t n) -> absl::StatusOr<size_t> {
-        const absl::StatusOr<size_t> got = backup.Read(out, n);
-        if (!got.ok()) return got.status();
-        begun |= *got > 0;
-        if (absl::Status status = WriteAll(fd, path, {out, *got}); !status.ok()) return status;
-        return *got;
-      });
-      return info.ok() && !info->had_hash ? CutOff() : info.status();
+    info = ReadBackup([&](char* out, size_t n) -> absl::StatusOr<size_t> {
+      const absl::StatusOr<size_t> got = backup.Read(out, n);
+      if (!got.ok()) return got.status();
+      begun |= *got > 0;
+      if (absl::Status status = WriteAll(fd, path, {out, *got}); !status.ok()) return status;
+      return *got;
     });
-    if (last.ok()) return info;
-    if (begun) {
-      return absl::Status(
-          last.code(),
-          base::ToAbsl(fmt::format("{}; the data already written to {} is not a usable backup",
-                                   base::Message(last), path)));
-    }
-    if (IsAccessDenied(last)) break;
-  }
-  return last;
+    if (info.ok() && !info->had_hash) info = CutOff();
+    return begun ? absl::OkStatus() : info.status();  // What was written cannot be taken back.
+  });
+  if (!taken.ok()) return taken;
+  if (info.ok()) return info;
+  return absl::Status(info.status().code(),
+                      fmt::format("{}; the data already written to {} is not a usable backup",
+                                  base::Message(info.status()), path));
 }
 
 ordered_json ToJson(const BackupInfo& info) {
@@ -161,29 +152,27 @@ std::vector<std::vector<std::string>> ToRows(const BackupInfo& info) {
 
 }  // namespace
 
-absl::StatusOr<SavedBackup> SaveBackup(const Remote& remote, const std::string& path) {
-  absl::Status last;
-  for (const Route& route : remote.routes()) {
-    absl::StatusOr<std::unique_ptr<DurableFile>> file;
-    absl::Status disk;
-    last = remote.LoggedIn(route, [&](const internal::AuthToken& token) {
-      file = nullptr;  // an earlier attempt's part goes first
-      file = DurableFile::Create(path);
-      disk = file.status();
-      return disk.ok() ? StreamInto(route, token, file->get(), &disk) : disk;
-    });
-    if (!disk.ok()) return disk;
-    if (IsAccessDenied(last)) break;
-    if (!last.ok()) continue;
+absl::StatusOr<SavedBackup> SaveBackup(Remote& remote, const std::string& path,
+                                       std::string* warning) {
+  SavedBackup saved;
+  absl::Status disk;
+  const auto save = [&](SnapshotStream& backup) {
+    auto file = DurableFile::Create(path);
+    disk = file.status();
+    absl::Status status = disk.ok() ? StreamInto(backup, file->get(), &disk) : disk;
+    if (!disk.ok()) return absl::OkStatus();  // No other endpoint would help.
+    if (!status.ok()) return status;
     auto info = ReadBackup((*file)->part_path());
     if (!info.ok()) return info.status();
-    if (!info->had_hash) {
-      last = CutOff();
-      continue;
-    }
-    return SavedBackup{*std::move(file), *std::move(info)};
-  }
-  return last;
+    if (!info->had_hash) return CutOff();
+    saved = {*std::move(file), *std::move(info)};
+    return status;
+  };
+  const absl::Status taken = warning != nullptr ? TakeNewestSnapshot(remote, warning, save)
+                                                : TakeCurrentSnapshot(remote, {}, save);
+  if (!taken.ok()) return taken;
+  if (!disk.ok()) return disk;
+  return saved;
 }
 
 bool WarnOfUsers(Remote& remote, Io io) {
@@ -202,9 +191,11 @@ ExitCode SnapshotSave(const Common& common, const std::string& path, Io io) {
   if (!remote.ok()) return Complain(remote.status(), io.err);
   const auto stream = OpenStream(path);
   if (!stream.ok()) return Complain(stream.status(), io.err);
+  std::string warning;
   BackupInfo info;
   if (stream->has_value()) {
-    const auto passed = PassOn(**remote, (*stream)->fd, path == "-" ? "standard output" : path);
+    const auto passed =
+        PassOn(**remote, (*stream)->fd, path == "-" ? "standard output" : path, &warning);
     // Also here a plain file may be behind it; a pipe has no disk.
     const bool synced = fsync((*stream)->fd) == 0 || errno == EINVAL || errno == EROFS;
     const absl::Status closed = close((*stream)->fd) == 0 && synced
@@ -214,16 +205,18 @@ ExitCode SnapshotSave(const Common& common, const std::string& path, Io io) {
     if (!closed.ok()) return Complain(closed, io.err);
     info = *passed;
   } else {
-    const auto saved = SaveBackup(**remote, path);
+    const auto saved = SaveBackup(**remote, path, &warning);
     if (!saved.ok()) return Complain(saved.status(), io.err);
     if (absl::Status status = saved->file->Commit(); !status.ok()) return Complain(status, io.err);
     info = saved->info;
   }
+  if (!warning.empty()) io.err << "holdfastctl: WARNING: " << warning << "\n";
   if (!info.auth.has_value()) WarnOfUsers(**remote, io);
   std::ostream& out = stream->has_value() && (*stream)->is_output ? io.err : io.out;
   if (common.json) {
     ordered_json json = ToJson(info);
     json["path"] = path;
+    json["current"] = warning.empty();
     AddAuthFields(json, info.auth);
     out << json.dump(-1, ' ', false, ordered_json::error_handler_t::replace) << "\n";
   } else {

@@ -9,6 +9,7 @@
 #include "absl/status/status.h"
 #include "absl/status/statusor.h"
 #include "client/ctl/backup/backup_file.h"
+#include "client/ctl/backup/restore_point.h"
 #include "client/ctl/commands.h"
 #include "client/ctl/remote/remote.h"
 
@@ -25,7 +26,7 @@ struct RestoreArgs {
   std::string initial_cluster = "default=http://localhost:2380";
   std::string initial_cluster_token = "etcd-cluster";
   std::string initial_advertise_peer_urls = "http://localhost:2380";
-  int64_t revision = 0;  // 0: the newest there is
+  RestorePoint point;
   int64_t bump_revision = kDefaultBumpRevision;
   bool mark_compacted = true;  // always done: a backup has no history
   bool without_users = false;
@@ -33,17 +34,26 @@ struct RestoreArgs {
   // With neither, it replaces its source if it takes one of the source's peer URLs.
   bool replace_source = false;
   bool copy = false;
+  bool is_drill = false;  // No service will use it, so revocations need no warning.
+};
+
+struct DrillArgs {
+  std::string server;  // The holdfastd to run. Empty: the one beside this program, or in PATH.
+  std::string work_dir = "/var/tmp";
+  std::string command;  // A shell command to run against the copy.
 };
 
 enum class TableStyle { kSimple, kTable };
 
 // Streams a whole backup from one endpoint into `file`, and verifies it there; the caller commits.
-// Tries the endpoints in turn. `file` is begun anew for each, hence the path.
+// Tries the endpoints in turn. `file` is begun anew for each, hence the path. Without
+// `warning`, the member must be current. With it, see TakeNewestSnapshot.
 struct SavedBackup {
   std::unique_ptr<DurableFile> file;
   BackupInfo info;
 };
-absl::StatusOr<SavedBackup> SaveBackup(const Remote& remote, const std::string& path);
+absl::StatusOr<SavedBackup> SaveBackup(Remote& remote, const std::string& path,
+                                       std::string* warning = nullptr);
 
 // For a backup without users, as an older server sends it: if auth is on, says so and returns true.
 bool WarnOfUsers(Remote& remote, Io io);
@@ -51,5 +61,8 @@ bool WarnOfUsers(Remote& remote, Io io);
 ExitCode SnapshotSave(const Common& common, const std::string& path, Io io);
 ExitCode SnapshotStatus(const Common& common, const std::string& path, TableStyle style, Io io);
 ExitCode SnapshotRestore(const Common& common, const RestoreArgs& args, Io io);
+// Uses the source and the point of `restore`.
+ExitCode SnapshotDrill(const Common& common, const RestoreArgs& restore, const DrillArgs& args,
+                       Io io);
 
 }  // namespace holdfast::ctl

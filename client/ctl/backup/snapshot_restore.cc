@@ -21,6 +21,7 @@
 #include "client/ctl/backup/backup_directory.h"
 #include "client/ctl/backup/backup_users.h"
 #include "client/ctl/backup/snapshot_commands.h"
+#include "client/ctl/changes/moment.h"
 #include "client/ctl/changes/restored_access.h"
 #include "client/ctl/json_fields.h"
 #include "client/ctl/passwords.h"
@@ -199,48 +200,22 @@ absl::StatusOr<BackupSource> CopyStream(const std::string& path, const std::stri
   return BackupSource{path, *std::move(info), has_accounts, *std::move(copy)};
 }
 
-// After a rollback of the store, two generations can hold the same revision with different data.
-void WarnOfOverlap(const std::vector<Generation>& all, int64_t revision, Io io) {
-  std::vector<int> holders;
-  for (const Generation& one : all) {
-    if (revision >= one.files.front().revision && revision <= one.files.back().revision) {
-      holders.push_back(one.number);
-    }
+absl::StatusOr<RestoreChain> ChainOf(const RestoreArgs& args, Io io) {
+  if (std::error_code ignored; fs::is_directory(args.source, ignored))
+    return ChooseChain(args.source, args.point, io.err);
+  if (args.point.unix_ms != 0 || args.point.generation != 0) {
+    return absl::InvalidArgumentError(fmt::format(
+        "--at and --generation need a directory of `holdfastctl backup`, and {} is not one",
+        args.source));
   }
-  if (holders.size() < 2) return;
-  io.err << fmt::format(
-      "holdfastctl: WARNING: the generations {} all contain a revision {}, possibly from different "
-      "histories. Restoring the newest. To restore another one, copy its files into a separate "
-      "directory\n",
-      fmt::join(holders, ", "), revision);
+  return RestoreChain{{args.source}, args.point.revision};
 }
 
-// Warns if the newest backup ends at a lower revision than an earlier one. A cluster that lost all
-// its disks and started again is backed up as a new, nearly empty cluster.
-void WarnOfShorterHistory(const std::vector<Generation>& all, Io io) {
-  const auto last_revision = [](const Generation& one) { return one.files.back().revision; };
-  const auto furthest = std::ranges::max_element(all, {}, last_revision);
-  if (furthest == all.end() || last_revision(*furthest) <= last_revision(all.back())) return;
-  io.err << fmt::format(
-      "holdfastctl: WARNING: restoring the newest generation, {}, which ends at revision {}, "
-      "although generation {} reaches revision {}. The cluster may have lost its data in between. "
-      "To restore the earlier one, copy its files into a separate directory\n",
-      all.back().number, last_revision(all.back()), furthest->number, last_revision(*furthest));
-}
-
-// Returns the backup files that are needed for the requested revision, after verifying each of
-// them.
-absl::StatusOr<std::vector<BackupSource>> VerifiedBackupSources(const RestoreArgs& args,
+// Returns the files of `chain`, after verifying each of them.
+absl::StatusOr<std::vector<BackupSource>> VerifiedBackupSources(const RestoreChain& chain,
                                                                 const std::string& dir) {
-  std::vector<std::string> paths = {args.source};
-  std::error_code ignored;
-  if (fs::is_directory(args.source, ignored)) {
-    const auto chain = ChainTo(args.source, args.revision);
-    if (!chain.ok()) return chain.status();
-    paths = *chain;
-  }
   std::vector<BackupSource> sources;
-  for (const std::string& path : paths) {
+  for (const std::string& path : chain.paths) {
     if (IsStream(path)) {
       auto source = CopyStream(path, dir);
       if (!source.ok()) return source.status();
@@ -250,19 +225,23 @@ absl::StatusOr<std::vector<BackupSource>> VerifiedBackupSources(const RestoreArg
     bool has_accounts = false;
     auto info = ReadBackup(path, DetectAccounts(&has_accounts));
     if (!info.ok()) return info.status();
+    if (!sources.empty()) {
+      const absl::Status follows = CheckFollows(*info, sources.back().info.header);
+      if (!follows.ok()) return About(path, follows);
+    }
     sources.push_back({path, *std::move(info), has_accounts});
   }
   if (sources.front().info.header.after_revision() != 0) {
     return absl::FailedPreconditionError(
         base::ToAbsl(fmt::format("{} is an incremental backup: give its directory instead, which "
                                  "also contains the full backup",
-                                 args.source)));
+                                 chain.paths.front())));
   }
   const int64_t first = sources.front().info.header.revision();
   const int64_t last = sources.back().info.header.revision();
-  if (args.revision != 0 && (args.revision < first || args.revision > last)) {
+  if (chain.revision != 0 && (chain.revision < first || chain.revision > last)) {
     return absl::FailedPreconditionError(base::ToAbsl(fmt::format(
-        "the backup contains revisions {} to {}, but not {}", first, last, args.revision)));
+        "the backup contains revisions {} to {}, but not {}", first, last, chain.revision)));
   }
   return sources;
 }
@@ -424,14 +403,9 @@ ExitCode SnapshotRestore(const Common& common, const RestoreArgs& given, Io io) 
   if (IsStream(args.source)) directory = RestoreDirectory::Make(args.data_dir);
   if (!directory.ok()) return Complain(directory.status(), io.err);
   const std::string dir = args.data_dir + "/restore";
-  std::vector<std::string> left_out;
-  if (std::error_code ignored; fs::is_directory(args.source, ignored)) {
-    const auto all = ListBackups(args.source, &left_out);
-    if (all.ok()) WarnOfOverlap(*all, args.revision, io);
-    if (all.ok() && args.revision == 0) WarnOfShorterHistory(*all, io);
-  }
-  for (const std::string& line : left_out) io.err << "holdfastctl: skipped: " << line << "\n";
-  const auto sources = VerifiedBackupSources(args, dir);
+  const auto chain = ChainOf(args, io);
+  if (!chain.ok()) return Complain(chain.status(), io.err);
+  const auto sources = VerifiedBackupSources(*chain, dir);
   if (!sources.ok()) return Complain(sources.status(), io.err);
   const backup::v1::Header& header = sources->back().info.header;
   if (args.replace_source && !ReplacesSource(args, header)) {
@@ -443,7 +417,7 @@ ExitCode SnapshotRestore(const Common& common, const RestoreArgs& given, Io io) 
   if (*directory == nullptr) directory = RestoreDirectory::Make(args.data_dir);
   if (!directory.ok()) return Complain(directory.status(), io.err);
   const int64_t revision =
-      args.revision != 0 ? args.revision : sources->back().info.header.revision();
+      chain->revision != 0 ? chain->revision : sources->back().info.header.revision();
   const auto root_hash = RootHash(*password, args, *sources);
   if (!root_hash.ok()) return Complain(root_hash.status(), io.err);
   if (absl::Status status = WriteRestoreFiles(args, revision, *sources, *root_hash, dir);
@@ -454,7 +428,7 @@ ExitCode SnapshotRestore(const Common& common, const RestoreArgs& given, Io io) 
   if (!args.without_users) WarnOfLaterUsers(revision, *sources, io);
   const int64_t begins = revision + args.bump_revision;
   const AuthSummary auth = RestoredAuth(args, *sources);
-  WarnOfRevocations(revision, *sources, auth.users, io);
+  if (!args.is_drill) WarnOfRevocations(revision, *sources, auth.users, io);
   if (common.json) {
     ordered_json out = {{"dataDir", args.data_dir},
                         {"revision", revision},
@@ -462,6 +436,7 @@ ExitCode SnapshotRestore(const Common& common, const RestoreArgs& given, Io io) 
                         {"files", sources->size()},
                         {"replacesSource", ReplacesSource(args, header)}};
     AddSnakeCase(out);
+    out["backup_time_unix_ms"] = header.wall_time_unix_ms();
     AddAuthFields(out, auth);
     io.out << JsonLine(out);
     return kOk;
@@ -470,8 +445,10 @@ ExitCode SnapshotRestore(const Common& common, const RestoreArgs& given, Io io) 
       "{} is ready for member '{}': start holdfastd with --data-dir={} --name={}.\n"
       "It will contain the data of revision {}, and continue from revision {}.\n",
       args.data_dir, args.name, args.data_dir, args.name, revision, begins);
-  io.out << fmt::format("Keys in the full backup: {}. Increments: {}.\n",
-                        sources->front().info.counts.records, sources->size() - 1);
+  io.out << fmt::format(
+      "Keys in the full backup: {}. Increments: {}.\nThe last of these files was taken at {}.\n",
+      sources->front().info.counts.records, sources->size() - 1,
+      TimeText(header.wall_time_unix_ms()));
   io.out << fmt::format("It restores {} users and {} roles from the backup. Auth will be {}.\n",
                         auth.users, auth.roles,
                         !auth.enabled       ? "off: any client that can connect has full access"

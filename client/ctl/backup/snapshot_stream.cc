@@ -1,6 +1,9 @@
 #include "client/ctl/backup/snapshot_stream.h"
 
+#include <map>
 #include <utility>
+
+#include <fmt/format.h>
 
 #include "client/call/grpc_time.h"
 #include "client/call/rpc.h"
@@ -31,7 +34,10 @@ SnapshotStream::SnapshotStream(const Route& route, const internal::AuthToken& to
                                SnapshotContent what)
     : endpoint_(route.endpoint), watchdog_([this] { CancelWhenIdle(); }) {
   route.Address(token, context_);
-  if (what == SnapshotContent::kUsers) context_.AddMetadata(protocol::kAuthOnlyKey, "true");
+  if (what.times_after != 0) {
+    context_.AddMetadata(protocol::kTimesAfterKey, std::to_string(what.times_after));
+  }
+  if (what.users_only) context_.AddMetadata(protocol::kAuthOnlyKey, "true");
   stream_ = etcdserverpb::Maintenance::NewStub(route.channel)->Snapshot(&context_, {});
 }
 
@@ -97,6 +103,63 @@ absl::Status TakeCurrentSnapshot(const Remote& remote, SnapshotContent what,
       best_error = status;
   }
   return best_error;
+}
+
+absl::Status AskAllForStatus(const Remote& remote,
+                             const std::function<void(grpc::ClientContext&)>& prepare,
+                             const std::function<void(const Route&, const grpc::ClientContext&,
+                                                      int64_t revision)>& receive) {
+  absl::Status result = absl::UnavailableError("no endpoint is given");
+  const std::vector<Route> routes = remote.routes();
+  for (const Route& route : routes) {
+    const absl::Status status = remote.LoggedIn(route, [&](const internal::AuthToken& token) {
+      grpc::ClientContext context;
+      context.set_deadline(internal::GrpcDeadlineIn(remote.timeout() / std::ssize(routes)));
+      route.Address(token, context);
+      prepare(context);
+      etcdserverpb::StatusResponse response;
+      const grpc::Status ended =
+          etcdserverpb::Maintenance::Stub(route.channel).Status(&context, {}, &response);
+      if (ended.ok()) receive(route, context, response.header().revision());
+      return FromGrpc(ended, route.endpoint);
+    });
+    if (!result.ok()) result = status;
+  }
+  return result;
+}
+
+absl::Status TakeNewestSnapshot(Remote& remote, std::string* warning,
+                                const std::function<absl::Status(SnapshotStream&)>& consume) {
+  absl::Status status = remote.State().status();
+  if (status.ok()) return TakeCurrentSnapshot(remote, {}, consume);
+  if (IsAccessDenied(status)) return status;
+  std::multimap<int64_t, std::pair<Route, std::string>, std::greater<>> members;
+  const auto add = [&](const Route& route, const grpc::ClientContext& context, int64_t revision) {
+    const auto age = internal::ParseAgeReport(Trailer(context, "holdfast-age-ms"),
+                                              Trailer(context, "holdfast-proof"), {})
+                         .age;
+    members.emplace(
+        revision,
+        std::pair(
+            route,
+            fmt::format(
+                "no quorum has confirmed this snapshot. It has the data of {}, whose age is {}",
+                route.endpoint.name,
+                age.has_value() ? "at most " + absl::FormatDuration(*age) : "unknown")));
+  };
+  AskAllForStatus(
+      remote, [](grpc::ClientContext&) {}, add)
+      .IgnoreError();
+  for (const auto& [revision, member] : members) {
+    const Route& route = member.first;
+    *warning = member.second;
+    status = remote.LoggedIn(route, [&](const internal::AuthToken& token) {
+      SnapshotStream stream(route, token);
+      return consume(stream);
+    });
+    if (status.ok() || IsAccessDenied(status)) break;
+  }
+  return status;
 }
 
 }  // namespace holdfast::ctl

@@ -5,9 +5,11 @@
 #pragma once
 
 #include <condition_variable>
+#include <cstdint>
 #include <functional>
 #include <memory>
 #include <mutex>
+#include <string>
 #include <string_view>
 #include <thread>
 
@@ -16,16 +18,18 @@
 
 namespace holdfast::ctl {
 
-// What the snapshot should contain: all data, or only the users and roles.
-enum class SnapshotContent { kEverything, kUsers };
+// What the snapshot should contain. The default is all data.
+struct SnapshotContent {
+  bool users_only = false;  // See protocol::kAuthOnlyKey.
+  int64_t times_after = 0;  // See protocol::kTimesAfterKey.
+};
 
 class SnapshotStream {
  public:
   // Starts the call on `route`, an endpoint and its channel from Remote::routes(). `token` is the
   // auth token, or null for none. The stream has no deadline, but is cancelled after one to two
   // minutes without a message.
-  SnapshotStream(const Route& route, const internal::AuthToken& token,
-                 SnapshotContent what = SnapshotContent::kEverything);
+  SnapshotStream(const Route& route, const internal::AuthToken& token, SnapshotContent what = {});
   ~SnapshotStream();
   SnapshotStream(const SnapshotStream&) = delete;
   SnapshotStream& operator=(const SnapshotStream&) = delete;
@@ -59,5 +63,16 @@ class SnapshotStream {
 // access. `consume` may therefore run several times, each time with a new stream from the start.
 absl::Status TakeCurrentSnapshot(const Remote& remote, SnapshotContent what,
                                  const std::function<absl::Status(SnapshotStream&)>& consume);
+
+// Like TakeCurrentSnapshot, but if the cluster has no quorum, it uses the member with the newest
+// data, and sets `warning` to a sentence about its age.
+absl::Status TakeNewestSnapshot(Remote& remote, std::string* warning,
+                                const std::function<absl::Status(SnapshotStream&)>& consume);
+
+// Calls Maintenance.Status at each endpoint, and returns the last error if all calls fail.
+// `prepare` may add metadata. `receive` gets each response.
+absl::Status AskAllForStatus(
+    const Remote& remote, const std::function<void(grpc::ClientContext&)>& prepare,
+    const std::function<void(const Route&, const grpc::ClientContext&, int64_t revision)>& receive);
 
 }  // namespace holdfast::ctl

@@ -54,11 +54,10 @@ absl::StatusOr<EtcdSnapshot> Download(SnapshotStream& stream) {
 
 absl::StatusOr<EtcdSnapshot> FetchEtcdSnapshot(const Remote& etcd) {
   absl::StatusOr<EtcdSnapshot> snapshot;
-  const absl::Status status =
-      TakeCurrentSnapshot(etcd, SnapshotContent::kEverything, [&](SnapshotStream& stream) {
-        snapshot = Download(stream);
-        return snapshot.status();
-      });
+  const absl::Status status = TakeCurrentSnapshot(etcd, {}, [&](SnapshotStream& stream) {
+    snapshot = Download(stream);
+    return snapshot.status();
+  });
   if (!status.ok()) return About("fetching its snapshot", status);
   return snapshot;
 }

@@ -1,0 +1,20 @@
+// Writes an incremental backup from a running cluster.
+#pragma once
+
+#include <string>
+
+#include "absl/status/statusor.h"
+#include "client/ctl/backup/backup_users.h"
+#include "client/ctl/backup/snapshot_commands.h"
+
+namespace holdfast::ctl {
+
+// Saves and verifies all changes after the backup with the header `previous`. The caller commits
+// the file. `header` gives the last revision, its epoch and the time, and its format says whether
+// keys may have attributes. FailedPrecondition, OutOfRange and Unknown mean that only a full backup
+// can continue.
+absl::StatusOr<SavedBackup> SaveIncrement(Remote& remote, const std::string& path,
+                                          const backup::v1::Header& previous,
+                                          backup::v1::Header header, const AuthPart& auth);
+
+}  // namespace holdfast::ctl

@@ -1,0 +1,153 @@
+#include "client/ctl/backup/restore_point.h"
+
+#include <algorithm>
+#include <utility>
+
+#include <fmt/format.h>
+
+#include "client/ctl/backup/backup_directory.h"
+#include "client/ctl/changes/moment.h"
+
+namespace holdfast::ctl {
+namespace {
+
+bool CanRestore(const Generation& one, const RestorePoint& point) {
+  return (point.generation == 0 || point.generation == one.number) &&
+         (point.unix_ms == 0 || point.unix_ms >= one.files.front().unix_ms()) &&
+         (point.revision == 0 || (point.revision >= one.files.front().revision &&
+                                  point.revision <= one.files.back().revision));
+}
+
+// Returns the last revision that is known to have been written by `unix_ms`.
+absl::StatusOr<int64_t> RevisionWrittenBy(const Generation& generation, int64_t unix_ms,
+                                          std::ostream& err) {
+  int64_t revision = generation.files.front().revision;
+  for (size_t i = 1; i < generation.files.size(); ++i) {
+    const auto info = VerifyBackup(generation, i);
+    if (!info.ok()) return info.status();
+    // The times of revisions count first, because they are those that `history` shows.
+    for (const backup::v1::RevisionTime& time : info->end.times()) {
+      if (time.unix_ms() > unix_ms) return revision;
+      revision = time.revision();
+    }
+    const BackupFile& file = generation.files[i];
+    if (revision < file.revision && file.unix_ms() > unix_ms) {
+      err << fmt::format(
+          "holdfastctl: WARNING: the backup lacks the times of revisions {} to {}, so none of them "
+          "is restored. Use --revision to choose one\n",
+          revision + 1, file.revision);
+      return revision;
+    }
+    revision = file.revision;
+  }
+  return revision;
+}
+
+// Checks a restore that ends with the last file of `chosen` for lack of a later one.
+absl::Status CheckNothingIsMissed(const std::vector<Generation>& all,
+                                  const std::vector<StrayBackup>& strays, const Generation& chosen,
+                                  int64_t unix_ms) {
+  const BackupFile& last = chosen.files.back();
+  if (unix_ms != 0 && unix_ms <= last.unix_ms()) return absl::OkStatus();
+  const auto refuse = [&](const std::string& why) {
+    return absl::FailedPreconditionError(
+        fmt::format("{}. Nothing was restored. To restore revision {}, which was backed up at {}, "
+                    "pass --generation {}",
+                    why, last.revision, TimeText(last.unix_ms()), chosen.number));
+  };
+  for (const StrayBackup& stray : strays) {
+    if (MayBeNewer(stray.file, last))
+      return refuse(stray.file.path + " is newer, but cannot be used");
+  }
+  for (const Generation& other : all) {
+    const BackupFile& first = other.files.front();
+    if (&other < &chosen && unix_ms == 0 && MayBeNewer(other.files.back(), last)) {
+      return refuse(
+          fmt::format("generation {} has a later time, so it may be the newer one", other.number));
+    }
+    if (&other == &chosen + 1 && other.store() == chosen.store() &&
+        first.revision > last.revision) {
+      return refuse(fmt::format("the backups have a gap until {}", TimeText(first.unix_ms())));
+    }
+  }
+  return absl::OkStatus();
+}
+
+// Two generations can have one revision with different data after the disks were reverted, and a
+// cluster that has lost all its disks is backed up as a new, nearly empty one.
+void WarnOfOtherHistory(const std::vector<Generation>& all, const Generation& chosen,
+                        const RestorePoint& point, std::ostream& err) {
+  const BackupFile& first = chosen.files.front();
+  for (auto i = static_cast<size_t>(&chosen - all.data()); i-- > 0;) {
+    const BackupFile& last = all[i].files.back();
+    const bool adjoins = all[i].store() == chosen.store() && last.revision == first.revision &&
+                         last.header.epoch() == first.header.epoch();
+    if (point.revision != 0 && CanRestore(all[i], point) && !adjoins) {
+      err << fmt::format(
+          "holdfastctl: WARNING: the generations {} and {} both contain a revision {}, possibly "
+          "from different histories. Restoring the newer one. Use --generation to choose\n",
+          all[i].number, chosen.number, point.revision);
+      return;
+    }
+    const bool is_unrelated =
+        all[i].store().known() &&
+        protocol::Compare(all[i].store(), chosen.store()) == protocol::Lineage::kUnrelated;
+    if (point.revision == 0 && (is_unrelated || last.revision > chosen.files.back().revision)) {
+      err << fmt::format(
+          "holdfastctl: WARNING: restoring generation {}, which ends at revision {}, although "
+          "generation {} reaches revision {} of another history. The cluster may have lost its "
+          "data in between. Use --generation to choose\n",
+          chosen.number, chosen.files.back().revision, all[i].number, last.revision);
+      return;
+    }
+  }
+}
+
+RestoreChain ChainTo(const Generation& generation, int64_t revision, int64_t unix_ms) {
+  RestoreChain chain = {.paths = {}, .revision = revision};
+  int64_t users_at = 0;
+  for (const BackupFile& file : generation.files) {
+    const bool is_later = file.revision > revision || (unix_ms != 0 && file.unix_ms() > unix_ms);
+    if (file.after >= revision && is_later) break;
+    if (file.users_alone() && std::exchange(users_at, file.revision) == file.revision) {
+      chain.paths.pop_back();  // This file replaces the one before.
+    }
+    chain.paths.push_back(file.path);
+  }
+  return chain;
+}
+
+}  // namespace
+
+absl::StatusOr<RestoreChain> ChooseChain(const std::string& dir, const RestorePoint& point,
+                                         std::ostream& err) {
+  std::vector<StrayBackup> strays;
+  const auto all = ListBackups(dir, &strays);
+  if (!all.ok()) return all.status();
+  for (const StrayBackup& stray : strays) err << "holdfastctl: skipped: " << stray.message << "\n";
+  if (all->empty()) return absl::NotFoundError(dir + " contains no backup");
+  const auto chosen = std::find_if(all->rbegin(), all->rend(),
+                                   [&](const Generation& one) { return CanRestore(one, point); });
+  if (chosen == all->rend()) {
+    return absl::NotFoundError(fmt::format(
+        "no backup in {}{} contains {}: `holdfastctl backup list` shows the available revisions "
+        "and times",
+        point.generation != 0 ? fmt::format("generation {} of ", point.generation) : "", dir,
+        point.revision != 0  ? fmt::format("revision {}", point.revision)
+        : point.unix_ms != 0 ? "the data of " + TimeText(point.unix_ms)
+                             : "any data"));
+  }
+  const int64_t last = chosen->files.back().revision;
+  absl::StatusOr<int64_t> revision = point.revision != 0 ? point.revision : last;
+  if (point.unix_ms != 0) revision = RevisionWrittenBy(*chosen, point.unix_ms, err);
+  if (!revision.ok()) return revision.status();
+  if (point.generation == 0 && point.revision == 0 && *revision == last) {
+    if (absl::Status status = CheckNothingIsMissed(*all, strays, *chosen, point.unix_ms);
+        !status.ok())
+      return status;
+  }
+  if (point.generation == 0) WarnOfOtherHistory(*all, *chosen, point, err);
+  return ChainTo(*chosen, *revision, point.unix_ms);
+}
+
+}  // namespace holdfast::ctl
