@@ -6,10 +6,11 @@
 #include <charconv>
 #include <tuple>
 
+#include "protocol/store_family.h"
+
 namespace holdfast::protocol {
 namespace {
 
-constexpr int kFamilyShift = 36;
 constexpr int kGenerationShift = 28;
 constexpr uint8_t kGenerationsApartMax = 64;
 // Far in the future, and low enough that a successor's time cannot overflow.
@@ -92,6 +93,23 @@ std::string ReplacedBy(const StoreId& older, const StoreId& newer) {
   return fmt::format("was replaced by {} (the newer store is {})",
                      restored ? "a restore or a later recovery" : "--force-new-cluster",
                      newer.ToText());
+}
+
+absl::Status OtherStoreError(uint64_t responder, uint64_t caller) {
+  return absl::UnavailableError(fmt::format(
+      "{}{:x} responds at this address, {} the caller's incarnation {:x}", kOtherStoreText,
+      responder,
+      responder == 0 ? "and does not know yet whether it is" : "and is another cluster than",
+      caller));
+}
+
+uint64_t OtherStoreIn(std::string_view message) {
+  uint64_t responder = 0;
+  if (message.starts_with(kOtherStoreText)) {
+    std::from_chars(message.data() + kOtherStoreText.size(), message.data() + message.size(),
+                    responder, 16);
+  }
+  return responder;
 }
 
 }  // namespace holdfast::protocol

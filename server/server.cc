@@ -274,6 +274,7 @@ absl::Status ServerImpl::OpenReplica(const std::optional<RestorePlan>& restore) 
 }
 
 void ServerImpl::MakeContext() {
+  messenger_->SetIncarnation([this] { return replica_->store().incarnation; });
   peers_ = std::make_unique<Peers>(replica_->ids(), replica_->node(), messenger_.get(),
                                    std::bind_front(&Replica::NextHop, replica_.get()));
   member_ = {.runtime = runtime_,

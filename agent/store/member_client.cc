@@ -11,6 +11,7 @@
 #include "client/call/grpc_time.h"
 #include "client/call/outcome.h"
 #include "protocol/prefix_limits.h"
+#include "protocol/store_family.h"
 #include "wire/etcd/etcd_errors.h"
 
 namespace holdfast::agent {
@@ -147,14 +148,18 @@ void MemberClient::PrepareContext(const Envelope& envelope, const Connection& co
   }
   // The member's store has to be at least as new as any that the caller or the agent has seen.
   std::string seen = dispatcher_.stores().Header();
+  std::string own = dispatcher_.stores().OwnHeader();
   for (const auto& [key, value] : envelope.metadata) {
     if (key == protocol::kStoreKey) {
       seen += "," + value;
+    } else if (key == protocol::kOwnStoreKey) {
+      own = value;  // The response is still checked against the agent's own store.
     } else {
       context->AddMetadata(key, value);
     }
   }
   if (!seen.empty()) context->AddMetadata(protocol::kStoreKey, seen);
+  if (!own.empty()) context->AddMetadata(protocol::kOwnStoreKey, own);
   if (envelope.identity == Identity::kAgent)
     return internal::AddToken(connection.agent_token.token, *context);
   if (!envelope.token.empty()) {
@@ -182,9 +187,13 @@ Reply MemberClient::ProcessResult(const Envelope& envelope, const Connection& co
   const bool reflects_health = status.error_code() == grpc::StatusCode::UNAVAILABLE ||
                                (of_keys && status.error_code() != grpc::StatusCode::CANCELLED);
   // Nor is it the member's fault if a caller names a store that the agent has never seen.
-  const bool by_caller = outcome == Outcome::kReplaced &&
-                         dispatcher_.stores().MayBeBehind(
-                             agent::Find(envelope.metadata, protocol::kStoreKey).value_or(""));
+  const bool is_own_store =
+      outcome == Outcome::kReplaced &&
+      dispatcher_.stores().OnError(connection.endpoint, status.error_message());
+  const bool by_caller =
+      is_own_store || (outcome == Outcome::kReplaced &&
+                       dispatcher_.stores().MayBeBehind(
+                           agent::Find(envelope.metadata, protocol::kStoreKey).value_or("")));
   if (reflects_health && !by_caller) {
     const bool responded = outcome == Outcome::kOk || outcome == Outcome::kRefused;
     dispatcher_.router().Report(connection.endpoint, outcome,
@@ -192,7 +201,8 @@ Reply MemberClient::ProcessResult(const Envelope& envelope, const Connection& co
   }
   // Reject a response from a replaced store. This happens if the newer store was seen after the
   // call began, or if the member's release does not check requests.
-  if (const absl::Status replaced = dispatcher_.stores().Admit(internal::StoreTold(context));
+  if (const absl::Status replaced =
+          dispatcher_.stores().Admit(internal::StoreTold(context), connection.endpoint);
       !replaced.ok() && status.ok()) {
     dispatcher_.router().Report(connection.endpoint, Outcome::kReplaced, /*needs_quorum=*/false);
     return {.status = {grpc::StatusCode::UNAVAILABLE,

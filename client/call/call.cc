@@ -372,6 +372,9 @@ Call::MaybeVerdict Call::HandleReply(const Try& of, RpcReply& reply) {
   // tokens, three of them would keep an idle client from ever reaching a fourth endpoint.
   const bool is_replaced = Classify(reply.status, {}) == Outcome::kReplaced;
   if ((!reached || is_replaced) && of.paid && !progress_.swept) dispatcher_->router().Refund();
+  if (is_replaced && dispatcher_->stores().OnError(endpoint, reply.status.error_message())) {
+    progress_.tried.reset();
+  }
   if (reached) sent_rung_ = progress_.rung;
   if (!reached && !no_room) dispatcher_->monitor().OnNotConnected(endpoint);
   if (reply.status.ok()) return Success(of, reply);
@@ -529,7 +532,7 @@ Call::MaybeVerdict Call::Success(const Try& of, RpcReply& reply) {
   const protocol::StoreId store = {header.cluster_id, reply.store.incarnation,
                                    reply.store.since_ms};
   // The newer store was seen after the try began, or the member's release checks no requests.
-  if (const absl::Status replaced = dispatcher_->stores().Admit(store); !replaced.ok()) {
+  if (const absl::Status replaced = dispatcher_->stores().Admit(store, endpoint); !replaced.ok()) {
     Report(endpoint, Outcome::kReplaced);
     if (of.paid && !progress_.swept) dispatcher_->router().Refund();  // See HandleReply.
     const std::string said(replaced.message());

@@ -145,7 +145,7 @@ Dispatcher::Dispatcher(const ClientOptions& options)
       clock_(ClockOf(options)),
       endpoints_(Shuffled(options)),
       connections_(endpoints_, clock_),
-      stores_(AddressDirOf(options)),
+      stores_(AddressDirOf(options), endpoints_.size()),
       router_(endpoints_.size(), policy_, options.hedge, clock_, SeedOf(options)),
       monitor_({.endpoints = endpoints_,
                 .loop = &loop_,

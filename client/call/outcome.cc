@@ -2,6 +2,7 @@
 
 #include <string>
 
+#include "protocol/store_family.h"
 #include "protocol/store_id.h"
 
 namespace holdfast::internal {
@@ -66,7 +67,9 @@ Outcome Classify(const grpc::Status& status, const Asked& asked) {
   const AuthWord word = AuthWordOf(status);
   if (word == AuthWord::kOldRights) return Outcome::kOldRights;
   if (word == AuthWord::kNoLogin) return Outcome::kNoLogin;
-  if (IsEtcdText(status, protocol::kStoreReplacedText)) return Outcome::kReplaced;
+  if (IsEtcdText(status, protocol::kStoreReplacedText) ||
+      IsEtcdText(status, protocol::kOtherStoreText))
+    return Outcome::kReplaced;
   if (!asked.sent) {
     // This client itself holds as much as it may.
     if (code == grpc::StatusCode::RESOURCE_EXHAUSTED) return Outcome::kOverloaded;

@@ -10,6 +10,7 @@
 #include "client/call/grpc_time.h"
 #include "client/reach/fallback_address.h"
 #include "protocol/prefix_limits.h"
+#include "protocol/store_family.h"
 
 namespace holdfast::internal {
 namespace {
@@ -94,6 +95,8 @@ void AddToken(const AuthToken& token, grpc::ClientContext& context) {
 void AddSeenStores(const SeenStores* stores, grpc::ClientContext& context) {
   const std::string header = stores == nullptr ? "" : stores->Header();
   if (!header.empty()) context.AddMetadata(protocol::kStoreKey, header);
+  const std::string own = stores == nullptr ? "" : stores->OwnHeader();
+  if (!own.empty()) context.AddMetadata(protocol::kOwnStoreKey, own);
 }
 
 protocol::StoreId StoreTold(const grpc::ClientContext& context) {

@@ -31,6 +31,7 @@ absl::Status MirrorSet::Open() {
                                .newest_only = policy.rule() == Policy::Rule::kFailClosed});
     if (feed.mirror->files() == nullptr) continue;
     stores_.AddFromFile(feed.mirror->store());
+    stores_.Adopt(feed.mirror->store());
     feed.mirror->AttachDisk(disk_.get());
     any_disk = true;
   }
@@ -38,6 +39,7 @@ absl::Status MirrorSet::Open() {
     if (const auto predecessor = Predecessors::Of(feed.mirror->prefix())) {
       feed.mirror->Succeed(*predecessor);
       stores_.AddFromFile(feed.mirror->store());
+      stores_.Adopt(feed.mirror->store());
     }
   }
   at_exit_.emplace([weak = weak_from_this()](bool is_orderly) {

@@ -10,6 +10,7 @@
 #include "client/call/handshake_errors.h"
 #include "client/common/claim.h"
 #include "holdfast/types.h"
+#include "protocol/store_family.h"
 
 namespace holdfast::internal {
 namespace {
@@ -127,6 +128,7 @@ void MirrorSet::Attempt() {
   if (options_.monitor != nullptr) address_version_ = options_.monitor->AddressVersion(endpoint_);
   uplink_ = uplinks_->Connect(endpoint, connection_, weak_from_this());
   uplink_->UseClientId(client_id_);
+  uplink_->UseOwnStore(stores_.OwnHeader());
   pass_ = TakePass();
   for (Feed& feed : feeds_) feed.heard = connected_at_;
   LoadNext();
@@ -262,7 +264,8 @@ void MirrorSet::OnLoadPart(uint64_t connection, size_t index, v1::LoadResponse p
   if (part.has_head()) {
     feed.head = part.head();
     etcd_ = etcd_ || part.head().incarnation() == 0;
-    if (absl::Status newest = stores_.Admit(StoreOf(*feed.head)); !newest.ok()) return Shun(newest);
+    if (absl::Status newest = stores_.Admit(StoreOf(*feed.head), endpoint_); !newest.ok())
+      return Shun(newest);
   }
   if (!feed.head.has_value())
     return Break(absl::InternalError("a full sync began without its header"));
@@ -292,6 +295,13 @@ void MirrorSet::OnLoadEnd(uint64_t connection, size_t index, const LoadEnd& end)
     return LoadNext();
   }
   feed.phase = Feed::Phase::kIdle;
+  if (base::Message(status).starts_with(protocol::kOtherStoreText)) {
+    if (!stores_.OnError(endpoint_, base::Message(status)))
+      return Shun(absl::FailedPreconditionError(status.message()));
+    // The client has moved to this member's store.
+    Disconnect(status);
+    return Attempt();
+  }
   if (OnTurnedAway(&feed, WordOf(status), end)) return;
   const bool others_live =
       std::any_of(feeds_.begin(), feeds_.end(), [](const Feed& other) { return other.live; });

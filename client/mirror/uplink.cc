@@ -20,6 +20,7 @@
 #include "holdfast/client.grpc.pb.h"
 #include "holdfast/rollouts.grpc.pb.h"
 #include "holdfast/types.h"
+#include "protocol/store_family.h"
 
 namespace holdfast::internal {
 namespace {
@@ -219,7 +220,8 @@ class LoadCall : public grpc::ClientReadReactor<v1::LoadResponse>,
         stubs_(std::move(stubs)),
         request_(std::move(request)) {}
 
-  void Start(const std::string& klass, const AuthToken& token) {
+  void Start(const std::string& klass, const AuthToken& token, const std::string& own_store) {
+    if (!own_store.empty()) context_.AddMetadata(protocol::kOwnStoreKey, own_store);
     token_ = token;
     AddToken(token_, context_);
     self_ = shared_from_this();
@@ -417,12 +419,13 @@ class GrpcUplink : public Uplink {
 
   void UseToken(AuthToken token) override { token_ = std::move(token); }
   void UseClientId(const std::string& id) override { client_id_ = id; }
+  void UseOwnStore(const std::string& header) override { own_store_ = header; }
 
   void Load(size_t feed, const v1::LoadRequest& request, const std::string& klass) override {
     auto call = std::make_shared<LoadCall>(scheduler_, connection_, feed, sink_, stubs_, request);
     std::erase_if(loads_, [](const auto& load) { return load.expired(); });
     loads_.push_back(call);
-    call->Start(klass, token_);
+    call->Start(klass, token_, own_store_);
   }
 
   void Watch(const WatchRequest& request) override {
@@ -498,6 +501,7 @@ class GrpcUplink : public Uplink {
   const std::shared_ptr<Stubs> stubs_;
   AuthToken token_;
   std::string client_id_;
+  std::string own_store_;
   std::shared_ptr<WatchCall> watch_;
   std::vector<std::weak_ptr<LoadCall>> loads_;
 };

@@ -56,6 +56,8 @@ class Uplink {
   virtual void UseToken(AuthToken token) = 0;
   // The watch stream names this id, so that an agent can tell the cluster when the client has gone.
   virtual void UseClientId(const std::string& /*id*/) {}
+  // Has a member of an unrelated store reject the loads (SeenStores::OwnHeader).
+  virtual void UseOwnStore(const std::string& /*header*/) {}
   // One load of a feed at a time. A server without the Mirror service (etcd) is read by pages
   // instead: the head then has no incarnation.
   virtual void Load(size_t feed, const v1::LoadRequest& request, const std::string& klass) = 0;

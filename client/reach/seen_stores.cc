@@ -12,6 +12,7 @@
 #include "base/file.h"
 #include "base/rng.h"
 #include "client/disk/disk_file.h"
+#include "protocol/store_family.h"
 
 namespace holdfast::internal {
 namespace {
@@ -21,7 +22,52 @@ constexpr size_t kStoresFileBytesMax = 4096;
 
 }  // namespace
 
-SeenStores::SeenStores(std::string dir) : dir_(std::move(dir)) { Load(); }
+SeenStores::SeenStores(std::string dir, size_t endpoints, absl::Duration (*now)())
+    : dir_(std::move(dir)), now_(now), votes_(endpoints > 1 ? endpoints : 0) {
+  Load();
+}
+
+void SeenStores::Adopt(const protocol::StoreId& store) {
+  const std::lock_guard lock(mutex_);
+  if (own_ == 0 && !votes_.empty()) own_ = store.incarnation;
+}
+
+void SeenStores::CountVote(size_t endpoint, uint64_t incarnation) {
+  if (votes_.empty()) return;
+  if (own_ == 0) own_ = incarnation;
+  votes_[endpoint] = {};
+  if (!protocol::AreUnrelated(incarnation, own_)) return;
+  const absl::Duration now = now_();
+  votes_[endpoint] = {incarnation, now};
+  const auto agrees = [&](const Vote& vote) {
+    return vote.incarnation != 0 && !protocol::AreUnrelated(vote.incarnation, incarnation) &&
+           now - vote.at <= kVoteLifetime;
+  };
+  if (2 * std::ranges::count_if(votes_, agrees) <= std::ssize(votes_)) return;
+  own_ = incarnation;
+  std::ranges::fill(votes_, Vote());
+  version_.fetch_add(1, std::memory_order_release);
+}
+
+bool SeenStores::OnError(size_t endpoint, std::string_view message) {
+  const uint64_t incarnation = protocol::OtherStoreIn(message);
+  if (incarnation == 0) return false;
+  const std::lock_guard lock(mutex_);
+  CountVote(endpoint, incarnation);
+  return own_ != 0 && !protocol::AreUnrelated(incarnation, own_);
+}
+
+std::string SeenStores::OwnHeader() const {
+  const std::lock_guard lock(mutex_);
+  return own_ == 0 ? "" : fmt::format("{:x}", own_);
+}
+
+absl::Status SeenStores::CheckOwnLocked(uint64_t incarnation) const {
+  if (!protocol::AreUnrelated(incarnation, own_)) return absl::OkStatus();
+  return absl::FailedPreconditionError(fmt::format(
+      "the member belongs to another cluster (its incarnation is {:x}, and this client's is {:x})",
+      incarnation, own_));
+}
 
 protocol::StoreId SeenStores::CompleteLocked(const protocol::StoreId& store) const {
   for (const Seen& seen : stores_) {
@@ -49,13 +95,21 @@ absl::Status SeenStores::CheckLocked(const protocol::StoreId& store) const {
 
 absl::Status SeenStores::Check(const protocol::StoreId& store) const {
   const std::lock_guard lock(mutex_);
+  if (absl::Status status = CheckOwnLocked(store.incarnation); !status.ok()) return status;
   return CheckLocked(store);
 }
 
-absl::Status SeenStores::Admit(const protocol::StoreId& store) {
+absl::Status SeenStores::Admit(const protocol::StoreId& store, size_t endpoint) {
   if (!store.known()) return absl::OkStatus();
   const std::lock_guard lock(mutex_);
   if (absl::Status status = CheckLocked(store); !status.ok()) return status;
+  const bool is_news = !votes_.empty() && votes_[endpoint].incarnation != store.incarnation;
+  CountVote(endpoint, store.incarnation);
+  if (absl::Status status = CheckOwnLocked(store.incarnation); !status.ok()) {
+    // The response may be from a stream that was opened before the client knew its store.
+    if (is_news) version_.fetch_add(1, std::memory_order_release);
+    return status;
+  }
   if (Add(store)) Save();
   return absl::OkStatus();
 }

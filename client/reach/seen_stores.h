@@ -7,6 +7,9 @@
 // check here before they use a response. They also send Header() with each request, so that a
 // member of a replaced store rejects it.
 //
+// A client with several endpoints also keeps to its own store: that of its files, or else the first
+// that responds. It moves to an unrelated one only if a majority of its endpoints respond as that.
+//
 // Once one store has replaced another, the list is also kept in the file `dir`/stores. That is the
 // only time at which a call writes to the disk. If the write fails, the list is kept only in
 // memory.
@@ -23,6 +26,8 @@
 #include <vector>
 
 #include "absl/status/status.h"
+#include "absl/time/time.h"
+#include "base/steady.h"
 #include "protocol/store_id.h"
 
 namespace holdfast::internal {
@@ -31,16 +36,25 @@ class SeenStores {
  public:
   // Beyond this many, replaced stores are forgotten first, and then the one seen longest ago.
   static constexpr size_t kStoresMax = 16;
+  // An endpoint's response counts towards a majority for this long.
+  static constexpr absl::Duration kVoteLifetime = absl::Minutes(1);
 
   // `dir` may be shared with other clients. If it is empty, nothing is stored on disk. Otherwise
   // the constructor loads the list, and ignores a missing or unreadable file and lines that it
   // cannot parse.
-  explicit SeenStores(std::string dir = "");
+  explicit SeenStores(std::string dir = "", size_t endpoints = 1,
+                      absl::Duration (*now)() = base::SteadyNow);
 
-  // Returns FailedPrecondition, with the reason, if a store that was seen has replaced this one.
+  // Returns FailedPrecondition, with the reason, if a store that was seen has replaced this one,
+  // or if this one is unrelated to the client's own.
   absl::Status Check(const protocol::StoreId& store) const;
   // Like Check, but also records the store as seen, unless its cluster id is missing.
-  absl::Status Admit(const protocol::StoreId& store);
+  absl::Status Admit(const protocol::StoreId& store, size_t endpoint = 0);
+  // Takes the message of any failed call, which may say that another store is at `endpoint`.
+  // Returns true if that store is the client's own by now, so that the call should be repeated.
+  bool OnError(size_t endpoint, std::string_view message);
+  // Makes the store of a file the client's own, unless it has one.
+  void Adopt(const protocol::StoreId& store);
   // Records a store that is named in a file of an earlier run, possibly without its `since_ms`, the
   // Unix time in milliseconds at which it replaced another store.
   void AddFromFile(const protocol::StoreId& store);
@@ -51,6 +65,8 @@ class SeenStores {
   // Returns the value for the request metadata protocol::kStoreKey, which is empty if no store was
   // seen.
   std::string Header() const;
+  // The same for protocol::kOwnStoreKey. It is empty if the client would accept any store.
+  std::string OwnHeader() const;
   // Returns true if another client's header may name a store that is newer than all seen here.
   bool MayBeBehind(std::string_view header) const;
   // Returns a number that changes when a stream that was opened with an earlier header may lead to
@@ -63,17 +79,27 @@ class SeenStores {
     bool replaced = false;
   };
 
+  struct Vote {
+    uint64_t incarnation = 0;
+    absl::Duration at;
+  };
+
   // These require mutex_. Add returns true if the store may have replaced another one.
   protocol::StoreId CompleteLocked(const protocol::StoreId& store) const;
   absl::Status CheckLocked(const protocol::StoreId& store) const;
   bool Add(const protocol::StoreId& store);
+  absl::Status CheckOwnLocked(uint64_t incarnation) const;
+  void CountVote(size_t endpoint, uint64_t incarnation);
   void Load();
   void Save();
 
   const std::string dir_;
+  absl::Duration (*const now_)();
   std::atomic<uint64_t> version_ = 0;
   mutable std::mutex mutex_;
   std::vector<Seen> stores_;  // In the order in which they were seen.
+  uint64_t own_ = 0;          // An incarnation of the client's own family.
+  std::vector<Vote> votes_;   // The unrelated store at each endpoint. Empty if there is only one.
 };
 
 }  // namespace holdfast::internal

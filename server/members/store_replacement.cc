@@ -11,6 +11,7 @@
 
 #include "base/log.h"
 #include "base/strings.h"
+#include "protocol/store_family.h"
 #include "server/config/data_dir.h"
 #include "server/members/own_store.h"
 #include "server/peers/peers.h"
@@ -154,6 +155,7 @@ void StoreReplacement::NotifyOnce(const std::set<std::string>& urls,
   }
   for (const auto& [url, call] : calls) {
     const auto reply = kAskMembers.Await(call);
+    if (protocol::OtherStoreIn(base::Message(reply.status())) != 0) unrelated_urls->insert(url);
     if (!reply.ok()) continue;
     const StoreId theirs = StoreIn(*reply);
     const Lineage lineage = protocol::Compare(theirs, own);

@@ -1,8 +1,33 @@
 #include "server/peers/peer_calls.h"
 
 #include <fmt/format.h>
+#include <google/protobuf/unknown_field_set.h>
+
+#include "protocol/store_family.h"
 
 namespace holdfast::server {
+
+constexpr int kSendersStoreField = 1000;
+
+std::string SendersStoreField(uint64_t incarnation) {
+  google::protobuf::UnknownFieldSet fields;
+  if (incarnation != 0) fields.AddFixed64(kSendersStoreField, incarnation);
+  std::string bytes;
+  return fields.SerializeToString(&bytes) ? bytes : "";
+}
+
+absl::Status CheckSendersStore(const google::protobuf::Message& request, uint64_t own) {
+  const auto& fields = request.GetReflection()->GetUnknownFields(request);
+  for (int i = 0; i < fields.field_count(); ++i) {
+    const google::protobuf::UnknownField& field = fields.field(i);
+    if (field.number() == kSendersStoreField &&
+        field.type() == google::protobuf::UnknownField::TYPE_FIXED64 &&
+        protocol::AreUnrelated(own, field.fixed64())) {
+      return protocol::OtherStoreError(own, field.fixed64());
+    }
+  }
+  return absl::OkStatus();
+}
 
 absl::Status CheckSupportsClusterVersion(NodeId member, uint32_t supported_version,
                                          uint32_t data_version) {

@@ -46,6 +46,12 @@ absl::Status CheckSupportsClusterVersion(NodeId member, uint32_t supported_versi
 // there will be no more. A message that cannot be parsed cancels the call.
 bool ReadMessage(PeerCall* call, google::protobuf::MessageLite* message);
 
+// Each unary request, and the first message of a snapshot, names the sender's store in the field
+// 1000, a fixed64, which no message declares. This returns that field, to be appended.
+std::string SendersStoreField(uint64_t incarnation);
+// Returns Unavailable if the request is from a store that is unrelated to `own`.
+absl::Status CheckSendersStore(const google::protobuf::Message& request, uint64_t own);
+
 // A unary RPC between members, identified by its path.
 template <class Request, class Reply>
 struct PeerRpc {
@@ -55,7 +61,7 @@ struct PeerRpc {
   PeerCallRef Ask(Messenger* messenger, const Messenger::Destination& to, const Request& request,
                   absl::Duration timeout) const {
     PeerCallRef call = messenger->Call(to, {path, kPeerRpcBytesMax}, timeout);
-    call->WriteLast(request.SerializeAsString());
+    call->WriteLast(request.SerializeAsString() + SendersStoreField(messenger->incarnation()));
     return call;
   }
   // Blocks until the call has ended, and returns its reply.
@@ -70,11 +76,15 @@ struct PeerRpc {
   // with Respond, either at once or later.
   void Serve(Messenger* messenger,
              const std::function<void(const PeerCallRef&, const Request&)>& handler) const {
-    messenger->Serve({path, kPeerRpcBytesMax}, [handler](const PeerCallRef& call) {
-      call->Listen({[handler, call, asked = false](const std::vector<std::string>& all) mutable {
+    messenger->Serve({path, kPeerRpcBytesMax}, [messenger, handler](const PeerCallRef& call) {
+      call->Listen({[messenger, handler, call,
+                     asked = false](const std::vector<std::string>& all) mutable {
         if (std::exchange(asked, true)) return;
-        if (Request request; request.ParseFromString(all.front())) return handler(call, request);
-        call->Finish(absl::InvalidArgumentError("cannot parse the request"));
+        Request request;
+        const absl::Status status = request.ParseFromString(all.front())
+                                        ? CheckSendersStore(request, messenger->incarnation())
+                                        : absl::InvalidArgumentError("cannot parse the request");
+        status.ok() ? handler(call, request) : call->Finish(status);
       }});
     });
   }

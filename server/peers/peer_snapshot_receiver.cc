@@ -117,6 +117,8 @@ absl::Status SnapshotReceiver::ReceiveAll(PeerCall* call) {
   if (!ReadMessage(call, &chunk) || !chunk.has_meta()) {
     return absl::InvalidArgumentError("a snapshot must start with its metadata");
   }
+  if (absl::Status status = CheckSendersStore(chunk, options_.store().incarnation); !status.ok())
+    return status;
   const SnapshotMeta meta = std::move(*chunk.mutable_meta());
   if (absl::Status status = CheckSender(meta); !status.ok()) return status;
   if (absl::Status status = CheckSnapshotMeta(meta); !status.ok()) return status;

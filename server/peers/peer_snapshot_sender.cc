@@ -232,7 +232,8 @@ absl::Status SnapshotSender::Push(Job* job, PeerCall* call, uint64_t* installed)
   // The receiver may have to read what it has of an earlier life.
   job->stall_at.store(SteadyNow(options_.runtime) + stall +
                       TimeFor(job->bytes, kVerifyBytesPerSecond));
-  if (!call->Write(first.SerializeAsString()) || !ReadMessage(call, &answer))
+  if (!call->Write(first.SerializeAsString() + SendersStoreField(options_.store().incarnation)) ||
+      !ReadMessage(call, &answer))
     return absl::OkStatus();
   // Asked of this very call: the program that greeted on the stream may have been replaced since.
   if (absl::Status old =

@@ -80,7 +80,7 @@ void Peers::Send(std::string_view path, NodeId to, const std::string& request,
   const auto pending = std::make_shared<PendingRequest>();
   const auto call_at = [&](std::string_view url) {
     pending->calls.push_back(messenger_->Call({url, to}, {path, kPeerRpcBytesMax}, timeout));
-    pending->calls.back()->WriteLast(request);
+    pending->calls.back()->WriteLast(request + SendersStoreField(messenger_->incarnation()));
   };
   const std::shared_ptr<const raft::Membership> membership = node_->status().membership;
   if (const auto urls = membership->peer_urls.find(to); urls != membership->peer_urls.end()) {

@@ -10,6 +10,8 @@
 #include <fstream>
 #include <string>
 
+#include "protocol/store_family.h"
+
 namespace holdfast::internal {
 namespace {
 
@@ -25,6 +27,30 @@ class SeenStoresTest : public testing::Test {
   const protocol::StoreId restored_ = protocol::SuccessorOf(first_, 8, 3000, 3);
   const protocol::StoreId unrelated_ = {9, 0x9999'9999'9999'9999};
 };
+
+TEST_F(SeenStoresTest, FollowsASuccessorAtOnceAndAnUnrelatedStoreOnlyWithAMajority) {
+  SeenStores seen("", 4);
+  seen.Adopt(first_);
+  EXPECT_TRUE(seen.Admit(restored_, 0).ok());
+  for (const size_t endpoint : {1, 1, 2}) EXPECT_FALSE(seen.Admit(unrelated_, endpoint).ok());
+  EXPECT_EQ(seen.OwnHeader(), "123456789abcdef0");
+  EXPECT_FALSE(seen.OnError(3, "etcdserver: no leader"));
+  const std::string rejection(protocol::OtherStoreError(unrelated_.incarnation, 1).message());
+  EXPECT_TRUE(seen.OnError(3, rejection));
+  EXPECT_TRUE(seen.Check(unrelated_).ok());
+  EXPECT_FALSE(seen.Admit(restored_, 0).ok());
+}
+
+TEST_F(SeenStoresTest, AddressesThatAreReusedInTurnMakeNoMajority) {
+  static absl::Duration now;
+  SeenStores seen("", 3, [] { return now; });
+  EXPECT_TRUE(seen.Admit(first_, 0).ok());
+  EXPECT_FALSE(seen.Admit(unrelated_, 0).ok());
+  EXPECT_TRUE(seen.Admit(first_, 0).ok());
+  EXPECT_FALSE(seen.Admit(unrelated_, 1).ok());
+  now += 2 * SeenStores::kVoteLifetime;
+  EXPECT_FALSE(seen.Admit(unrelated_, 2).ok());
+}
 
 TEST_F(SeenStoresTest, RejectsAnOlderStoreAlsoAfterAnUnrelatedOneAndARestart) {
   SeenStores seen(dir_);

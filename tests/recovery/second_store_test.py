@@ -16,6 +16,35 @@ from recovery.operators import JOIN, REFUSED, OperatorTest, health
 REPLACED = "was replaced by --force-new-cluster"
 
 
+class Unrelated(OperatorTest):
+    def test_clients_move_to_another_installation_only_with_a_majority(self):
+        self.start_store(3)
+        self.store.put("/config/a", "production")
+        agent = self.agent(prefix("/config/", **NO_GUARDS))
+        backup = ("holdfastctl", self.endpoints(), "backup", self.folder / "backups")
+        self.assertEqual(run(*backup).returncode, 0)
+        await_result(lambda: agent.client().local("/config/a").value == "production")
+        self.kill_store()
+        for member in self.members:
+            shutil.rmtree(member.data)
+        # The same settings give the same cluster id. Two members serve clients at other addresses.
+        addresses = [member.client for member in self.members]
+        for member in self.members[1:]:
+            member.client = self.address()
+        self.restart_store()
+        self.ctl("put", "/config/a", "staging")
+        eventually(lambda: "OTHER_STORE" in refusal_of(lambda: agent.client().put("/config/b", "order")).text)
+        self.assertIn("OTHER_STORE", run(*backup).stderr)
+        self.assertEqual(self.contents(self.members[0]), {"/config/a": "staging"})
+        self.assertEqual(agent.client().local("/config/a").value, "production")
+        self.members[1].kill()
+        self.members[1].client = addresses[1]
+        self.members[1].start()
+        self.settle()
+        await_result(lambda: agent.client().local("/config/a").value == "staging")
+        self.assertEqual(run(*backup).returncode, 0)
+
+
 class Forced(OperatorTest):
     def setUp(self):
         super().setUp()

@@ -59,9 +59,6 @@ const std::map<std::string_view, std::string_view> kExpectedViolations = {
      "A restore at a member's address counts as a replacement."},
     {"G18/drill-harms-production/unused-replacement",
      "A replacement stops its source even if no client has used it."},
-    {"G18/other-cluster-gets-writes", "A client writes to any cluster at one of its addresses."},
-    {"G18/other-cluster-supplies-data/reused-address",
-     "A mirror loads from any cluster at one of its addresses."},
     {"G18/other-cluster-supplies-data/shared-cache", "A cache is not bound to its cluster."},
 };
 

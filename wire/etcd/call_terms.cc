@@ -7,6 +7,7 @@
 #include <fmt/format.h>
 
 #include "base/strings.h"
+#include "protocol/store_family.h"
 
 namespace holdfast::server {
 namespace {
@@ -61,6 +62,18 @@ void AddStore(CallContext* context, const protocol::StoreId& store) {
 
 absl::Status CheckCallersStore(const CallContext& context,
                                absl::FunctionRef<protocol::StoreId()> own) {
+  if (const auto text = context.Metadata(protocol::kOwnStoreKey)) {
+    uint64_t caller = 0;
+    const char* const end = text->data() + text->size();
+    if (std::from_chars(text->data(), end, caller, 16).ptr != end || caller == 0) {
+      return absl::InvalidArgumentError(
+          fmt::format("holdfast: metadata {} is '{}': use an incarnation, in hexadecimal",
+                      protocol::kOwnStoreKey, base::Printable(*text)));
+    }
+    const uint64_t responder = own().incarnation;
+    if (responder == 0 || protocol::AreUnrelated(responder, caller))
+      return protocol::OtherStoreError(responder, caller);
+  }
   const std::optional<std::string_view> seen = context.Metadata(protocol::kStoreKey);
   if (!seen.has_value()) return absl::OkStatus();
   const protocol::StoreId store = own();

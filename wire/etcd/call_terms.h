@@ -54,7 +54,8 @@ void AddFreshness(CallContext* context, std::optional<absl::Duration> age, bool 
 // Which store responds. Nothing is added while that is not known. Before Finish.
 void AddStore(CallContext* context, const protocol::StoreId& store);
 
-// Unavailable if the caller has seen a store that replaced the one that `own` returns.
+// Unavailable if the caller has seen a store that replaced the one that `own` returns, or names
+// an unrelated one as its own.
 absl::Status CheckCallersStore(const CallContext& context,
                                absl::FunctionRef<protocol::StoreId()> own);
 

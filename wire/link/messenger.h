@@ -43,6 +43,11 @@ class Messenger final : public IdleConnections {
   // before the member's other components exist get it from here.
   base::Runtime* runtime() const { return runtime_; }
 
+  // The incarnation of this member's store, or 0 while it is unknown. The Messenger only keeps it
+  // for the code that makes and serves calls. Set it before any other thread asks for it.
+  void SetIncarnation(std::function<uint64_t()> source) { incarnation_ = std::move(source); }
+  uint64_t incarnation() const { return incarnation_ ? incarnation_() : 0; }
+
   // Registers the handler of `method`, for the connections that begin afterwards. The handler gets
   // each incoming call of that method, and a call of a method without a handler fails with
   // Unimplemented. Everything that the handler uses must live until Stop.
@@ -101,6 +106,7 @@ class Messenger final : public IdleConnections {
   void Sweep();
 
   base::Runtime* const runtime_;
+  std::function<uint64_t()> incarnation_;
   PeerConnection::Common common_;
   // A dummy descriptor, because a loop that watches nothing does not check deadlines either.
   Socket keeps_sweeping_;

@@ -198,6 +198,7 @@ absl::Status BackupRound::Begin() {
     if (one.store().since_ms != 0 || &one == &all_.back())
       remote_.stores().AddFromFile(one.store());
   }
+  if (!all_.empty()) remote_.stores().Adopt(all_.back().store());
   for (int i = 0; i < kStoreIdAttempts && !now_.store.known(); ++i) {
     if (i > 0) std::this_thread::sleep_for(absl::ToChronoMilliseconds(kStoreIdPause));
     const auto state = remote_.State();

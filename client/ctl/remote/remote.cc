@@ -75,13 +75,14 @@ void Route::Address(const internal::AuthToken& token, grpc::ClientContext& conte
 absl::StatusOr<std::unique_ptr<Remote>> Remote::Open(const std::vector<std::string>& endpoints,
                                                      absl::Duration timeout, const TlsOptions& tls,
                                                      const Credentials& credentials) {
-  std::unique_ptr<Remote> remote(new Remote(credentials));
+  std::unique_ptr<Remote> remote(new Remote(credentials, endpoints.size()));
   remote->timeout_ = timeout;
   const auto files = std::make_shared<internal::TlsFiles>(tls);
   for (const std::string& text : endpoints) {
     const auto endpoint = internal::ParseEndpoint(text, files);
     if (!endpoint.ok()) return endpoint.status();
-    remote->routes_.push_back({.endpoint = *endpoint, .stores = &remote->stores_});
+    remote->routes_.push_back(
+        {.endpoint = *endpoint, .stores = &remote->stores_, .index = remote->routes_.size()});
   }
   if (remote->routes_.empty()) return absl::InvalidArgumentError("no endpoint is given");
   return remote;
@@ -122,7 +123,7 @@ absl::Status Remote::CallAt(const Route& route, absl::Duration timeout, const Ch
   return login_.Call(route, timeout, [&](grpc::ClientContext* context) {
     grpc::Status status = call(route.channel, context);
     if (!status.ok()) return status;
-    const absl::Status newest = stores_.Admit(internal::StoreTold(*context));
+    const absl::Status newest = stores_.Admit(internal::StoreTold(*context), route.index);
     if (newest.ok()) return status;
     return grpc::Status(grpc::StatusCode::UNAVAILABLE, std::string(newest.message()));
   });
@@ -140,6 +141,7 @@ absl::Status Remote::Try(const ChannelCall& call) {
     const size_t at = (first + i) % routes_.size();
     const Route route = RouteTo(at);
     absl::Status status = CallAt(route, share, call);
+    if (stores_.OnError(at, base::Message(status))) status = CallAt(route, share, call);
     if (!absl::IsUnavailable(status) && !absl::IsDeadlineExceeded(status)) {
       preferred_.store(at);
       return status;

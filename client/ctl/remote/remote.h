@@ -46,6 +46,7 @@ struct Route {
   std::shared_ptr<grpc::Channel> channel = nullptr;
   std::shared_ptr<const internal::TlsMaterial> made_with = nullptr;
   const internal::SeenStores* stores = nullptr;  // Those of its Remote.
+  size_t index = 0;                              // Its place among the endpoints of that Remote.
 
   // Tells the member who is calling, and which stores the caller has seen.
   void Address(const internal::AuthToken& token, grpc::ClientContext& context) const;
@@ -133,7 +134,8 @@ class Remote {
   absl::Duration timeout() const { return timeout_; }
 
  private:
-  explicit Remote(const Credentials& credentials) : login_(credentials) {}
+  Remote(const Credentials& credentials, size_t endpoints)
+      : stores_("", endpoints), login_(credentials) {}
   // A channel without a connection is made anew when the TLS files have changed.
   Route RouteTo(size_t endpoint) const;
   absl::Status CallAt(const Route& route, absl::Duration timeout, const ChannelCall& call);

@@ -105,6 +105,14 @@ TEST_F(BrokenPeerConnection, EveryMemberRespondsOnce) {
               ::testing::Each(1));
 }
 
+TEST_F(BrokenPeerConnection, AMemberOfAnotherInstallationExecutesNoRequest) {
+  one_->messenger().SetIncarnation([] { return uint64_t{1} << 60; });
+  two_->messenger().SetIncarnation([] { return uint64_t{2} << 60; });
+  EXPECT_THAT(one_.Ask(kAskChange, 2).status().ToString(), ::testing::HasSubstr("OTHER_STORE"));
+  EXPECT_FALSE(one_.Ask(kAskTime, 3).ok());
+  EXPECT_EQ(two_.requests + three_.requests, 0);
+}
+
 TEST_F(BrokenPeerConnection, ARequestToAHangingMemberTimesOut) {
   two_.hangs = true;
   three_.hangs = true;
