@@ -2,7 +2,9 @@
 #include <nlohmann/json.hpp>
 
 #include "absl/strings/escaping.h"
+#include "tests/simulation/data_clients.h"
 #include "tests/simulation/steps.h"
+#include "tests/simulation/world.h"
 
 namespace holdfast::simulation {
 namespace {
