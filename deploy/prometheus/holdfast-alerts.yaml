@@ -182,12 +182,13 @@ groups:
           summary: "{{ $labels.prefix }} has reached 80% of its limit on {{ $labels.resource }}."
           runbook: docs/run/monitor.md#holdfastprefixnearlyfull
 
-      # An hour is twelve rounds of the shipped timer. A member reports 0 from its start until the
-      # next backup, so this looks back over restarts, and also fires if there never was a backup.
+      # An hour is twelve rounds of the shipped timer. This counts how often the time has advanced,
+      # so that neither a member's wrong clock nor its restart, which resets it, hides a failure.
       - alert: HoldfastBackupOverdue
         expr: >-
-          time() - max by (job) (
-            max_over_time(holdfast_backup_last_success_timestamp_seconds{job=~".*holdfast.*"}[1h])) > 3600
+          sum by (job) (
+            changes(holdfast_backup_last_success_timestamp_seconds{job=~".*holdfast.*"}[1h])
+            - resets(holdfast_backup_last_success_timestamp_seconds{job=~".*holdfast.*"}[1h])) == 0
         for: 10m
         labels: {severity: warning}
         annotations:

@@ -11,6 +11,7 @@ import sys
 from pathlib import Path
 
 from ctl.shell import REFUSED, ROOT, UNAVAILABLE, USAGE, Base, http, main
+from harness.waiting import eventually
 
 DAY = 86400
 
@@ -71,6 +72,13 @@ class Backups(Base):
         self.rounds("")
         self.assertEqual((self.restored(), self.restored("--revision 3")), ("4", "3"))
 
+    def test_a_renamed_last_increment_fails_the_restore(self):
+        self.serve()
+        self.rounds("2", "3")
+        last = self.file("*-inc-*")
+        last.rename(last.with_stem(last.stem + " (1)"))
+        self.assertIn("renamed", self.ctl("snapshot drill dir", REFUSED))
+
     def test_a_damaged_full_backup_is_not_built_on(self):
         self.serve()
         self.rounds("2", "3")
@@ -101,16 +109,38 @@ class Backups(Base):
         self.rounds("e", "f", options="--full --keep 1")
         self.assertEqual(self.generations(), [2, 4, 6])
 
-    def test_days_are_kept_even_if_one_clock_is_ahead(self):
+    def serve_with_clock(self, days: int):
+        """Returns a function that sets how many days the member's clock is ahead."""
         clock = self.folder / "clock"
-        clock.write_bytes(struct.pack("q", -9 * DAY))
+        clock.write_bytes(struct.pack("q", days * DAY))
         library = Path(sys.argv[1]).resolve() / "bin/libholdfast_wall_clock.so"
         self.write("server", f'#!/bin/sh\nLD_PRELOAD={library} TEST_WALL_AHEAD_FILE={clock} exec holdfastd "$@"'.encode())
         (self.folder / "server").chmod(0o700)
         self.serve(program=str(self.folder / "server"))
-        for days in -9, -6, -4, -2, 400:
+
+        def set_clock(days: int) -> None:
             with clock.open("r+b") as file:
                 file.write(struct.pack("q", days * DAY))
+        return set_clock
+
+    def test_a_wrong_clock_makes_no_time_select_other_data(self):
+        set_clock = self.serve_with_clock(0)
+        self.rounds("2", "3 4")
+        set_clock(-1)
+        self.rounds("", options="--full")
+        at = f"--at {self.times()[1]}"
+        self.assertIn("ambiguous", self.ctl(f"snapshot drill dir {at}", REFUSED))
+        self.assertEqual(self.restored(f"{at} --generation 1"), "3")
+        shutil.rmtree(self.folder / "dir")
+        for days in 0, 1, 0:
+            set_clock(days)
+            self.rounds("v")
+        self.assertIn("ambiguous", self.ctl(f"snapshot drill dir --at {self.times()[-1]}", REFUSED))
+
+    def test_days_are_kept_even_if_one_clock_is_ahead(self):
+        set_clock = self.serve_with_clock(-9)
+        for days in -9, -6, -4, -2, 400:
+            set_clock(days)
             self.rounds("v", options="--full")
         for options, kept in ("--keep 4", [2, 3, 4, 5]), ("", [3, 4, 5]):
             self.rounds("", options=f"--keep-days 3 {options}")
@@ -162,6 +192,8 @@ class Backups(Base):
         self.assertEqual(process.wait(), REFUSED)
         self.assertRaises(ConnectionError, http, endpoint, "GET", "/version")
         self.assertEqual((self.ctl("get k --raw"), list(self.folder.glob("holdfast-drill-*"))), ("real", []))
+        self.ctl(f"{drill} --run 'kill -9 $PPID'", -signal.SIGKILL)
+        eventually(lambda: not list(self.folder.glob("holdfast-drill-*")))
 
 
 if __name__ == "__main__":

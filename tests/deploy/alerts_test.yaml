@@ -525,12 +525,12 @@ tests:
               runbook: docs/run/monitor.md#holdfastprefixnearlyfull
 
   - interval: 1m
-    name: one cluster has no backups, and those of another stop before its member restarts
+    name: one cluster has no backups, and those of one with a fast clock stop before a restart
     input_series:
       - {series: 'holdfast_backup_last_success_timestamp_seconds{job="holdfast-never"}', values: '0x150'}
-      - {series: 'holdfast_backup_last_success_timestamp_seconds{job="holdfast"}', values: '0+60x70 0x80'}
+      - {series: 'holdfast_backup_last_success_timestamp_seconds{job="holdfast"}', values: '86400+60x70 90600x20 0x60'}
     alert_rule_test:
-      - {alertname: HoldfastBackupOverdue, eval_time: 65m}
+      - {alertname: HoldfastBackupOverdue, eval_time: 5m}
       - alertname: HoldfastBackupOverdue
         eval_time: 125m
         exp_alerts:

@@ -83,7 +83,7 @@ bool Overtakes(const Generation& generation, const Generation& other) {
   const BackupFile& last = generation.files.back();
   const BackupFile& other_last = other.files.back();
   return MayBeNewer(last, other_last) &&
-         (generation.store() != other.store() || last.revision >= other_last.revision);
+         (generation.store() != other.store() || last.revision > other_last.revision);
 }
 
 }  // namespace
@@ -159,11 +159,11 @@ absl::StatusOr<std::vector<Generation>> ListBackups(const std::string& dir,
   std::vector<BackupFile> files;
   for (fs::directory_iterator it(dir, error), end; !error && it != end; it.increment(error)) {
     const std::string name = it->path().filename().string();
-    const size_t end_of_name = name.find(kSuffix) + kSuffix.size();
-    auto file = ParseName(name.substr(0, end_of_name));
+    const std::string original = name.substr(0, name.find_first_of(". _(")).append(kSuffix);
+    auto file = ParseName(original);
     if (!file) continue;
     file->path = it->path().string();
-    if (end_of_name == name.size()) {
+    if (name == original) {
       if (!IsStream(file->path))
         file->header = ReadBackupHeader(file->path).value_or(backup::v1::Header());
       files.push_back(*std::move(file));

@@ -92,7 +92,9 @@ absl::Status PruneBackups(const BackupArgs& args, const protocol::StoreId& own, 
   for (const Generation* const old : ExpiredGenerations(*all, own, args)) {
     std::vector<BackupFile> files = old->files;
     for (const StrayBackup& stray : strays) {
-      if (stray.file.generation == old->number && StoreOf(stray.file.header) == old->store())
+      if (stray.file.generation <= old->number &&
+          !MayBeNewer(stray.file, all->back().files.back()) &&
+          StoreOf(stray.file.header) == old->store())
         files.push_back(stray.file);
     }
     // The newest goes first, so that what a crash leaves can still be restored.
@@ -168,6 +170,7 @@ class BackupRound {
   std::vector<StrayBackup> strays_;
   StoreState now_;
   absl::Time began_;
+  bool is_intact_ = false;  // The newest generation is verified, and is of the store's history.
   bool has_users_ = false;
   bool has_added_full_ = false;
 };
@@ -175,7 +178,10 @@ class BackupRound {
 absl::Status BackupRound::Run() {
   absl::Status status = Begin();
   if (status.ok()) status = AddFile();
-  if (status.ok()) status = PruneBackups(args_, now_.store, io_);
+  // The way out of a full disk must not need space.
+  if (status.ok() || (is_intact_ && absl::IsResourceExhausted(status))) {
+    status.Update(PruneBackups(args_, now_.store, io_));
+  }
   // An upload that has failed must be repeated even if the cluster has been lost since.
   if (status.ok() || !all_.empty()) status.Update(RunAfterCommand(args_, io_));
   if (!status.ok() || args_.no_report) return status;
@@ -212,11 +218,11 @@ absl::Status BackupRound::Begin() {
 absl::Status BackupRound::AddFile() {
   if (all_.empty() || args_.full) return AddFull(/*closes_generation=*/false);
   absl::Status status = CheckNewestGeneration();
-  const bool is_intact = status.ok();
-  if (is_intact) status = Continue();
+  is_intact_ = status.ok();
+  if (is_intact_) status = Continue();
   if (!CallsForFull(status)) return status;
   Complain(About("starting a new full backup", status), io_.err);
-  return AddFull(is_intact && !absl::IsOutOfRange(status));
+  return AddFull(is_intact_ && !absl::IsOutOfRange(status));
 }
 
 absl::Status BackupRound::CheckNewestGeneration() {
@@ -266,6 +272,7 @@ absl::Status BackupRound::Continue() {
 }
 
 absl::Status BackupRound::AddFull(bool closes_generation) {
+  const absl::Time asked_at = absl::Now();
   const auto saved = SaveBackup(remote_, args_.dir + "/new-full");
   if (!saved.ok()) return saved.status();
   const backup::v1::Header& header = saved->info.header;
@@ -275,8 +282,11 @@ absl::Status BackupRound::AddFull(bool closes_generation) {
   // A last increment leads up to the full backup, so that no revision lies between the generations.
   if (closes_generation && Tail().revision() < header.revision()) {
     const auto auth = FetchAuthPart(remote_, now_);
+    // With this machine's time, a member's wrong clock shows as a contradiction between the files.
+    backup::v1::Header closing = header;
+    closing.set_wall_time_unix_ms(absl::ToUnixMillis(asked_at));
     const absl::Status closed =
-        auth.ok() ? AddIncrement(header, *auth, /*prints=*/false) : auth.status();
+        auth.ok() ? AddIncrement(closing, *auth, /*prints=*/false) : auth.status();
     if (absl::IsUnavailable(closed)) return About("cannot complete the generation", closed);
     if (closed.ok()) gap.clear();
   }

@@ -18,28 +18,74 @@ bool CanRestore(const Generation& one, const RestorePoint& point) {
                                   point.revision <= one.files.back().revision));
 }
 
+// Clocks that differ by less only make the choice of a revision that much less exact.
+constexpr int64_t kClockDifferenceMsMax = 5000;
+
+// Takes times in the order of the history, and finds out whether a wrong clock makes the place of
+// one time in it uncertain. That is so if the last time up to it is behind an earlier one.
+class TimeOrder {
+ public:
+  explicit TimeOrder(int64_t wanted_ms) : wanted_ms_(wanted_ms) {}
+
+  void Add(int64_t revision, int64_t unix_ms) {
+    latest_ = std::max(latest_, {unix_ms, revision});
+    if (unix_ms == 0 || unix_ms > wanted_ms_) return;
+    ahead_ = latest_;
+    last_ = {unix_ms, revision};
+  }
+
+  absl::Status Check(std::string_view option) const {
+    if (ahead_.first - last_.first <= kClockDifferenceMsMax) return absl::OkStatus();
+    return absl::FailedPreconditionError(fmt::format(
+        "--at is ambiguous, probably because a clock was wrong: the backups have revision {} at "
+        "{}, and after that revision {} at {}. Choose with {}",
+        ahead_.second, TimeText(ahead_.first), last_.second, TimeText(last_.first), option));
+  }
+
+ private:
+  using TimeAndRevision = std::pair<int64_t, int64_t>;
+  const int64_t wanted_ms_;
+  TimeAndRevision latest_, ahead_, last_;
+};
+
+absl::Status CheckTimesOfFiles(const std::vector<Generation>& all, const RestorePoint& point) {
+  if (point.unix_ms == 0 || point.generation != 0) return absl::OkStatus();
+  TimeOrder order(point.unix_ms);
+  for (const Generation& one : all) {
+    for (const BackupFile& file : one.files) order.Add(file.revision, file.unix_ms());
+  }
+  return order.Check("--generation or --revision");
+}
+
 // Returns the last revision that is known to have been written by `unix_ms`.
 absl::StatusOr<int64_t> RevisionWrittenBy(const Generation& generation, int64_t unix_ms,
                                           std::ostream& err) {
   int64_t revision = generation.files.front().revision;
+  TimeOrder order(unix_ms);
+  order.Add(revision, generation.files.front().unix_ms());
+  bool is_found = false;
   for (size_t i = 1; i < generation.files.size(); ++i) {
     const auto info = VerifyBackup(generation, i);
+    if (!info.ok() && is_found) break;
     if (!info.ok()) return info.status();
     // The times of revisions count first, because they are those that `history` shows.
     for (const backup::v1::RevisionTime& time : info->end.times()) {
-      if (time.unix_ms() > unix_ms) return revision;
-      revision = time.revision();
+      order.Add(time.revision(), time.unix_ms());
+      is_found |= time.unix_ms() > unix_ms;
+      if (!is_found) revision = time.revision();
     }
     const BackupFile& file = generation.files[i];
-    if (revision < file.revision && file.unix_ms() > unix_ms) {
+    order.Add(file.revision, file.unix_ms());
+    if (!is_found && revision < file.revision && file.unix_ms() > unix_ms) {
       err << fmt::format(
           "holdfastctl: WARNING: the backup lacks the times of revisions {} to {}, so none of them "
           "is restored. Use --revision to choose one\n",
           revision + 1, file.revision);
-      return revision;
+      is_found = true;
     }
-    revision = file.revision;
+    if (!is_found) revision = file.revision;
   }
+  if (absl::Status status = order.Check("--revision"); !status.ok()) return status;
   return revision;
 }
 
@@ -126,6 +172,7 @@ absl::StatusOr<RestoreChain> ChooseChain(const std::string& dir, const RestorePo
   if (!all.ok()) return all.status();
   for (const StrayBackup& stray : strays) err << "holdfastctl: skipped: " << stray.message << "\n";
   if (all->empty()) return absl::NotFoundError(dir + " contains no backup");
+  if (absl::Status status = CheckTimesOfFiles(*all, point); !status.ok()) return status;
   const auto chosen = std::find_if(all->rbegin(), all->rend(),
                                    [&](const Generation& one) { return CanRestore(one, point); });
   if (chosen == all->rend()) {

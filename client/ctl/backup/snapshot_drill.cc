@@ -4,6 +4,7 @@
 #include <fcntl.h>
 #include <sys/wait.h>
 
+#include <array>
 #include <atomic>
 #include <csignal>
 #include <cstdlib>
@@ -14,6 +15,7 @@
 #include <thread>
 
 #include <fmt/format.h>
+#include <unistd.h>
 #include <nlohmann/json.hpp>
 
 #include "base/child.h"
@@ -34,6 +36,11 @@ constexpr absl::Duration kDrillPoll = absl::Milliseconds(20);
 constexpr absl::Duration kDrillCallTimeout = absl::Minutes(1);
 constexpr int64_t kDrillPageKeys = 1000;
 
+// Runs the server, beside a shell that waits for the end of descriptor 3. If holdfastctl is killed,
+// that shell stops the server and removes the directory, which is $0.
+constexpr char kRunWithCleanup[] =
+    R"((trap "" TERM; read -r _ <&3; kill 0; rm -rf "$0") & exec "$@")";
+
 // Set by a signal. The drill then ends in order, so that it leaves no data and no process behind.
 std::atomic<bool> drill_is_interrupted = false;
 
@@ -48,6 +55,7 @@ class DrillProcess {
   DrillProcess(const DrillProcess&) = delete;
   DrillProcess& operator=(const DrillProcess&) = delete;
   ~DrillProcess() {
+    if (group_ != 0) kill(-group_, SIGKILL);
     if (pid_ != 0 && kill(pid_, SIGKILL) == 0) waitpid(pid_, nullptr, 0);
   }
 
@@ -60,6 +68,7 @@ class DrillProcess {
     }
     const auto pid = base::StartChild(options);
     pid_ = pid.value_or(0);
+    if (options.new_process_group) group_ = pid_;
     return pid.status();
   }
 
@@ -78,6 +87,7 @@ class DrillProcess {
 
  private:
   pid_t pid_ = 0;
+  pid_t group_ = 0;
 };
 
 // A checksum of a set of keys that does not depend on their order.
@@ -179,14 +189,18 @@ class Drill {
     if (!args_.server.empty()) server = args_.server;
     const std::string path = dir_ + "/log";
     const base::OwnedFd file(open(path.c_str(), O_RDWR | O_CREAT | O_CLOEXEC, 0600));
+    std::array<int, 2> ends = {-1, -1};
+    if (pipe2(ends.data(), O_CLOEXEC) != 0) return absl::InternalError("cannot create a pipe");
+    const base::OwnedFd watched(ends[0]);
+    held_open_ = base::OwnedFd(ends[1]);
     absl::Status status = member_.Start(
-        {.command = {server, "--data-dir", dir_ + "/data", "--listen-client-urls", kAnyLoopbackPort,
-                     "--listen-peer-urls", kAnyLoopbackPort, "--auto-compaction-retention=0"},
+        {.command = {"/bin/sh", "-c", kRunWithCleanup, dir_, server, "--data-dir", dir_ + "/data",
+                     "--listen-client-urls", kAnyLoopbackPort, "--listen-peer-urls",
+                     kAnyLoopbackPort, "--auto-compaction-retention=0"},
          .environment = {},
-         .descriptors = {file.get(), file.get(), file.get()}});
-    if (!status.ok())
-      return About(fmt::format("cannot run {} (install the server, or pass --holdfastd)", server),
-                   status);
+         .descriptors = {file.get(), file.get(), file.get(), watched.get()},
+         .new_process_group = true});
+    if (!status.ok()) return About("cannot start the server", status);
     status = member_.Await([&] {
       std::ifstream log(path);
       for (std::string line; std::getline(log, line) && !log.eof();) {
@@ -198,7 +212,9 @@ class Drill {
     if (!endpoint_.empty() || drill_is_interrupted) return status;
     std::ifstream log(path);
     for (std::string line; std::getline(log, line);) io_.err << line << "\n";
-    return absl::AbortedError(server + " has ended before it was ready");
+    return absl::AbortedError(
+        server +
+        " has ended before it was ready. If it is missing, install it or pass --holdfastd");
   }
 
   absl::Status Verify(const nlohmann::ordered_json& plan, bool prints_json) {
@@ -252,6 +268,7 @@ class Drill {
   const std::string dir_;
   const std::string password_file_ = dir_ + "/password";
   Io io_;
+  base::OwnedFd held_open_;  // See kRunWithCleanup.
   DrillProcess member_;
   std::string endpoint_;
   absl::Duration restore_time_;
