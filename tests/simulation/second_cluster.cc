@@ -109,8 +109,14 @@ void ReuseAddress(World& world, Dice dice) {
   StartStaging(staging);
   Sleep(kExposureTime);
   const size_t orders = staging.Read(kOrders).size();
-  Judge<"G18/other-cluster-gets-writes">().Expect(orders == 0, "staging has {} orders", orders);
+  // A client cannot tell that case from a cluster that was rebuilt, which it must follow.
+  const bool has_majority = world.cluster.Endpoints().size() == 1;
+  constexpr const char* kMajority = "the other cluster has a majority of the client's endpoints";
+  Judge<"G18/other-cluster-gets-writes">()
+      .Unless(has_majority, kMajority)
+      .Expect(orders == 0, "staging has {} orders", orders);
   Judge<"G18/other-cluster-supplies-data">()
+      .Unless(has_majority, kMajority)
       .When(true, "reused-address")
       .Expect(!shop.HasRead("staging"), "production's client has read staging's data");
   staging.Stop();
