@@ -139,6 +139,7 @@ TEST(CallerPermissions, EveryFieldOfARequestIsVisitedOrHarmless) {
                                           "holdfast_expires",
                                           "holdfast_metadata",
                                           "holdfast_push",
+                                          "holdfast_accept",
                                           "holdfast_ttl"};
   std::vector types = {etcdserverpb::TxnRequest::descriptor(),
                        etcdserverpb::WatchCreateRequest::descriptor()};

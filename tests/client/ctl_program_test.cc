@@ -107,7 +107,7 @@ TEST_F(CtlProgramTest, UsageErrorsSayWhatToWrite) {
       {"gett a", "unknown command 'gett': did you mean 'holdfastctl get'?\n"},
       {"member lsit", "unknown command 'lsit': did you mean 'holdfastctl member list'?\n"},
       {"member xyz", "holdfastctl member has list, add, replace, remove, "},
-      {"snapshot", "a command is missing: holdfastctl snapshot has save, status, restore\n"},
+      {"snapshot", "a command is missing: holdfastctl snapshot has save, status, restore, drill\n"},
       {"get", "KEY is required\nRun `holdfastctl get --help` for usage."},
       {"put a b c", "'c' is one argument too many for holdfastctl put"},
       {"get a --timeout 5", "--timeout: '5' is not a duration above zero, such as 500ms or 5s"},

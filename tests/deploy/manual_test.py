@@ -148,7 +148,7 @@ class Completion(unittest.TestCase):
 
     def test_commands(self) -> None:
         self.assertEqual(self.typed(f"holdfastctl sn{TAB}"), ["snapshot"])
-        self.assertEqual(self.typed(f"holdfastctl snapshot {ALL}"), ["snapshot", "restore", "save", "status"])
+        self.assertEqual(self.typed(f"holdfastctl snapshot {ALL}"), ["snapshot", "drill", "restore", "save", "status"])
         self.assertEqual(self.typed(f"holdfastctl -w json --timeout 5s snapshot re{TAB}")[-1], "restore")
         self.assertEqual(self.typed(f"holdfast-bench comp{ALL}"), ["compaction", "compare"])
         # An option's value is not a command, even if it has the name of one.
