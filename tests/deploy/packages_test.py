@@ -243,6 +243,7 @@ class Packages(unittest.TestCase):
         alone.stop()
         machine.install("man-db")  # systemd-analyze looks for the man page that the unit names.
         self.assertEqual(machine.run("systemd-analyze", "verify", "holdfastd.service"), "")
+        self.assertEqual(machine.run("systemd-analyze", "verify", "holdfast-backup@root.service", "holdfast-backup@root.timer"), "")
 
         machine.run("apt-get", "purge", "-y", "holdfast-server")
         shutil.copy(old_package(self.folder), machine.path("/root/old.deb"))
@@ -303,7 +304,6 @@ class Packages(unittest.TestCase):
         self.assertEqual((calls, glob.glob(machine.path("/etc/systemd/system/*/holdfast-agent.*"))), ([], []), "installing starts it")
         self.assertFalse(os.path.exists(machine.path("/usr/bin/holdfastd")))
         self.assertEqual(machine.run("systemd-analyze", "verify", "holdfast-agent.service", "holdfast-agent.socket"), "")
-        self.assertEqual(machine.run("systemd-analyze", "verify", "holdfast-backup@root.service", "holdfast-backup@root.timer"), "")
         self.assertEqual(machine.run("stat", "-c", "%U:%G %a", AGENT_FILE, CACHES),
                          "root:holdfast-agent 640\nholdfast-agent:holdfast-agent 700\n")
 
