@@ -288,6 +288,7 @@ absl::Status BackupRound::AddFull(bool closes_generation) {
     const absl::Status closed =
         auth.ok() ? AddIncrement(closing, *auth, /*prints=*/false) : auth.status();
     if (absl::IsUnavailable(closed)) return About("cannot complete the generation", closed);
+    if (!closed.ok()) Complain(About("cannot complete the generation", closed), io_.err);
     if (closed.ok()) gap.clear();
   }
   if (!gap.empty()) io_.err << "holdfastctl: " << gap << "\n";
