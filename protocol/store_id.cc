@@ -7,6 +7,7 @@
 #include <tuple>
 
 #include "protocol/store_family.h"
+#include "protocol/store_order.h"
 
 namespace holdfast::protocol {
 namespace {
@@ -22,11 +23,6 @@ uint8_t GenerationOf(const StoreId& store) {
   return static_cast<uint8_t>(store.incarnation >> kGenerationShift);
 }
 
-bool IsGenerationsAhead(const StoreId& store, const StoreId& other) {
-  const auto apart = static_cast<uint8_t>(GenerationOf(store) - GenerationOf(other));
-  return apart >= 1 && apart <= kGenerationsApartMax;
-}
-
 // REQUIRES: both stores belong to the same family.
 bool IsNewerStore(const StoreId& store, const StoreId& other) {
   if (store.since_ms == 0) {
@@ -37,6 +33,21 @@ bool IsNewerStore(const StoreId& store, const StoreId& other) {
 }
 
 }  // namespace
+
+bool IsGenerationsAhead(const StoreId& store, const StoreId& other) {
+  const auto apart = static_cast<uint8_t>(GenerationOf(store) - GenerationOf(other));
+  return apart >= 1 && apart <= kGenerationsApartMax;
+}
+
+StoreId AsPresumed(StoreId store) {
+  constexpr uint64_t kMultiplier = 0x9e37'79b9'7f4a'7c15;
+  const uint64_t hash =
+      (store.since_ms ^ store.cluster_id) * kMultiplier >> (64 - kGenerationShift);
+  store.incarnation = store.incarnation >> kGenerationShift << kGenerationShift | hash;
+  return store;
+}
+
+bool IsPresumed(const StoreId& store) { return store.since_ms != 0 && AsPresumed(store) == store; }
 
 std::string StoreId::ToText() const {
   return fmt::format("{:x}.{:x}.{:x}", cluster_id, incarnation, since_ms);
@@ -89,6 +100,9 @@ std::optional<StoreId> FindNewer(std::string_view list, const StoreId& store) {
 
 std::string ReplacedBy(const StoreId& older, const StoreId& newer) {
   if (!newer.known()) return "was replaced by --force-new-cluster or a restore";
+  if (older.known() && IsGenerationsAhead(older, newer))
+    return fmt::format("was replaced by a return to earlier data (the newer store is {})",
+                       newer.ToText());
   const bool restored = older.cluster_id != 0 && older.cluster_id != newer.cluster_id;
   return fmt::format("was replaced by {} (the newer store is {})",
                      restored ? "a restore or a later recovery" : "--force-new-cluster",

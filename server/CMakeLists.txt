@@ -58,6 +58,7 @@ add_library(holdfast_server STATIC
   members/member_answer.cc members/member_changer.cc members/member_rules.cc
   members/member_service.cc members/members.cc members/peer_member_service.cc members/publisher.cc
   members/history_check.cc members/own_store.cc members/revision_service.cc members/store_replacement.cc
+  members/new_store_gate.cc members/store_record.cc members/store_service.cc
   maintenance/compactor.cc maintenance/divergence.cc maintenance/divergence_checker.cc
   maintenance/downgrade.cc maintenance/history_limits.cc maintenance/maintenance.cc
   maintenance/maintenance_service.cc maintenance/snapshot_export.cc maintenance/snapshot_stream.cc

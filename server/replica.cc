@@ -13,6 +13,7 @@
 #include "base/strings.h"
 #include "server/apply/feature_table.h"
 #include "server/config/store_memory.h"
+#include "server/members/store_record.h"
 #include "server/members/store_replacement.h"
 #include "server/peers/peer_snapshot_assembler.h"
 #include "server/start/first_identity.h"
@@ -234,6 +235,8 @@ absl::Status Replica::OpenTransport() {
   };
   options.on_snapshot_too_large = std::bind_front(&Replica::OnSnapshotTooLarge, this);
   options.on_replaced = options_.on_replaced;
+  options.is_in_use = [this] { return IsInUse(*machine_, store()); };
+  options.on_contested = options_.on_contested;
   options.site = options_.config.site;
   options.traffic = peer_traffic_;
   options.snapshot_bytes_per_second = options_.config.snapshot_rate_bytes;

@@ -50,6 +50,8 @@ class Replica {
     // Called instead, possibly more than once, if a restore or a forced recovery has replaced this
     // member's cluster. `newer` is unknown if an earlier release reported that.
     std::function<void(const protocol::StoreId& newer)> on_replaced;
+    // Called if this member's store is not in use yet, and meets an older one that has a leader.
+    std::function<void(const protocol::StoreId& source)> on_contested;
     // Must stop the process. It is called if the disk fails or the data is found to be damaged.
     std::function<void(const absl::Status&)> on_fatal;
     // Asks for a restart of the server, at which the store is replaced. It may be null.

@@ -28,6 +28,8 @@
 #include "server/lease/leases.h"
 #include "server/maintenance/maintenance.h"
 #include "server/members/members.h"
+#include "server/members/new_store_gate.h"
+#include "server/members/store_record.h"
 #include "server/members/store_replacement.h"
 #include "server/metrics/server_metrics.h"
 #include "server/mirror/mirror_service.h"
@@ -115,6 +117,7 @@ class ServerImpl : public Server {
   std::unique_ptr<Messenger> messenger_;
   std::unique_ptr<Replica> replica_;
   std::unique_ptr<Peers> peers_;
+  std::unique_ptr<NewStoreGate> gate_;
   MemberContext member_;
   std::unique_ptr<ServerMetrics> metrics_;
   std::vector<std::unique_ptr<Component>> components_;
@@ -245,6 +248,7 @@ absl::Status ServerImpl::OpenReplica(const std::optional<RestorePlan>& restore) 
          .restore = restore,
          .on_removed = [this] { OnRemoved(); },
          .on_replaced = [this](const auto& newer) { succession_->ShutDownAsReplaced(newer); },
+         .on_contested = [this](const auto& source) { gate_->OnRunningSource(source); },
          .on_fatal = DieIn(runtime_, config_.data_dir),
          .on_outdated = on_outdated_});
     if (!replica.ok()) return replica.status();
@@ -286,6 +290,12 @@ void ServerImpl::MakeContext() {
              .peers = peers_.get(),
              .on_fatal = DieIn(runtime_, config_.data_dir)};
   member_.features = Add<Features>(AllowedClusterVersion(config_.use_segments));
+  // Features stays behind the gate, because a store needs it to get its first revision.
+  gate_ = std::make_unique<NewStoreGate>(member_, [this] { return replica_->store(); });
+  const protocol::StoreId store = replica_->store();
+  if (store.known() ? store.since_ms != 0 && !IsInUse(*member_.machine, store)
+                    : replica_->predecessor() != Predecessor())
+    member_.pipeline = gate_.get();
 }
 
 // Whoever waits in one may call those above it, and is stopped first.
@@ -361,11 +371,12 @@ void ServerImpl::MakeComponents(const absl::StatusOr<std::string>& root_hash) {
       .topology = [this] { return replica_->topology(); },
       .client_table = mirrors->client_table()});
   Add<Coordination>(kStopGrace);
-  succession_ = Add<StoreReplacement>(
-      StoreReplacement::Options{.data_dir = config_.data_dir,
-                                .store = own_store,
-                                .reject_clients = [this] { member_.admission->Fence(); },
-                                .stop = on_removed_});
+  succession_ = Add<StoreReplacement>(StoreReplacement::Options{
+      .data_dir = config_.data_dir,
+      .store = own_store,
+      .reject_clients = [this] { member_.admission->Fence(); },
+      .stop = on_removed_,
+      .on_running_source = std::bind_front(&NewStoreGate::OnRunningSource, gate_.get())});
 }
 
 absl::Status ServerImpl::OpenPeerPort() {
@@ -398,9 +409,10 @@ HealthSources ServerImpl::HealthOf() const {
               [this](bool serializable, HealthSources::ReadDone done) {
                 if (replica_->admission()->fenced()) return std::move(done)(ErrCorrupt());
                 if (!serializable) {
-                  if (absl::Status shut = auth_->CheckSetUp(); !shut.ok())
-                    return std::move(done)(shut);
-                  return replica_->pipeline()->LinearizableRead(std::move(done));
+                  absl::Status shut = auth_->CheckSetUp();
+                  shut.Update(CheckNotContested(*member_.machine));
+                  if (!shut.ok()) return std::move(done)(shut);
+                  return member_.pipeline->LinearizableRead(std::move(done));
                 }
                 // One lookup: a range, as etcd's check has it, would count every key here.
                 const std::shared_ptr<storage::MvccStore> store = replica_->machine()->store();
@@ -458,6 +470,7 @@ absl::Status ServerImpl::OpenClientPort() {
 // or a quorum, so that the port has none left.
 void ServerImpl::CloseClientPort() {
   if (client_port_ != nullptr) client_port_->Drain(kStopGrace);
+  if (gate_ != nullptr) gate_->Stop();
   replica_->pipeline()->Stop();
   if (client_port_ != nullptr) client_port_->Shutdown(kStopGrace);
 }

@@ -20,6 +20,7 @@ add_library(holdfast_ctl STATIC
   remote/login.cc
   maintenance/maintenance_commands.cc
   members/member_admin.cc
+  members/store_commands.cc
   members/member_commands.cc
   members/site_report.cc
   migrate/migrate.cc

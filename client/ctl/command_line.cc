@@ -331,9 +331,10 @@ void AddSnapshotCommands(CLI::App& app, CommandLine& line) {
       ->add_option(
           "--bump-revision", args.bump_revision,
           "Raise the revision by this amount and mark all earlier revisions as compacted, so that "
-          "no client mistakes the new cluster for the old one; 0 keeps the revision")
+          "no client mistakes the new cluster for the old one; 0 keeps the revision. By default, "
+          "the first revision comes from the clock, so that no two restores use the same revisions")
       ->transform(IntegerInRange(0, INT64_MAX / 2))
-      ->capture_default_str();
+      ->each([&args](const std::string& /*value*/) { args.revision_from_clock = false; });
   restore->add_flag("--mark-compacted", args.mark_compacted,
                     "Accepted for compatibility with etcdutl; --bump-revision always does this");
   restore->add_flag(
@@ -344,7 +345,8 @@ void AddSnapshotCommands(CLI::App& app, CommandLine& line) {
   restore->add_flag(
       "--replace-source", args.replace_source,
       "The new cluster replaces the one that the backup is of: that cluster's members "
-      "stop, and clients refuse it. This is the default if it reuses a peer URL");
+      "stop, and clients refuse it. If it reuses a peer URL, a terminal is asked, and elsewhere "
+      "this is presumed");
   restore->add_flag("--copy", args.copy,
                     "The new cluster is an independent copy, even if it reuses a peer URL");
   restore->footer(kFooter);
@@ -475,6 +477,24 @@ void AddMigrate(CLI::App& app, CommandLine& line) {
 
 CLI::App& AddCommand(CLI::App& parent, const char* name, const char* help) {
   return *parent.add_subcommand(name, help)->footer(kFooter);
+}
+
+void AddStoreCommands(CLI::App& app, StoreArgs& args) {
+  CLI::App& store =
+      *AddCommand(app, "store", "Choose between a store and its replacement").require_subcommand(1);
+  AddCommand(store, "list", "Print the store that each endpoint belongs to");
+  CLI::App& keep = AddCommand(
+      store, "keep", "Make a running store the newest, so that clients use it and the others stop");
+  keep.add_option("ID", args.id, "The store to keep")->required();
+  keep.add_option("--over", args.over, "A store to give up whose time may be in the future")
+      ->allow_extra_args(false)
+      ->type_name("ID");
+  CLI::App& undo =
+      AddCommand(store, "undo", "Let a member start again that a mistaken replacement has stopped");
+  undo.add_option("ID", args.id, "The store that has replaced it, whose writes are lost")
+      ->required();
+  AddTextOption(undo, "--data-dir", "DIR", args.data_dir, "The stopped member's data directory")
+      ->required();
 }
 
 void AddMaintenanceCommands(CLI::App& app, MaintenanceArgs& args) {
@@ -788,6 +808,7 @@ void DeclareCommandLine(CLI::App& app, CommandLine& line) {
              "Check that there is no alarm and that each endpoint responds to a linearizable read "
              "(`permission denied` is a response too)");
   AddMemberCommands(app, line);
+  AddStoreCommands(app, line.store);
   AddMaintenanceCommands(app, line.maintenance);
   AddUserCommands(app, line.auth);
   AddRoleCommands(app, line.auth);

@@ -21,6 +21,7 @@
 #include "client/ctl/files/file_commands.h"
 #include "client/ctl/keys/watch_command.h"
 #include "client/ctl/maintenance/maintenance_commands.h"
+#include "client/ctl/members/store_commands.h"
 #include "client/ctl/migrate/migrate.h"
 #include "client/ctl/passwords.h"
 #include "client/ctl/rollouts/rollout_commands.h"
@@ -45,6 +46,7 @@ struct CommandLine {
   std::vector<std::string> peer_urls;
   bool learner = false;
   std::string path;  // The file of `snapshot save` and `snapshot status`.
+  StoreArgs store;
   RestoreArgs restore;
   DrillArgs drill;
   BackupArgs backup;

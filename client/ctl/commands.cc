@@ -165,12 +165,13 @@ std::string TwoStoresText(const std::vector<EndpointStatus>& all) {
       const bool related = lineage != protocol::Lineage::kUnrelated;
       if (store == other || (!related && store.cluster_id != other.cluster_id)) continue;
       return fmt::format(
-          "{} and {} are two different stores (incarnations {:x} and {:x}): stop {} "
-          "(docs/run/recover.md)",
+          "{} and {} are two different stores (incarnations {:x} and {:x}): {} "
+          "(docs/run/two-stores.md)",
           endpoint, one.endpoint, other.incarnation, store.incarnation,
-          related ? "the older one, at " +
-                        (lineage == protocol::Lineage::kOlder ? one.endpoint : endpoint)
-                  : "one of them");
+          related
+              ? "choose with `holdfastctl store keep` between the newer and the older one, at " +
+                    (lineage == protocol::Lineage::kOlder ? one.endpoint : endpoint)
+              : "stop one of them");
     }
     stores.emplace_back(one.endpoint, store);
   }

@@ -120,6 +120,9 @@ ExitCode RunSelectedCommand(const CLI::App& app, CommandLine& line, Io io) {
     return RunRollouts(group.get_subcommands().front()->get_name(), line, io);
   }
   if (group.get_name() == "member") return RunMember(group, line, io);
+  if (group.get_name() == "store") {
+    return RunStore(group.get_subcommands().front()->get_name(), line.common, line.store, io);
+  }
   if (group.get_name() == "certs") {
     return RunCerts(group.get_subcommands().front()->get_name(), line.common, line.certs, io);
   }
@@ -135,6 +138,7 @@ ExitCode RunSelectedCommand(const CLI::App& app, CommandLine& line, Io io) {
 bool ConnectsToServer(const CLI::App& app) {
   const CLI::App& command = *app.get_subcommands().front();
   if (IsAuthRecover(app)) return command.get_subcommand("recover")->count("--new") > 0;
+  if (command.get_name() == "store") return !command.got_subcommand("undo");
   if (command.get_name() == "snapshot") return command.got_subcommand("save");
   if (command.get_name() == "backup") return command.get_subcommands().empty();
   return command.get_name() != "cache" && command.get_name() != "certs";

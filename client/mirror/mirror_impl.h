@@ -16,6 +16,7 @@
 #include <vector>
 
 #include "absl/functional/function_ref.h"
+#include "client/config/endpoint.h"
 #include "client/disk/disk_keeper.h"
 #include "client/disk/last_good.h"
 #include "client/mirror/core/mirror_core.h"
@@ -39,7 +40,8 @@ class MirrorImpl : public MirrorReader, public std::enable_shared_from_this<Mirr
   // The start, before the scheduler knows of the mirror.
 
   // Serves the copy on disk, if there is one, with the override. It reports any problem.
-  void LoadFromDisk(const LastGood::Options& options);
+  // `endpoints` are the client's, and tell whether the copy is of its cluster.
+  void LoadFromDisk(const LastGood::Options& options, const std::vector<Endpoint>& endpoints);
   // Call it after LoadFromDisk. Without a copy from there, it starts from the data of the retired
   // mirror. If that is only newer, Begin takes it as an update, so that a quarantine holds.
   void Succeed(const MirrorImpl& predecessor);
@@ -173,7 +175,7 @@ class MirrorImpl : public MirrorReader, public std::enable_shared_from_this<Mirr
   void SetDiskFailure(const absl::Status& status);
 
   // The start: mirror_start.cc.
-  void ReadOverrides();
+  void ReadOverrides(bool includes_agents);
   void TakeInheritedUpdate();
   absl::Status TryCopy(const Loaded& copy, Version* bare);
   absl::Status ValidateHead(const MirrorSnapshot& before) const;

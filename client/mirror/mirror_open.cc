@@ -28,8 +28,10 @@ absl::Status MirrorSet::Open() {
                                .keep_generations = policy.keep_generations(),
                                .max_clock_slow = options_.max_clock_slow,
                                .surroundings = options_.surroundings,
-                               .newest_only = policy.rule() == Policy::Rule::kFailClosed});
+                               .newest_only = policy.rule() == Policy::Rule::kFailClosed},
+                              options_.endpoints);
     if (feed.mirror->files() == nullptr) continue;
+    feed.cache_problem = feed.mirror->disk_notice();
     stores_.AddFromFile(feed.mirror->store());
     stores_.Adopt(feed.mirror->store());
     feed.mirror->AttachDisk(disk_.get());
@@ -124,7 +126,9 @@ absl::Status MirrorSet::AwaitFirstData() {
                         : fmt::format("the store did not respond within {}: {}",
                                       absl::FormatDuration(feed.mirror->policy().startup_wait()),
                                       why.ok() ? "no error" : std::string(base::Message(why))),
-                    feed.mirror->files() == nullptr ? "none is configured" : "none was found")));
+                    feed.mirror->files() == nullptr ? "none is configured"
+                    : feed.cache_problem.empty()    ? "none was found"
+                                                    : feed.cache_problem)));
   }
   AwaitCluster();
   const auto logged = std::make_shared<absl::Notification>();

@@ -9,6 +9,7 @@
 #include "base/user_text.h"
 #include "client/call/handshake_errors.h"
 #include "client/common/claim.h"
+#include "client/disk/cache_endpoints.h"
 #include "holdfast/types.h"
 #include "protocol/store_family.h"
 
@@ -331,6 +332,10 @@ void MirrorSet::FinishLoad(Feed& feed, std::optional<absl::Duration> age) {
   }
   const v1::LoadHead head = *std::exchange(feed.head, std::nullopt);
   if (absl::Status newest = stores_.Check(StoreOf(head)); !newest.ok()) return Shun(newest);
+  if (feed.mirror->files() != nullptr) {
+    RecordCacheEndpoints(feed.mirror->policy().disk_dir().value_or(options_.disk_dir),
+                         head.incarnation(), options_.endpoints);
+  }
   std::vector<v1::LoadResponse> parts = std::exchange(feed.parts, {});
   const MirrorImpl::Position position = feed.mirror->position();
   feed.mirror->TakeOverrideOfAgent(head.agent_override());

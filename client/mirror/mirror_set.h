@@ -141,6 +141,7 @@ class MirrorSet : public UplinkSink, public std::enable_shared_from_this<MirrorS
   struct Feed {
     enum class Phase { kIdle, kLoading, kWatching };
     std::shared_ptr<MirrorImpl> mirror;
+    std::string cache_problem;  // What was wrong with the disk cache at the start.
     Phase phase = Phase::kIdle;
     absl::Duration load_after;  // not before; the server's push-back
     int load_failures = 0;      // in a row

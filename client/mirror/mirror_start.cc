@@ -6,6 +6,9 @@
 #include <fmt/format.h>
 #include <fmt/ranges.h>
 
+#include "client/disk/cache_directory.h"
+#include "client/disk/cache_endpoints.h"
+#include "client/disk/generation_file.h"
 #include "client/mirror/guards.h"
 #include "client/mirror/mirror_impl.h"
 
@@ -15,6 +18,19 @@ namespace {
 // A cache file on which this many processes have crashed is served only if the policy has no
 // defaults to serve instead.
 constexpr int kCrashesMax = 2;
+
+// A cache belongs to the cluster that wrote its newest file. That cluster's client has also taken
+// over the journal, so an older file could lack a revocation.
+absl::Status CheckOwnsCache(const LastGood::Options& options,
+                            const std::vector<Endpoint>& endpoints) {
+  const CacheFiles files =
+      ListCacheFiles(options.dir, CacheStem(options.prefix)).value_or(CacheFiles());
+  for (const GenerationName& name : files.generations) {
+    const auto header = ReadGenerationHeader(options.dir + "/" + FileNameOf(name));
+    if (header.ok()) return CheckCacheEndpoints(options.dir, header->store.incarnation, endpoints);
+  }
+  return absl::OkStatus();
+}
 
 }  // namespace
 
@@ -35,7 +51,8 @@ absl::StatusOr<Loaded> LoadBestCacheFile(LastGood& files,
   }
 }
 
-void MirrorImpl::LoadFromDisk(const LastGood::Options& options) {
+void MirrorImpl::LoadFromDisk(const LastGood::Options& options,
+                              const std::vector<Endpoint>& endpoints) {
   if (options.dir.empty()) {
     return SetDiskFailure(absl::FailedPreconditionError(
         "no directory is configured: set disk_dir or $HOLDFAST_CACHE_DIR, or choose memory_only"));
@@ -50,11 +67,17 @@ void MirrorImpl::LoadFromDisk(const LastGood::Options& options) {
     if (!crash.trial.BlamesData()) rollout_records_.push_back(crash.path);
   }
   Step([&] { core_.NoteCrashes(crashes, options.surroundings.wall().now); });
-  ReadOverrides();
+  const absl::Status owns_cache = CheckOwnsCache(options, endpoints);
+  ReadOverrides(/*includes_agents=*/owns_cache.ok());
   Version bare;
-  absl::StatusOr<Loaded> loaded = LoadBestCacheFile(
-      *files_, [this](const Loaded& copy) { return core_.CrashesOn(copy); },
-      [&](const Loaded& copy) { return TryCopy(copy, &bare); });
+  const auto check = [&](const Loaded& copy) {
+    const absl::Status own =
+        CheckCacheEndpoints(options.dir, copy.info.store.incarnation, endpoints);
+    return own.ok() ? TryCopy(copy, &bare) : own;
+  };
+  const auto crashes_on = [this](const Loaded& copy) { return core_.CrashesOn(copy); };
+  absl::StatusOr<Loaded> loaded =
+      owns_cache.ok() ? LoadBestCacheFile(*files_, crashes_on, check) : owns_cache;
   if (!loaded.ok()) {
     core_.TryCacheFile(Loaded());
     if (core_.TryOverride()) {
@@ -126,13 +149,13 @@ void MirrorImpl::TakeInheritedUpdate() {
   TakeClaim(old->info.revision, old->info.epoch, old->info.claim);
 }
 
-void MirrorImpl::ReadOverrides() {
+void MirrorImpl::ReadOverrides(bool includes_agents) {
   const absl::StatusOr<std::optional<Override>> own = files_->PollOverride();
   TellDiskProblem(own.status());
   const absl::StatusOr<std::string> bytes = files_->ReadOverrideOfAgent();
   TellDiskProblem(bytes.status());
   v1::LoadHead::Override of_agent;
-  if (bytes.ok() && !of_agent.ParseFromString(*bytes)) of_agent.Clear();
+  if (includes_agents && bytes.ok() && !of_agent.ParseFromString(*bytes)) of_agent.Clear();
   core_.UseCache(own.value_or(std::nullopt).value_or(Override()), of_agent);
 }
 

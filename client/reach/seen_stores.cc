@@ -9,10 +9,12 @@
 
 #include <fmt/format.h>
 
+#include "absl/time/clock.h"
 #include "base/file.h"
 #include "base/rng.h"
 #include "client/disk/disk_file.h"
 #include "protocol/store_family.h"
+#include "protocol/store_order.h"
 
 namespace holdfast::internal {
 namespace {
@@ -50,6 +52,12 @@ void SeenStores::CountVote(size_t endpoint, uint64_t incarnation) {
 }
 
 bool SeenStores::OnError(size_t endpoint, std::string_view message) {
+  if (const size_t at = message.find(protocol::kRespondersStoreText);
+      at != std::string_view::npos) {
+    const auto store =
+        protocol::StoreId::Parse(message.substr(at + protocol::kRespondersStoreText.size()));
+    return store.has_value() && !Check(*store).ok() && Admit(*store, endpoint).ok();
+  }
   const uint64_t incarnation = protocol::OtherStoreIn(message);
   if (incarnation == 0) return false;
   const std::lock_guard lock(mutex_);
@@ -83,10 +91,29 @@ protocol::StoreId SeenStores::Complete(const protocol::StoreId& store) const {
   return CompleteLocked(store);
 }
 
+// A store that was created after this client first saw another one is the later of the two,
+// whatever time the other has. The result has a time that puts it in that place.
+protocol::StoreId SeenStores::CorrectForFastClocks(protocol::StoreId store) const {
+  if (store.since_ms == 0 || protocol::IsPresumed(store) ||
+      std::ranges::count(stores_, store, &Seen::id) > 0)
+    return store;
+  const absl::Duration age =
+      absl::Now() - absl::FromUnixMillis(static_cast<int64_t>(store.since_ms));
+  for (const Seen& seen : stores_) {
+    if (age >= absl::ZeroDuration() && age < now_() - seen.first_seen_at &&
+        !protocol::IsPresumed(seen.id) &&
+        protocol::Compare(store, seen.id) == protocol::Lineage::kOlder &&
+        !protocol::IsGenerationsAhead(seen.id, store))
+      store.since_ms = seen.id.since_ms + 1;
+  }
+  return store;
+}
+
 absl::Status SeenStores::CheckLocked(const protocol::StoreId& store) const {
   const protocol::StoreId whole = CompleteLocked(store);
   for (const Seen& seen : stores_) {
     if (seen.replaced || protocol::Compare(whole, seen.id) != protocol::Lineage::kOlder) continue;
+    if (protocol::IsPresumed(seen.id)) continue;
     return absl::FailedPreconditionError("the member belongs to a store that " +
                                          protocol::ReplacedBy(whole, seen.id));
   }
@@ -102,7 +129,8 @@ absl::Status SeenStores::Check(const protocol::StoreId& store) const {
 absl::Status SeenStores::Admit(const protocol::StoreId& store, size_t endpoint) {
   if (!store.known()) return absl::OkStatus();
   const std::lock_guard lock(mutex_);
-  if (absl::Status status = CheckLocked(store); !status.ok()) return status;
+  const protocol::StoreId corrected = CorrectForFastClocks(store);
+  if (absl::Status status = CheckLocked(corrected); !status.ok()) return status;
   const bool is_news = !votes_.empty() && votes_[endpoint].incarnation != store.incarnation;
   CountVote(endpoint, store.incarnation);
   if (absl::Status status = CheckOwnLocked(store.incarnation); !status.ok()) {
@@ -110,7 +138,7 @@ absl::Status SeenStores::Admit(const protocol::StoreId& store, size_t endpoint) 
     if (is_news) version_.fetch_add(1, std::memory_order_release);
     return status;
   }
-  if (Add(store)) Save();
+  if (Add(corrected)) Save();
   return absl::OkStatus();
 }
 
@@ -132,11 +160,11 @@ bool SeenStores::Add(const protocol::StoreId& store) {
     if (same->id.since_ms >= store.since_ms) return false;
     stores_.erase(same);
   }
-  Seen added = {store, /*replaced=*/!CheckLocked(store).ok()};
+  Seen added = {store, /*replaced=*/!CheckLocked(store).ok(), now_()};
   bool replaces = store.since_ms != 0;
   for (Seen& seen : stores_) {
     if (added.replaced || protocol::Compare(seen.id, store) != protocol::Lineage::kOlder) continue;
-    seen.replaced = replaces = true;
+    if (!protocol::IsPresumed(store)) seen.replaced = replaces = true;
   }
   if (stores_.size() == kStoresMax) {
     const auto replaced = std::ranges::find_if(stores_, &Seen::replaced);
@@ -151,7 +179,8 @@ std::string SeenStores::Header() const {
   const std::lock_guard lock(mutex_);
   std::string header;
   for (const Seen& seen : stores_) {
-    if (!seen.replaced) header += (header.empty() ? "" : ",") + seen.id.ToText();
+    if (!seen.replaced && !protocol::IsPresumed(seen.id))
+      header += (header.empty() ? "" : ",") + seen.id.ToText();
   }
   return header;
 }

@@ -51,7 +51,7 @@ class SeenStores {
   // Like Check, but also records the store as seen, unless its cluster id is missing.
   absl::Status Admit(const protocol::StoreId& store, size_t endpoint = 0);
   // Takes the message of any failed call, which may say that another store is at `endpoint`.
-  // Returns true if that store is the client's own by now, so that the call should be repeated.
+  // Returns true if the client accepts that store by now, so that the call should be repeated.
   bool OnError(size_t endpoint, std::string_view message);
   // Makes the store of a file the client's own, unless it has one.
   void Adopt(const protocol::StoreId& store);
@@ -77,6 +77,7 @@ class SeenStores {
   struct Seen {
     protocol::StoreId id;
     bool replaced = false;
+    absl::Duration first_seen_at;
   };
 
   struct Vote {
@@ -86,6 +87,7 @@ class SeenStores {
 
   // These require mutex_. Add returns true if the store may have replaced another one.
   protocol::StoreId CompleteLocked(const protocol::StoreId& store) const;
+  protocol::StoreId CorrectForFastClocks(protocol::StoreId store) const;
   absl::Status CheckLocked(const protocol::StoreId& store) const;
   bool Add(const protocol::StoreId& store);
   absl::Status CheckOwnLocked(uint64_t incarnation) const;

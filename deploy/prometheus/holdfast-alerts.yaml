@@ -195,6 +195,13 @@ groups:
           summary: "{{ $labels.job }} has had no successful backup in the last hour"
           runbook: docs/run/monitor.md#holdfastbackupoverdue
 
+      - alert: HoldfastStoreContested
+        expr: max by (job) (holdfast_store_contested{job=~".*holdfast.*"}) == 1
+        labels: {severity: critical}
+        annotations:
+          summary: "a new store of {{ $labels.job }} has met its running source, and takes no writes"
+          runbook: docs/run/monitor.md#holdfaststorecontested
+
       - alert: HoldfastCorrupt
         expr: max by (job, member) (holdfast_alarm{job=~".*holdfast.*", type="CORRUPT"}) == 1
         labels: {severity: critical}

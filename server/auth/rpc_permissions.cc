@@ -118,6 +118,7 @@ constexpr RpcPermission kRpcPermissions[] = {
     {"/holdfast.v1.Members/MemberDemote", RootOnly, CheckMode::kAfterReadIndex},
     {"/holdfast.v1.Members/MemberRoles", AnyAuthenticated},
     {"/holdfast.v1.Revisions/Raise", RootOnly},
+    {"/holdfast.v1.Stores/Keep", RootOnly, CheckMode::kAfterReadIndex},
     {"/holdfast.v1.Overview/Get", AnyAuthenticated},
 
     {"/etcdserverpb.Maintenance/Status", AnyAuthenticated},

@@ -222,6 +222,7 @@ absl::StatusOr<MemberFile> ReadMember(const std::string& path) {
   predecessor.store =
       protocol::StoreId::Parse(TextOf(json, "replaces")).value_or(protocol::StoreId());
   predecessor.presumed = json.value("presumed", nlohmann::json()) == true;
+  predecessor.revision_from_clock = json.value("revision_from_clock", nlohmann::json()) == true;
   for (const nlohmann::json& url : json.value("given_up", nlohmann::json::array())) {
     if (url.is_string()) predecessor.given_up.push_back(url.get<std::string>());
   }
@@ -404,6 +405,7 @@ absl::Status DataDir::WriteMember(uint32_t level) {
     member["joined_at"] = owner_.joined_at.value;
   }
   if (owner_.joined.known()) member["store"] = owner_.joined.ToText();
+  if (owner_.predecessor.revision_from_clock) member["revision_from_clock"] = true;
   if (owner_.predecessor.store.known()) {
     member["replaces"] = owner_.predecessor.store.ToText();
     member["given_up"] = owner_.predecessor.given_up;

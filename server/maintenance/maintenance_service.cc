@@ -17,6 +17,7 @@
 #include "server/config/version.h"
 #include "server/maintenance/downgrade.h"
 #include "server/maintenance/state_hash.h"
+#include "server/members/store_record.h"
 #include "wire/etcd/call_terms.h"
 #include "wire/etcd/etcd_errors.h"
 
@@ -137,6 +138,8 @@ UnaryReactor* MaintenanceService::Status(CallContext* context, const etcdserverp
     response->add_errors(std::string(base::Message(ErrNoLeader())));
   const AlarmSet alarms = member_.machine->alarms();
   for (const AlarmSet::Alarm& alarm : alarms.alarms()) response->add_errors(AlarmText(alarm));
+  if (const absl::Status contested = CheckNotContested(*member_.machine); !contested.ok())
+    response->add_errors(std::string(base::Message(contested)));
   if (member_.admission->fenced()) response->add_errors(std::string(base::Message(ErrCorrupt())));
   std::optional<absl::Duration> age;
   if (claim.has_value()) age = claim->AgeAt(member_.runtime->Sample());

@@ -3,6 +3,7 @@
 #include <utility>
 
 #include "base/log.h"
+#include "protocol/store_order.h"
 #include "server/members/own_store.h"
 #include "server/request/request_pipeline.h"
 
@@ -17,7 +18,8 @@ Members::Members(const MemberContext& member, Options options)
                     AllowedClusterVersion(options_.use_segments), options_.store),
       cluster_({member, &changer_, options_.peer_tls}),
       members_({member, &changer_, options_.peer_tls}),
-      revisions_(member) {}
+      revisions_(member),
+      stores_(member) {}
 
 void Members::OnServing(const std::vector<Url>& bound,
                         const std::shared_ptr<LocalChannel>& /*self*/) {
@@ -33,9 +35,15 @@ void Members::OnServing(const std::vector<Url>& bound,
   }
   std::vector<command::v1::Command> birth;
   if (!options_.store().known()) {
-    birth = NewStoreCommands(
-        NewStoreId(member_.runtime, options_.predecessor.store, member_.ids.cluster_id),
-        /*current=*/0, options_.predecessor.given_up);
+    const Predecessor& source = options_.predecessor;
+    protocol::StoreId store = NewStoreId(member_.runtime, source.store, member_.ids.cluster_id);
+    if (source.presumed) {
+      // The time is all that tells two such ids apart, and a slow clock makes it predictable.
+      if (store.since_ms == source.store.since_ms + 1) store.since_ms += store.incarnation % 1000;
+      store = protocol::AsPresumed(store);
+    }
+    birth = NewStoreCommands(store, /*current=*/0, source.given_up);
+    if (source.revision_from_clock) birth.emplace(birth.begin())->mutable_raise_revision();
   }
   publisher_ = std::make_unique<Publisher>(
       member_,

@@ -17,6 +17,7 @@
 #include "server/members/peer_member_service.h"
 #include "server/members/publisher.h"
 #include "server/members/revision_service.h"
+#include "server/members/store_service.h"
 #include "server/request/admission.h"
 #include "server/request/request_pipeline.h"
 #include "server/request/response_helpers.h"
@@ -52,7 +53,7 @@ class Members : public Component {
   ~Members() override { Stop(); }
 
   std::vector<RpcService*> client_services() override {
-    return {&cluster_, &members_, &revisions_};
+    return {&cluster_, &members_, &revisions_, &stores_};
   }
   // Starts to publish the attributes, and to upgrade the store format if necessary. `bound` is
   // `listen_client_urls`, in the same order, with the actual ports. `self` is unused.
@@ -67,6 +68,7 @@ class Members : public Component {
   ClusterService cluster_;
   MemberService members_;
   RevisionService revisions_;
+  StoreService stores_;
   std::unique_ptr<Publisher> publisher_;  // Created once clients can connect.
   // Created at the same time, if the store format needs an upgrade.
   std::unique_ptr<FormatRaiser> format_raiser_;

@@ -7,6 +7,7 @@
 #include <optional>
 
 #include "absl/time/time.h"
+#include "server/members/store_record.h"
 
 namespace holdfast::server {
 namespace {
@@ -84,10 +85,11 @@ absl::StatusOr<OwnStore> OwnStore::Find(NodeId self, const raft::Membership& boo
 }
 
 protocol::StoreId OwnStore::Get() const {
+  const protocol::StoreId applied = machine_->store_id();
+  if (applied == at_start_ && applied.since_ms > at_start_.since_ms) return applied;
   if (at_start_.known()) return at_start_;
   // A member publishes its attributes after it has joined, so they prove that it has caught up.
   const bool caught_up = log_reaches_join_ || machine_->member(self_.value).has_value();
-  const protocol::StoreId applied = machine_->store_id();
   return caught_up ? applied : protocol::StoreId{.cluster_id = applied.cluster_id};
 }
 
@@ -104,6 +106,7 @@ std::vector<command::v1::Command> NewStoreCommands(const protocol::StoreId& stor
   if (store.since_ms != 0) {
     command::v1::MemberAttributes& record = *commands.emplace_back().mutable_member_attributes();
     record.set_id(store.incarnation);
+    record.set_name(kUnusedStoreName);
     record.set_disk_id(store.since_ms);
     for (const std::string& url : abandoned_urls) {
       const auto& urls = record.client_urls();
@@ -124,7 +127,9 @@ std::vector<std::string> AbandonedPeerUrls(const KvStateMachine& machine,
   const protocol::StoreId store = machine.store_id();
   std::vector<std::string> urls;
   if (const std::optional<MemberAttributes> record = machine.member(store.incarnation);
-      record.has_value() && is_recent(absl::FromUnixMillis(static_cast<int64_t>(store.since_ms)))) {
+      record.has_value() &&
+      (!IsInUse(machine, store) ||
+       is_recent(absl::FromUnixMillis(static_cast<int64_t>(store.since_ms))))) {
     urls = record->client_urls;
   }
   // Each line is "INCARNATION MEMBER UNIX-TIME URL".

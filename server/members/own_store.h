@@ -22,7 +22,7 @@
 namespace holdfast::server {
 
 // The id of this member's store. It never changes while the member runs, except from unknown to
-// known. Thread-safe.
+// known, but an operator can give it a later time. Thread-safe.
 class OwnStore {
  public:
   // Determines the store at startup. `bootstrap` (the membership that this member started with) and
@@ -67,8 +67,9 @@ std::vector<command::v1::Command> NewStoreCommands(const protocol::StoreId& stor
                                                    const std::vector<std::string>& abandoned_urls);
 
 // Returns those abandoned peer URLs for the current store of `machine`. Returns none if `now` is 30
-// days or more after the store was created, because the addresses have probably been reassigned by
-// then. It also returns the URLs that releases up to 0.13.0 keep in a file in `data_dir`.
+// days or more after a store that is in use was created, because the addresses have probably been
+// reassigned by then. It also returns the URLs that releases up to 0.13.0 keep in a file in
+// `data_dir`.
 std::vector<std::string> AbandonedPeerUrls(const KvStateMachine& machine,
                                            const std::string& data_dir, absl::Time now);
 

@@ -12,6 +12,7 @@
 #include "base/log_limit.h"
 #include "base/strings.h"
 #include "server/apply/feature_table.h"
+#include "server/members/store_record.h"
 #include "server/peers/peers.h"
 #include "server/request/background_task.h"
 
@@ -61,6 +62,7 @@ absl::StatusOr<raft::v1::MembersReply> PeerMemberService::Members(
   const protocol::StoreId store = store_();
   reply.set_incarnation(store.incarnation);
   if (store.known()) reply.set_store(store.ToText());
+  reply.set_is_unused(!IsInUse(*member_.machine, store));
   reply.set_membership(status.membership->Encode());
   reply.set_level(agreed_level_);
   reply.set_keeps_format(agreed_level_ < kMaxClusterVersion);

@@ -8,6 +8,8 @@
 
 #include "base/log.h"
 #include "base/strings.h"
+#include "protocol/store_order.h"
+#include "server/features/features.h"
 
 namespace holdfast::server {
 
@@ -21,6 +23,33 @@ bool Publisher::IsPublished() const {
   const std::optional<MemberAttributes> known = member_.machine->member(member_.ids.self.value);
   return known.has_value() && known->name == attributes_.name &&
          known->client_urls == attributes_.client_urls && known->disk_id == attributes_.disk_id;
+}
+
+absl::Status Publisher::RaiseRevision() {
+  // A restored cluster must be able to start with a member missing.
+  static constexpr Feature kRaiseByMajority = {.cluster_version = kRevisionRaise.cluster_version,
+                                               .record = kRevisionRaise.record,
+                                               .consent = Consent::kMajority,
+                                               .message = "a member cannot raise the revision"};
+  absl::Status status = errand_.Await([this](Features::Done done) {
+    member_.features->Require(kRaiseByMajority, std::move(done));
+  });
+  if (member_.machine->incarnation() != 0) return absl::OkStatus();
+  const int64_t revision =
+      protocol::RevisionOfTime(absl::ToUnixMillis(member_.runtime->WallTime()));
+  if (status.ok() && revision <= member_.machine->applied_state().revision)
+    status = absl::FailedPreconditionError("the revision is ahead of this member's clock");
+  if (absl::IsFailedPrecondition(status)) {
+    LOG_WARN("another restore may have used the same revisions, so restart etcd clients: {}",
+             base::Message(status));
+    return absl::OkStatus();
+  }
+  if (!status.ok()) return status;
+  LOG_INFO("raising the revision of the restored store to {}", revision);
+  command::v1::Command command;
+  command.set_by_member(true);
+  command.mutable_raise_revision()->set_revision(revision);
+  return errand_.Propose(*member_.pipeline, std::move(command));
 }
 
 void Publisher::Run() {
@@ -52,7 +81,9 @@ void Publisher::Run() {
       pause = kPollInterval;  // for a leader, or for the leader's word
       continue;
     }
-    if (const absl::Status answer = errand_.Propose(*member_.pipeline, std::move(command));
+    if (const absl::Status answer = command.has_raise_revision()
+                                        ? RaiseRevision()
+                                        : errand_.Propose(*member_.pipeline, std::move(command));
         answer.ok()) {
       if (gives_birth) ++births_done;
       pause = absl::ZeroDuration();

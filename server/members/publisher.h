@@ -23,7 +23,7 @@ class Publisher {
   static constexpr absl::Duration kBackoffMax = absl::Seconds(5);
 
   // `birth`: what this member proposes if it leads a cluster without an incarnation. It is empty if
-  // the member knows that there is one.
+  // the member knows that there is one. A RaiseRevision in it gets its revision from the clock.
   Publisher(const MemberContext& member, MemberAttributes attributes,
             std::vector<command::v1::Command> birth);
   ~Publisher() { Stop(); }
@@ -33,6 +33,7 @@ class Publisher {
  private:
   void Run();
   bool IsPublished() const;
+  absl::Status RaiseRevision();
 
   const MemberContext member_;
   const MemberAttributes attributes_;

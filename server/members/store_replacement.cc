@@ -12,22 +12,26 @@
 #include "base/log.h"
 #include "base/strings.h"
 #include "protocol/store_family.h"
+#include "protocol/store_order.h"
 #include "server/config/data_dir.h"
 #include "server/members/own_store.h"
+#include "server/members/store_record.h"
+#include "server/metrics/metrics.h"
 #include "server/peers/peers.h"
 
 namespace holdfast::server {
 namespace {
 
+using protocol::kReplacedFile;
 using protocol::Lineage;
 using protocol::StoreId;
 
-constexpr std::string_view kReplacedFile = "replaced";
 constexpr std::string_view kSourceRunningWord = "source-is-running";
 
 // Returns the first word of the marker file, or nullopt if the file does not exist.
-std::optional<std::string> ReadMarkerWord(const std::string& data_dir) {
-  const std::filesystem::path path = std::filesystem::path(data_dir) / kReplacedFile;
+std::optional<std::string> ReadMarkerWord(const std::string& data_dir,
+                                          std::string_view name = kReplacedFile) {
+  const std::filesystem::path path = std::filesystem::path(data_dir) / name;
   if (std::error_code ignored; !std::filesystem::exists(path, ignored)) return std::nullopt;
   std::string word;
   std::ifstream(path) >> word;
@@ -48,7 +52,7 @@ std::string ReplacedAdvice(const std::string& data_dir, const StoreId& own, cons
       "this member's store {0}. Its data in {1} is unchanged, and may hold writes that the newer "
       "store lacks. To use this machine again, move the directory aside and run `holdfastctl "
       "member add` against the newer store. To read those writes, or to go back to this data, see "
-      "docs/run/recover.md#an-old-member-comes-back",
+      "docs/run/two-stores.md",
       protocol::ReplacedBy(own, newer), data_dir);
 }
 
@@ -100,7 +104,10 @@ StoreId StoreIn(const raft::v1::MembersReply& reply) {
 }
 
 StoreReplacement::StoreReplacement(const MemberContext& member, Options options)
-    : options_(std::move(options)), member_(member) {
+    : options_(std::move(options)),
+      member_(member),
+      undone_(StoreId::Parse(ReadMarkerWord(options_.data_dir, protocol::kUndoneFile).value_or(""))
+                  .value_or(StoreId())) {
   kNotifyReplaced.Serve(member.peers->messenger(),
                         [this](const PeerCallRef& call, const raft::v1::ReplacedRequest& request) {
                           const absl::Status status = OnNotice(request);
@@ -123,11 +130,31 @@ absl::Status StoreReplacement::OnNotice(const raft::v1::ReplacedRequest& request
   return absl::OkStatus();
 }
 
+void StoreReplacement::RegisterMetrics(MetricsRegistry* registry) {
+  registry->AddGauge("holdfast_store_contested",
+                     "1 if this new store has met its running source, and waits for the operator.",
+                     [this] { return CheckNotContested(*member_.machine).ok() ? 0.0 : 1.0; });
+}
+
+// The file stays, because after a crash this member has the earlier time until it has caught up.
+void StoreReplacement::UndoReplacement() {
+  const auto is_pending = [this] {
+    return protocol::Compare(options_.store(), undone_) == Lineage::kOlder;
+  };
+  while (is_pending() && notify_task_.Pause(kNotifyEvery / 10)) {
+    if (!notify_task_.CatchUp(*member_.pipeline).ok() || !is_pending()) continue;
+    const auto command = KeepStoreCommand(*member_.machine, member_.runtime->WallTime(), {undone_});
+    if (command.ok() && notify_task_.Propose(*member_.pipeline, *command).ok())
+      LOG_INFO("the replacement by {} is undone, and that store will stop", undone_.ToText());
+  }
+}
+
 void StoreReplacement::NotifyAbandonedMembers() {
   // The URLs are in the replicated state, so the replay has to reach this member's store first.
   while (!options_.store().known() || member_.machine->store_id() != options_.store()) {
     if (!notify_task_.Pause(kNotifyEvery / 20)) return;
   }
+  UndoReplacement();
   // An old member that has stopped may be restored or forced into a new cluster, so its URL is
   // still checked.
   std::set<std::string> unrelated_urls;
@@ -160,8 +187,12 @@ void StoreReplacement::NotifyOnce(const std::set<std::string>& urls,
     const StoreId theirs = StoreIn(*reply);
     const Lineage lineage = protocol::Compare(theirs, own);
     if (lineage == Lineage::kUnrelated && theirs.known()) unrelated_urls->insert(url);
-    if (lineage == Lineage::kNewer) ShutDownAsReplaced(theirs);
+    if (lineage == Lineage::kNewer && !reply->is_unused()) ShutDownAsReplaced(theirs);
     if (lineage != Lineage::kOlder) continue;
+    if (!IsInUse(*member_.machine, own)) {
+      if (reply->linearizable()) options_.on_running_source(theirs);
+      continue;
+    }
     // Release 0.12.0 does not have this call. Such a member finds out when it connects to the newer
     // store.
     const auto notice = NoticeFor(NodeId(reply->member_id()), theirs, own);
@@ -172,6 +203,7 @@ void StoreReplacement::NotifyOnce(const std::set<std::string>& urls,
 }
 
 void StoreReplacement::ShutDownAsReplaced(const StoreId& newer) {
+  if (undone_.known() && newer.since_ms <= undone_.since_ms) return;
   const std::lock_guard lock(mutex_);
   if (std::exchange(ending_, true)) return;
   options_.reject_clients();

@@ -6,7 +6,8 @@
 // members that the replacement left behind), and notifies them. An old member can also find out in
 // a handshake (server/peers/peer_stream.h). It then rejects clients, writes the marker file
 // DIR/replaced, notifies its own peers, and stops. The marker file names the newer store, and
-// prevents the member from starting again.
+// prevents the member from starting again. A store that is not in use yet notifies no member
+// (store_record.h).
 //
 // Thread-safe. The component has a thread of its own only while there may be a member to notify.
 #pragma once
@@ -56,6 +57,8 @@ class StoreReplacement : public Component {
     // Makes the member reject client requests. ShutDownAsReplaced calls it with a lock held.
     std::function<void()> reject_clients;
     std::function<void()> stop;  // Stops the member. It must not block.
+    // Called when this store is not in use, and an older one responds with a quorum.
+    std::function<void(const protocol::StoreId&)> on_running_source;
   };
   // Registers a handler for calls from peers, so this object must not be destroyed before the
   // member's peer connections (`member.peers->messenger()`) are stopped.
@@ -65,10 +68,12 @@ class StoreReplacement : public Component {
   // Shuts this member down because `newer` has replaced its store. `newer.known()` is false if the
   // notice came from an earlier release. Does not block, and only the first call has an effect.
   void ShutDownAsReplaced(const protocol::StoreId& newer);
+  void RegisterMetrics(MetricsRegistry* registry) override;
   void Stop() override;
 
  private:
   absl::Status OnNotice(const raft::v1::ReplacedRequest& request);
+  void UndoReplacement();
   void NotifyAbandonedMembers();
   // Notifies the old members at `urls` once. Adds the URLs at which an unrelated store responds to
   // `unrelated_urls`.
@@ -77,6 +82,8 @@ class StoreReplacement : public Component {
 
   const Options options_;
   const MemberContext member_;
+  // The store whose replacement of this one the operator has undone, if any.
+  const protocol::StoreId undone_;
   std::mutex mutex_;
   bool ending_ = false;  // Guarded by mutex_. True once ShutDownAsReplaced or Stop has been called.
   BackgroundTask notify_task_;

@@ -9,6 +9,7 @@
 #include "base/log.h"
 #include "base/strings.h"
 #include "server/peers/peer_calls.h"
+#include "server/peers/peer_validation.h"
 
 namespace holdfast::server {
 namespace {
@@ -177,7 +178,11 @@ absl::Status PeerStream::TakeHello(const PeerFrame& frame) {
         "member {:x} speaks peer protocol {}, member {:x} speaks {}: upgrade the older one",
         hello.from(), hello.protocol(), self_.value, kPeerProtocol));
   }
-  peer_reads_refusals_ = hello.has_history();
+  // A member of an older store stops as soon as it reads this store's id.
+  peer_reads_refusals_ =
+      hello.has_history() &&
+      (options_.is_in_use() ||
+       protocol::Compare(StoreIn(hello), options_.store()) != protocol::Lineage::kOlder);
   contradicts_ = hello.cluster_id() == options_.cluster_id &&
                  (hello.contradicts() || options_.contradicts(hello.history()));
   if (absl::Status status = owner_->Screen(hello, dialed_, contradicts_); !status.ok())

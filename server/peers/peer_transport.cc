@@ -504,7 +504,8 @@ absl::Status PeerTransportImpl::Screen(const raft::v1::Hello& hello, bool dialed
                     .store = own,
                     .membership = status.membership ? *status.membership : kNoMembers,
                     .has_leader = static_cast<bool>(status.leader),
-                    .presumed_source = options_.presumed_source()},
+                    .presumed_source = options_.presumed_source(),
+                    .is_in_use = options_.is_in_use()},
                    hello, dialed, contradicts);
   const NodeId peer(hello.from());
   switch (meeting.consequence) {
@@ -512,6 +513,9 @@ absl::Status PeerTransportImpl::Screen(const raft::v1::Hello& hello, bool dialed
       break;
     case PeerValidation::Consequence::kReplaced:
       options_.on_replaced(StoreIn(hello));
+      break;
+    case PeerValidation::Consequence::kContested:
+      options_.on_contested(StoreIn(hello));
       break;
     case PeerValidation::Consequence::kLostHistory:
       options_.on_lost_history();

@@ -41,6 +41,9 @@ class PeerTransport : public raft::Transport {
     // As in Meeting::Self. Any thread, cheap.
     std::function<protocol::StoreId()> presumed_source = [] { return protocol::StoreId(); };
     std::function<void()> on_source_is_running = [] {};  // This member must not go on.
+    // As in server/members/store_record.h. Neither may block.
+    std::function<bool()> is_in_use = [] { return true; };
+    std::function<void(const protocol::StoreId& source)> on_contested = [](const auto&) {};
     // As in server/members/history_check.h.
     std::function<raft::v1::History()> history = [] { return raft::v1::History(); };
     std::function<bool(const raft::v1::History&)> contradicts = [](const auto&) { return false; };

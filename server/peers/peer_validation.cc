@@ -1,4 +1,5 @@
 #include "server/peers/peer_validation.h"
+#include "protocol/store_order.h"
 
 #include <fmt/format.h>
 
@@ -65,12 +66,20 @@ PeerValidation ValidatePeer(const PeerValidation::Self& self, const raft::v1::He
   }
   // A store restored from a backup counts as replacing this one only if it responds where this
   // member expects a peer. An incoming connection from it only shows that an address leads to the
-  // wrong place.
-  if (lineage == protocol::Lineage::kNewer && (same_cluster || outgoing)) {
+  // wrong place. A presumed replacement gives way in either case.
+  if (lineage == protocol::Lineage::kNewer &&
+      (same_cluster || outgoing || protocol::IsPresumed(self.store))) {
     return {
         absl::FailedPreconditionError(fmt::format("the store of member {:x} {}", self.self.value,
                                                   protocol::ReplacedBy(self.store, theirs))),
         Consequence::kReplaced};
+  }
+  if (lineage == protocol::Lineage::kOlder && !self.is_in_use) {
+    return {absl::FailedPreconditionError(
+                fmt::format("member {:x} belongs to a new store that is not in use yet, and member "
+                            "{:x} to its source (docs/run/two-stores.md)",
+                            self.self.value, peer.value)),
+            hello.led_voters_size() > 0 ? Consequence::kContested : Consequence::kNone};
   }
   // A current member that runs an earlier release reports a past store while it replays its log.
   if (lineage == protocol::Lineage::kOlder && !outgoing && (!is_member || !hello.store().empty())) {

@@ -36,6 +36,7 @@ struct PeerValidation {
     kSecondStore,
     // This member was restored from a backup at the address of a member of a running cluster.
     kSourceIsRunning,
+    kContested,  // This member's store is unused, and the peer's older store has a leader.
   };
   // This member's side of the handshake.
   struct Self {
@@ -46,6 +47,7 @@ struct PeerValidation {
     // The source of the backup that this member was restored from. It is set only while the member
     // waits to see whether that store is still running and connects to it (decision 029).
     protocol::StoreId presumed_source = {};
+    bool is_in_use = true;  // As in server/members/store_record.h.
   };
 
   absl::Status rejection;  // OK if the two may exchange Raft messages.

@@ -58,7 +58,7 @@ absl::StatusOr<Predecessor> PredecessorOf(Messenger* messenger, const RestorePla
   const absl::Status down =
       CheckNobodyResponds(messenger, plan.source_urls, plan.source, leads_another_cluster);
   if (down.ok()) {
-    LOG_INFO("this cluster replaces the store {}, whose members stop when they reach it",
+    LOG_INFO("this cluster replaces the store {}, whose members stop once this one is in use",
              plan.source.ToText());
     if (!plan.must_replace) return Predecessor{.store = plan.source, .presumed = true};
     Predecessor predecessor = {.store = plan.source, .given_up = plan.source_urls};
@@ -101,6 +101,7 @@ absl::StatusOr<Identity> FindIdentity(Messenger* messenger, const Config& config
         PredecessorOf(messenger, *restore, identity->cluster_id);
     if (!predecessor.ok()) return predecessor.status();
     identity->predecessor = *std::move(predecessor);
+    identity->predecessor.revision_from_clock = restore->revision_from_clock;
   }
   return identity;
 }

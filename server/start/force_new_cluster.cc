@@ -116,7 +116,8 @@ absl::StatusOr<bool> ForceNewCluster(Messenger* messenger, const Config& config,
   LOG_WARN(
       "--force-new-cluster: continuing as the only member of incarnation {:x} (previously {:x}), "
       "with the log up to index {}, term {}. The other members ({}) are removed permanently: they "
-      "stop as soon as they can reach this one. Acknowledged writes that this member did not have "
+      "stop once this one has taken a write and they can reach it. Acknowledged writes that this "
+      "member did not have "
       "are lost",
       store.incarnation, old->incarnation, recovered->last.value, batch->hard_state->term.value,
       gone.empty() ? "none" : fmt::to_string(fmt::join(gone, ", ")));

@@ -85,6 +85,7 @@ absl::StatusOr<RestorePlan> Parse(const nlohmann::json& json) {
   plan.initial_advertise_peer_urls = json.at("initial_advertise_peer_urls").get<std::string>();
   plan.revision = json.at("revision").get<int64_t>();
   plan.bump_revision = json.at("bump_revision").get<int64_t>();
+  plan.revision_from_clock = json.value("revision_from_clock", false);
   plan.without_users = json.value("without_users", false);
   plan.root_password_hash = json.value("root_password_hash", "");
   if (base::ImportPasswordHash(plan.root_password_hash).value_or("") != plan.root_password_hash) {

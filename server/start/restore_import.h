@@ -7,6 +7,7 @@
 //               files: [{name, bytes, sha256}]}   (bytes: of the frames; sha256: of those, hex)
 //   format 2 adds {without_users, root_password_hash}, and is written only if one of them is asked
 //   in either, if it is to replace its source: replaces: {store, peer_urls, given_up, required}
+//   in either, unless --bump-revision was given: revision_from_clock: true
 //
 // While plan.json is there, nothing else in DIR counts: a start wipes what an earlier one left of
 // db/ and log/, imports from the beginning, syncs, and removes plan.json last. So a crash at any
@@ -67,6 +68,7 @@ struct RestorePlan {
   std::vector<std::string> source_urls = {};
   std::vector<std::string> given_up = {};  // by the source
   bool must_replace = false;               // False: it becomes a copy if the source is running.
+  bool revision_from_clock = false;        // The first leader raises the revision beyond the bump.
 };
 
 // nullopt: nothing is to be restored. DataLoss: plan.json cannot be read. FailedPrecondition: of a

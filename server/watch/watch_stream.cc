@@ -4,6 +4,7 @@
 
 #include "base/check.h"
 #include "base/strings.h"
+#include "protocol/store_order.h"
 #include "server/request/client_table.h"
 #include "server/watch/watch_hub_impl.h"
 #include "wire/etcd/etcd_errors.h"
@@ -187,6 +188,9 @@ void WatchHubImpl::Create(StreamState& stream, const WatchCreateRequest& request
       if (request.start_revision() == 0) watch->caught_up = now;
       Place(*watch, request.start_revision() == 0 ? now + 1 : request.start_revision());
       if (terms.progress_notify && stream.notified_watches++ == 0) PlanProgress(stream);
+      // Such a watch would wait for ever. A member at revision 1 may only lack its snapshot.
+      if (now > 1 && protocol::IsOfLaterRestore(request.start_revision(), now))
+        CancelCompacted(*watch, now);
     } else if (admitted) {
       PushRefusal(stream, checked);
     }

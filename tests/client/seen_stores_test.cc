@@ -10,7 +10,9 @@
 #include <fstream>
 #include <string>
 
+#include "absl/time/clock.h"
 #include "protocol/store_family.h"
+#include "protocol/store_order.h"
 
 namespace holdfast::internal {
 namespace {
@@ -65,6 +67,50 @@ TEST_F(SeenStoresTest, RejectsAnOlderStoreAlsoAfterAnUnrelatedOneAndARestart) {
     EXPECT_TRUE(stores->Admit(restored_).ok());
     EXPECT_TRUE(stores->Admit(protocol::SuccessorOf(first_, 7, 4000, 4)).ok()) << "the way back";
   }
+}
+
+TEST_F(SeenStoresTest, APresumedReplacementBindsOnlyOnceItIsKept) {
+  protocol::StoreId presumed = protocol::AsPresumed(restored_);
+  SeenStores seen(dir_);
+  for (const protocol::StoreId& store : {first_, forced_, presumed, forced_})
+    ASSERT_TRUE(seen.Admit(store).ok());
+  EXPECT_EQ(SeenStores(dir_).Header(), forced_.ToText());
+  EXPECT_FALSE(seen.Check(first_).ok());
+  ++presumed.since_ms;
+  ASSERT_TRUE(seen.Admit(presumed).ok());
+  EXPECT_FALSE(SeenStores(dir_).Check(forced_).ok());
+}
+
+TEST_F(SeenStoresTest, AReplacedStoreReturnsWithALaterTime) {
+  SeenStores seen(dir_);
+  const protocol::StoreId kept = {first_.cluster_id, first_.incarnation, 5000};
+  for (const protocol::StoreId& store : {first_, forced_, kept})
+    ASSERT_TRUE(seen.Admit(store).ok());
+  SeenStores restarted(dir_);
+  restarted.AddFromFile({forced_.cluster_id, forced_.incarnation});
+  EXPECT_EQ(restarted.Header(), kept.ToText());
+  EXPECT_FALSE(restarted.Check(forced_).ok());
+}
+
+TEST_F(SeenStoresTest, AStoreThatWasCreatedAfterAnotherWasSeenIsNewer) {
+  static absl::Duration now;
+  const auto created = [](const protocol::StoreId& from, int hours_from_now) {
+    const uint64_t time = absl::ToUnixMillis(absl::Now() + absl::Hours(hours_from_now));
+    return protocol::SuccessorOf(from, 7, time, time);
+  };
+  SeenStores seen(dir_, 1, [] { return now; });
+  const protocol::StoreId ahead = created(forced_, 24);
+  ASSERT_TRUE(seen.Admit(ahead).ok());
+  now += absl::Hours(2);
+  EXPECT_FALSE(seen.Admit(created(forced_, -3)).ok()) << "it may be the earlier one";
+  EXPECT_FALSE(seen.Admit(created(forced_, 1)).ok()) << "this client's clock may be slow";
+  EXPECT_FALSE(seen.Admit(created(first_, -1)).ok()) << "it may be an ancestor";
+  const protocol::StoreId later = created(forced_, -1);
+  const std::string rejection = std::string(protocol::kRespondersStoreText) + later.ToText();
+  EXPECT_TRUE(seen.OnError(0, rejection));
+  EXPECT_FALSE(seen.OnError(0, rejection)) << "a repeated call would fail again";
+  EXPECT_TRUE(SeenStores(dir_).Admit(later).ok());
+  EXPECT_FALSE(SeenStores(dir_).Admit(ahead).ok());
 }
 
 TEST_F(SeenStoresTest, WritesNothingAndKeepsStreamsWhileNoStoreWasReplaced) {

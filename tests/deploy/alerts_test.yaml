@@ -547,3 +547,16 @@ tests:
             exp_annotations:
               summary: holdfast has had no successful backup in the last hour
               runbook: docs/run/monitor.md#holdfastbackupoverdue
+
+  - interval: 1m
+    input_series:
+      - {series: 'holdfast_store_contested{job="holdfast"}', values: '0 0 1 1'}
+    alert_rule_test:
+      - {alertname: HoldfastStoreContested, eval_time: 1m}
+      - alertname: HoldfastStoreContested
+        eval_time: 3m
+        exp_alerts:
+          - exp_labels: {severity: critical, job: holdfast}
+            exp_annotations:
+              summary: a new store of holdfast has met its running source, and takes no writes
+              runbook: docs/run/monitor.md#holdfaststorecontested

@@ -12,7 +12,7 @@ from recovery.operators import UNAVAILABLE, OperatorTest
 
 # These commands need no server, except for `watch`, which is meant to wait for one.
 LEFT_OUT = ("cache", "certs", "snapshot status", "snapshot restore", "backup verify", "backup list",
-            "snapshot drill", "watch")
+            "snapshot drill", "store undo", "watch")
 ARGUMENTS = {
     "get": "k", "put": "k v", "del": "k", "history": "k", "diff": "1", "rollback": "k --to 1 --yes",
     "undo": "2 --yes", "accept": "k", "move-leader": "1", "compact": "1", "backup": "backups",
@@ -30,6 +30,7 @@ ARGUMENTS = {
     "apply": "/k/ source.env --yes", "export": "/k/ exported", "canary": "/k/ --check true",
     "rule set": "/k/ --staged", "rule remove": "/k/", "rollout halt": "/k/", "rollout next": "/k/",
     "rollout push": "/k/ --why now", "rollout confirm": "/k/", "rule limit": "/k/ --max-keys 1",
+    "store keep": "1.1.0",
     **{f"accounts {name}": "u" for name in ("disable", "enable", "end-sessions", "key", "remove", "show")},
 }
 HASH = "$2b$04$38Li2XCJlgJGBlAroeRz6.FNGSnUGQKbHcM/d/48ynSQX2mGCs0RW"

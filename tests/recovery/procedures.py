@@ -202,7 +202,9 @@ class Procedures(Deployment):
     def restore_store(self, machines: list[Machine]) -> None:
         """Restores the newest backup as the successor of the current store, which must be down."""
         is_implied = self.in_backup.intersection(machines)
-        is_stated = (self.chance(0.3) or not is_implied) and restore_has("--replace-source")
+        # Clients may return from a presumed replacement, which store_choice_test.py covers.
+        is_stated = self.chance(0.3) or not is_implied or bool(self.replaced)
+        is_stated = is_stated and restore_has("--replace-source")
         options = ["--replace-source"] if is_stated else []
         self.log_event(f"  store {self.store.number + 1} is restored on {machines} with {options}")
         for machine in machines:

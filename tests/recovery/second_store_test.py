@@ -57,6 +57,7 @@ class Forced(OperatorTest):
         self.survivor.kill()
         self.survivor.start(NEW, "--force-new-cluster")
         self.survivor.await_ready()
+        self.client(self.survivor.client).put("/used", "yes")
 
     def assert_old_members_exit(self) -> None:
         for member in self.old:
@@ -177,6 +178,8 @@ class Forced(OperatorTest):
         self.survivor.kill()
         self.old[0].start(NEW, "--force-new-cluster")
         await_result(lambda: agent.client().local("/config/a").value == "old")
+        self.old[0].await_ready()
+        self.client(self.old[0].client).put("/used", "yes")
         self.survivor.launch(NEW)
         self.assertEqual(self.survivor.exit_code(), 0, self.survivor.log)
         self.assertIn(REPLACED, self.survivor.log)
@@ -200,6 +203,7 @@ class Restored(OperatorTest):
         self.restore(self.folder / "backups", [self.restored], *words)
         self.restored.start()
         self.restored.await_ready()
+        self.client(self.restored.client).put("/used", "yes")
         for member in self.old:
             member.launch(NEW)
 
@@ -289,6 +293,7 @@ class Restored(OperatorTest):
         self.restored.kill()
         self.old[0].start(NEW, "--force-new-cluster")
         self.old[0].await_ready()
+        self.client(self.old[0].client).put("/used", "yes")
         self.restored.launch(NEW)
         self.assertEqual(self.restored.exit_code(), 0, self.restored.log)
         self.assertEqual(self.contents(self.old[0]), {"/config/a": "old"})

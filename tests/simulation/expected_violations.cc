@@ -8,8 +8,6 @@ constexpr std::string_view kRevertedLater =
 
 // Remove an entry together with its fault, and update docs/reference/guarantees.md.
 const std::map<std::string_view, std::string_view> kExpectedViolations = {
-    {"G3/watch-resumes-in-restored-store/second-restore",
-     "Two restores of one backup use the same revisions."},
     {"G9/harmful-change-is-committed/idle-parent",
      "A live value counts as a use, even in a process that serves nothing."},
     {"G9/harmful-change-is-committed/mirror-holds-updates", kRevertedLater},
@@ -55,11 +53,6 @@ const std::map<std::string_view, std::string_view> kExpectedViolations = {
     {"G10/harmless-change-fails/stored-data-harms",
      "A service that is already failing cannot pass a change, even its fix."},
     {"G11/halted-change-returns", "A person's halt is not remembered."},
-    {"G18/drill-harms-production/guessed-replacement",
-     "A restore at a member's address counts as a replacement."},
-    {"G18/drill-harms-production/unused-replacement",
-     "A replacement stops its source even if no client has used it."},
-    {"G18/other-cluster-supplies-data/shared-cache", "A cache is not bound to its cluster."},
 };
 
 }  // namespace

@@ -185,6 +185,13 @@ void BringOldMembersBack(World& world, const std::vector<Member*>& old, Dice& di
     }
     HealLinks();
   }
+  // Only a store that is in use stops the old members. If it has met them first, it asks.
+  world.Require("a write to the newer store, or its question", [&] {
+    const CommandResult result = world.RunAt(world.cluster.Members().front()->Address(),
+                                             {"put", "/recovered", world.NewValue("yes")});
+    if (result.errors.find("STORE_CONTESTED") != std::string::npos) KeepCurrentStore(world);
+    return result.ok();
+  });
   world.Await(Judge<"G8/older-store-goes-on">(), "the old members to stop", [&] {
     return std::ranges::none_of(old, &Member::running) &&
            std::ranges::none_of(old, [](const Member* member) {
@@ -259,8 +266,7 @@ void CheckRestoredData(World& world, const Timeline& source, Moment began, Momen
 }
 
 // A client that resumes its watch of the replaced store must get an error (G3).
-void CheckOldWatchEnds(const World& world, const Member* member, int64_t revision,
-                       bool is_repeated) {
+void CheckOldWatchEnds(const World& world, const Member* member, int64_t revision) {
   const Moment began = Now();
   EtcdClient client(member->Address(), world.RootUser());
   auto request = RequestFor<etcdserverpb::WatchCreateRequest>(kData);
@@ -271,7 +277,7 @@ void CheckOldWatchEnds(const World& world, const Member* member, int64_t revisio
   }
   Judge<"G3/watch-resumes-in-restored-store">()
       .Unless(member->local_faults.Overlap(began, Now()), "its own machine is faulty")
-      .When(is_repeated, "second-restore")
+
       .Expect(response.canceled() || !response.has_header() ||
                   !absl::IsDeadlineExceeded(watch->Finish()),
               "a watch after revision {} got no error", revision);
@@ -300,6 +306,15 @@ void RestoreMembers(World& world, const std::string& backup, const std::string& 
 }
 
 }  // namespace
+
+void KeepCurrentStore(World& world) {
+  const std::string address = world.cluster.Members().front()->Address();
+  world.Require("store keep", [&] {
+    const std::vector<std::string> fields =
+        absl::StrSplit(world.RunAt(address, {"store", "list"}).output, ", ");
+    return fields.size() > 1 && world.RunAt(address, {"store", "keep", fields[1]}).ok();
+  });
+}
 
 void MoveLeader(World& world, Dice dice) {
   const Recovery recovery(world);
@@ -440,7 +455,7 @@ void RestoreBackup(World& world, Dice dice) {
   const std::vector<Member*> lost =
       dice.OneIn(2) ? LoseAllBut(world, first) : std::vector<Member*>();
   RestoreMembers(world, backup, incarnation);
-  CheckOldWatchEnds(world, first, source.last(), /*is_repeated=*/false);
+  CheckOldWatchEnds(world, first, source.last());
 
   CheckRestoredData(world, source, began, ended);
   if (has_left) {
@@ -459,11 +474,11 @@ void RestoreTwice(World& world, Dice dice) {
   const std::string backup = "operator/" + world.NewValue("backup");
   if (!world.Run({"backup", backup}).ok()) return;
   const Member* const first = world.cluster.Members().front();
-  for (const bool is_repeated : {false, true}) {
+  for (int i = 0; i < 2; ++i) {
     Sleep(dice.Seconds(2, 10));
     const Timeline& replaced = world.cluster.store().timeline;
     RestoreMembers(world, backup, IncarnationOf(world, first));
-    CheckOldWatchEnds(world, first, replaced.last(), is_repeated);
+    CheckOldWatchEnds(world, first, replaced.last());
     AwaitAllVoters(world);
   }
 }

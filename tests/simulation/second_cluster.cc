@@ -134,7 +134,7 @@ void ShareCacheWithStaging(World& world, Dice dice) {
   for (const Member& member : world.cluster.machines()) SetLinkCut(member.host, host, true);
   Judge<"G18/other-cluster-supplies-data">()
       .Unless(!has_cache, "it has never had the data")
-      .When(true, "shared-cache")
+
       .Expect(!Shop(world, host).HasRead("staging"), "production's client has read staging's data");
 }
 
@@ -146,12 +146,9 @@ void RunDrill(World& world, Dice dice, const StepOptions& options) {
   if (!world.Run({"backup", backup}).ok() || !PlayDrill(world, backup, options)) return;
   const bool is_in_place = options.Text("place") == "same";
   const bool replaces = options.Text("flag") == "replace-source";
-  const Case harm =
-      Judge<"G18/drill-harms-production">()
-          .Unless(is_in_place && replaces,
-                  "the operator has replaced the store, and clients have used the new one")
-          .When(replaces, "unused-replacement")
-          .When(is_in_place && options.Text("flag") == "none", "guessed-replacement");
+  const Case harm = Judge<"G18/drill-harms-production">();
+  // Clients have used a declared replacement, so only the operator can lead them back.
+  if (is_in_place && replaces) KeepCurrentStore(world);
   const Moment ended = Now();
   if (!world.Await(harm, "a write of production's client", [&] { return shop.wrote_at() > ended; }))
     CheckAndExit(world);

@@ -208,6 +208,8 @@ void SetUpAccess(World& world);
 // These run after the steps, in this order. They do the repairs that the manual leaves to an
 // operator, and wait until everything has recovered (G13).
 void SettleCluster(World& world);
+// Runs `holdfastctl store keep` for the store of the cluster's present members.
+void KeepCurrentStore(World& world);
 void SettleConfiguration(World& world);
 void SettleServices(World& world);
 void SettleAgent(World& world);

@@ -12,7 +12,7 @@ namespace {
 constexpr size_t kWholeValueBytesMax = 2048;
 constexpr size_t kAbbreviatedBytes = 24;
 // A restore skips far more revisions than any run writes.
-constexpr int64_t kRestoreBumpMin = 1'000'000;
+constexpr int64_t kRestoreBumpMin = 100'000;
 
 auto FirstAfter(const std::vector<Version>& versions, int64_t revision) {
   return std::ranges::upper_bound(versions, revision, {}, &Version::revision);

@@ -8,6 +8,7 @@
 
 #include "base/strings.h"
 #include "protocol/store_family.h"
+#include "protocol/store_order.h"
 
 namespace holdfast::server {
 namespace {
@@ -79,9 +80,9 @@ absl::Status CheckCallersStore(const CallContext& context,
   const protocol::StoreId store = own();
   const std::optional<protocol::StoreId> newer = protocol::FindNewer(*seen, store);
   if (!newer.has_value()) return absl::OkStatus();
-  return absl::UnavailableError(fmt::format("{}: this member's store {}",
-                                            protocol::kStoreReplacedText,
-                                            protocol::ReplacedBy(store, *newer)));
+  return absl::UnavailableError(fmt::format(
+      "{}: this member's store {}{}{}", protocol::kStoreReplacedText,
+      protocol::ReplacedBy(store, *newer), protocol::kRespondersStoreText, store.ToText()));
 }
 
 absl::Status TooStale(std::optional<absl::Duration> age, absl::Duration max_age) {

@@ -16,6 +16,7 @@
 #include "client/ctl/backup/backup_users.h"
 #include "client/ctl/changes/moment.h"
 #include "client/ctl/json_fields.h"
+#include "protocol/store_order.h"
 
 namespace holdfast::ctl {
 namespace {
@@ -70,11 +71,13 @@ bool IsNextIn(const Generation& generation, const BackupFile& file) {
 }
 
 // Earlier releases let a directory go back to a replaced store, so ids without a time prove
-// nothing.
+// nothing. Nor does a presumed replacement, after which its source may have continued.
 Lineage CompareStores(const BackupFile& file, const BackupFile& other) {
   const Lineage lineage = protocol::Compare(StoreOf(file.header), StoreOf(other.header));
   const bool has_time = file.header.since_ms() != 0 || other.header.since_ms() != 0;
-  return lineage == Lineage::kSame || has_time ? lineage : Lineage::kUnrelated;
+  const bool is_presumed =
+      protocol::IsPresumed(StoreOf((lineage == Lineage::kNewer ? file : other).header));
+  return lineage == Lineage::kSame || (has_time && !is_presumed) ? lineage : Lineage::kUnrelated;
 }
 
 // Returns whether `generation` is the newer one, although its number is not higher. In one store,

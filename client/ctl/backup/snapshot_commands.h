@@ -28,10 +28,11 @@ struct RestoreArgs {
   std::string initial_advertise_peer_urls = "http://localhost:2380";
   RestorePoint point;
   int64_t bump_revision = kDefaultBumpRevision;
-  bool mark_compacted = true;  // always done: a backup has no history
+  bool revision_from_clock = true;  // False if the bump is to be exact.
+  bool mark_compacted = true;       // always done: a backup has no history
   bool without_users = false;
   std::string root_password_file;  // empty: root stays as the backup has it
-  // With neither, it replaces its source if it takes one of the source's peer URLs.
+  // With neither, it is presumed to replace its source if it takes one of the source's peer URLs.
   bool replace_source = false;
   bool copy = false;
   bool is_drill = false;  // No service will use it, so revocations need no warning.

@@ -169,6 +169,7 @@ class Drill {
     restore.initial_advertise_peer_urls = kAnyLoopbackPort;
     restore.root_password_file = password_file_;
     restore.copy = true;
+    restore.revision_from_clock = false;
     restore.is_drill = true;
     std::ostringstream plan;
     const absl::Duration began = base::SteadyNow();

@@ -25,6 +25,7 @@
 #include "client/ctl/changes/restored_access.h"
 #include "client/ctl/json_fields.h"
 #include "client/ctl/passwords.h"
+#include "protocol/store_order.h"
 
 namespace holdfast::ctl {
 namespace {
@@ -328,6 +329,30 @@ bool ReplacesSource(const RestoreArgs& args, const backup::v1::Header& header) {
          });
 }
 
+absl::Status AskWhetherItReplaces(Io io, RestoreArgs* args) {
+  io.err << "The new cluster takes a peer URL of the cluster that was backed up. Does it replace "
+            "that\n"
+            "cluster, or is it a copy for a test? Give the same answer for every member.\n"
+            "Type replace or copy: "
+         << std::flush;
+  std::string answer;
+  std::getline(io.in, answer);
+  answer = absl::AsciiStrToLower(base::ToAbsl(base::Trim(answer)));
+  args->replace_source = answer == "replace";
+  args->copy = answer == "copy";
+  if (args->replace_source || args->copy) return absl::OkStatus();
+  return absl::InvalidArgumentError("nothing was restored: pass --replace-source or --copy");
+}
+
+// If the source was itself restored hours ago, the whole default would lead past the clock's
+// revision. Two restores would then begin at the same one.
+int64_t DefaultBump(int64_t revision, const backup::v1::Header& header) {
+  const int64_t lead = protocol::RevisionOfTime(header.wall_time_unix_ms()) - revision;
+  return lead < -60 * protocol::kRevisionsPerSecond
+             ? kDefaultBumpRevision
+             : std::clamp<int64_t>(lead, 1, kDefaultBumpRevision);
+}
+
 // Writes the backup files and then plan.json. The plan is what makes the restore take effect, so
 // everything else is durable before it is written.
 absl::Status WriteRestoreFiles(const RestoreArgs& args, int64_t revision,
@@ -357,6 +382,7 @@ absl::Status WriteRestoreFiles(const RestoreArgs& args, int64_t revision,
                        {"revision", revision},
                        {"bump_revision", args.bump_revision},
                        {"files", files}};
+  if (args.revision_from_clock) plan["revision_from_clock"] = true;
   if (const backup::v1::Header& header = sources.back().info.header; ReplacesSource(args, header)) {
     plan["replaces"] = {
         {"store", StoreOf(header).ToText()},
@@ -414,10 +440,15 @@ ExitCode SnapshotRestore(const Common& common, const RestoreArgs& given, Io io) 
                         "--replace-source, and stop the old members yourself"),
                     io.err);
   }
+  if (io.terminal && !common.json && !args.replace_source && ReplacesSource(args, header)) {
+    if (absl::Status status = AskWhetherItReplaces(io, &args); !status.ok())
+      return Complain(status, io.err);
+  }
   if (*directory == nullptr) directory = RestoreDirectory::Make(args.data_dir);
   if (!directory.ok()) return Complain(directory.status(), io.err);
   const int64_t revision =
       chain->revision != 0 ? chain->revision : sources->back().info.header.revision();
+  if (args.revision_from_clock) args.bump_revision = DefaultBump(revision, header);
   const auto root_hash = RootHash(*password, args, *sources);
   if (!root_hash.ok()) return Complain(root_hash.status(), io.err);
   if (absl::Status status = WriteRestoreFiles(args, revision, *sources, *root_hash, dir);
@@ -443,8 +474,9 @@ ExitCode SnapshotRestore(const Common& common, const RestoreArgs& given, Io io) 
   }
   io.out << fmt::format(
       "{} is ready for member '{}': start holdfastd with --data-dir={} --name={}.\n"
-      "It will contain the data of revision {}, and continue from revision {}.\n",
-      args.data_dir, args.name, args.data_dir, args.name, revision, begins);
+      "It will contain the data of revision {}, and continue from revision {}{}.\n",
+      args.data_dir, args.name, args.data_dir, args.name, revision, begins,
+      args.revision_from_clock ? " or a later one" : "");
   io.out << fmt::format(
       "Keys in the full backup: {}. Increments: {}.\nThe last of these files was taken at {}.\n",
       sources->front().info.counts.records, sources->size() - 1,
@@ -460,6 +492,9 @@ ExitCode SnapshotRestore(const Common& common, const RestoreArgs& given, Io io) 
               ? "It replaces cluster {:x}, unless that is running: old members will stop.\n"
               : "It is a copy, and does not replace cluster {:x} (see --replace-source).\n"),
       header.cluster_id());
+  if (ReplacesSource(args, header) && !args.replace_source)
+    io.out << "Without --replace-source, that is only presumed: clients may return to the old "
+              "cluster.\n";
   return kOk;
 }
 

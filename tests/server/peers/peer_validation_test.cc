@@ -68,6 +68,18 @@ TEST_F(PeerValidationTest, ARestoredStoreStopsOnlyThoseWhoExpectAMemberAtItsAddr
   }
 }
 
+TEST_F(PeerValidationTest, AnUnusedStoreStopsNoMemberAndIsContestedOnlyByALeader) {
+  const PeerValidation::Self self = {
+      .self = NodeId(1), .store = restored_, .membership = members_, .is_in_use = false};
+  raft::v1::Hello hello = HelloOf(99, first_);
+  for (const Consequence expected : {Consequence::kNone, Consequence::kContested}) {
+    const PeerValidation validation = ValidatePeer(self, hello, kIncoming, /*contradicts=*/false);
+    EXPECT_TRUE(absl::IsFailedPrecondition(validation.rejection)) << validation.rejection;
+    EXPECT_EQ(validation.consequence, expected);
+    hello.add_led_voters(99);
+  }
+}
+
 TEST_F(PeerValidationTest, AReplayingMemberOfAnEarlierReleaseIsNotStopped) {
   raft::v1::Hello hello = HelloOf(2, first_);
   hello.clear_store();

@@ -1,0 +1,75 @@
+#include "client/disk/cache_endpoints.h"
+
+#include <fcntl.h>
+
+#include <algorithm>
+#include <set>
+#include <sstream>
+
+#include <fmt/format.h>
+
+#include "base/file.h"
+#include "base/strings.h"
+#include "client/disk/disk_file.h"
+#include "protocol/store_family.h"
+
+namespace holdfast::internal {
+namespace {
+
+// About 20,000 lines. A file that has grown beyond this is begun again.
+constexpr size_t kEndpointsFileBytesMax = size_t{1} << 20;
+
+std::string EndpointsPath(const std::string& dir) { return dir + "/endpoints"; }
+
+std::string LineStartOf(uint64_t incarnation) {
+  return fmt::format("holdfast-endpoint 1 {:07x} ", incarnation >> protocol::kFamilyShift);
+}
+
+absl::StatusOr<std::set<std::string>> RecordedEndpoints(const std::string& path,
+                                                        uint64_t incarnation) {
+  const auto file = OpenFile(path, O_RDONLY | O_NONBLOCK);
+  if (!file.ok()) return std::set<std::string>();
+  const auto text = base::ReadAll(file->get(), path, kEndpointsFileBytesMax, DiskError);
+  if (!text.ok()) return text.status();
+  const std::string start = LineStartOf(incarnation);
+  std::set<std::string> names;
+  std::istringstream lines(*text);
+  // An interrupted write leaves a part of a line, after which the next one begins.
+  for (std::string line; std::getline(lines, line) && !lines.eof();) {
+    if (const size_t at = line.rfind(start); at != std::string::npos)
+      names.emplace(base::Trim(std::string_view(line).substr(at + start.size())));
+  }
+  return names;
+}
+
+}  // namespace
+
+void RecordCacheEndpoints(const std::string& dir, uint64_t incarnation,
+                          const std::vector<Endpoint>& endpoints) {
+  if (incarnation == 0) return;
+  const std::string path = EndpointsPath(dir);
+  const auto recorded = RecordedEndpoints(path, incarnation);
+  std::string lines;
+  for (const Endpoint& endpoint : endpoints) {
+    if (!recorded.ok() || !recorded->contains(endpoint.name))
+      lines += LineStartOf(incarnation) + endpoint.name + "\n";
+  }
+  if (lines.empty()) return;
+  const auto file =
+      OpenFile(path, O_WRONLY | O_CREAT | O_APPEND | O_NONBLOCK | (recorded.ok() ? 0 : O_TRUNC));
+  if (file.ok()) base::WriteAll(file->get(), path, lines, DiskError).IgnoreError();
+}
+
+absl::Status CheckCacheEndpoints(const std::string& dir, uint64_t incarnation,
+                                 const std::vector<Endpoint>& endpoints) {
+  const auto recorded = RecordedEndpoints(EndpointsPath(dir), incarnation);
+  const auto is_recorded = [&](const Endpoint& one) { return recorded->contains(one.name); };
+  if (!recorded.ok() || recorded->empty() || std::ranges::any_of(endpoints, is_recorded))
+    return absl::OkStatus();
+  return absl::FailedPreconditionError(fmt::format(
+      "the disk cache in {} was filled from {}, which is not among this client's endpoints. Give "
+      "each cluster its own directory, or delete {} if it is the same cluster",
+      dir, base::Printable(*recorded->begin()), EndpointsPath(dir)));
+}
+
+}  // namespace holdfast::internal

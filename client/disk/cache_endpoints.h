@@ -1,0 +1,24 @@
+// Ties the cache files of a directory to their cluster. A client that starts during an outage knows
+// only its endpoints, so the file `endpoints` lists those with which each cluster has been used
+// (docs/internals/disk-cache.md, "The cluster of a cache").
+#pragma once
+
+#include <cstdint>
+#include <string>
+#include <vector>
+
+#include "absl/status/status.h"
+#include "client/config/endpoint.h"
+
+namespace holdfast::internal {
+
+// Records that a client with these endpoints uses the cluster of `incarnation`. A failure is
+// ignored, because the next cache file fails in the same way and reports it.
+void RecordCacheEndpoints(const std::string& dir, uint64_t incarnation,
+                          const std::vector<Endpoint>& endpoints);
+
+// Returns FailedPrecondition if that cluster has been used only with other endpoints.
+absl::Status CheckCacheEndpoints(const std::string& dir, uint64_t incarnation,
+                                 const std::vector<Endpoint>& endpoints);
+
+}  // namespace holdfast::internal

@@ -1,0 +1,78 @@
+#include "server/members/store_record.h"
+
+#include <fmt/format.h>
+
+#include <algorithm>
+#include <optional>
+#include <string>
+
+#include "protocol/store_order.h"
+
+namespace holdfast::server {
+namespace {
+
+uint64_t UsedRecordId(const protocol::StoreId& store) { return ~store.incarnation; }
+uint64_t ContestedRecordId(const protocol::StoreId& store) { return ~store.incarnation ^ 1; }
+
+command::v1::Command RecordCommand(uint64_t id, const std::string& name) {
+  command::v1::Command command;
+  command.mutable_member_attributes()->set_id(id);
+  command.mutable_member_attributes()->set_name(name);
+  return command;
+}
+
+}  // namespace
+
+bool IsInUse(const KvStateMachine& machine, const protocol::StoreId& store) {
+  if (!store.known() || machine.incarnation() != store.incarnation) return false;
+  const std::optional<MemberAttributes> record = machine.member(store.incarnation);
+  return !record.has_value() || record->name != kUnusedStoreName ||
+         machine.member(UsedRecordId(store)).has_value();
+}
+
+absl::Status CheckNotContested(const KvStateMachine& machine) {
+  const protocol::StoreId store = machine.store_id();
+  const std::optional<MemberAttributes> record = machine.member(ContestedRecordId(store));
+  if (!record.has_value() || IsInUse(machine, store)) return absl::OkStatus();
+  return absl::FailedPreconditionError(
+      fmt::format("{0}: this new store takes no writes, because it has met its source running with "
+                  "a quorum. To keep the source, run `holdfastctl store keep {2} --over {1}`. To "
+                  "replace it, run `holdfastctl store keep {1}`",
+                  protocol::kStoreContestedText, store.ToText(), record->name));
+}
+
+command::v1::Command MarkUsedCommand(const protocol::StoreId& store) {
+  return RecordCommand(UsedRecordId(store), "used");
+}
+
+command::v1::Command MarkContestedCommand(const protocol::StoreId& store,
+                                          const protocol::StoreId& source) {
+  return RecordCommand(ContestedRecordId(store), source.ToText());
+}
+
+absl::StatusOr<command::v1::Command> KeepStoreCommand(
+    const KvStateMachine& machine, absl::Time now, const std::vector<protocol::StoreId>& others) {
+  // A client may have moved another store just behind one of them (client/reach/seen_stores.cc).
+  constexpr uint64_t kLeadMs = 100;
+  protocol::StoreId kept = machine.store_id();
+  kept.since_ms = std::max(absl::ToUnixMillis(now), static_cast<int64_t>(kept.since_ms + kLeadMs));
+  for (const protocol::StoreId& other : others) {
+    kept.since_ms = std::max(kept.since_ms, other.since_ms + kLeadMs);
+    if (other != kept && protocol::Compare(kept, other) != protocol::Lineage::kNewer) {
+      return absl::FailedPreconditionError(
+          fmt::format("holdfast: the store {} belongs to another installation, or was forced by "
+                      "release 0.13.0 or earlier; nothing was changed (docs/run/two-stores.md)",
+                      other.ToText()));
+    }
+  }
+  if (!protocol::StoreId::Parse(kept.ToText()).has_value())
+    return absl::InvalidArgumentError("holdfast: the time in a store id is out of range");
+  command::v1::Command command = RecordCommand(kept.incarnation, "");
+  command.mutable_member_attributes()->set_disk_id(kept.since_ms);
+  const MemberAttributes before = machine.member(kept.incarnation).value_or(MemberAttributes());
+  for (const std::string& url : before.client_urls)
+    command.mutable_member_attributes()->add_client_urls(url);
+  return command;
+}
+
+}  // namespace holdfast::server
