@@ -104,9 +104,10 @@ std::string ReplacedBy(const StoreId& older, const StoreId& newer) {
     return fmt::format("was replaced by a return to earlier data (the newer store is {})",
                        newer.ToText());
   const bool restored = older.cluster_id != 0 && older.cluster_id != newer.cluster_id;
-  return fmt::format("was replaced by {} (the newer store is {})",
-                     restored ? "a restore or a later recovery" : "--force-new-cluster",
-                     newer.ToText());
+  return fmt::format(
+      "was replaced by {} (the newer store is {})",
+      restored ? "a restore or a later recovery" : "--force-new-cluster or a repeated restore",
+      newer.ToText());
 }
 
 absl::Status OtherStoreError(uint64_t responder, uint64_t caller) {

@@ -14,7 +14,7 @@ inline constexpr std::string_view kReplacedFile = "replaced";
 // The same file, after the operator has undone that replacement.
 inline constexpr std::string_view kUndoneFile = "replacement-undone";
 
-// The start of the error with which a store rejects writes while it waits for the operator.
+// The start of the error with which a store rejects requests while it waits for the operator.
 inline constexpr std::string_view kStoreContestedText = "holdfast: STORE_CONTESTED";
 // An error that begins with kStoreReplacedText ends with this text and the responder's store id.
 inline constexpr std::string_view kRespondersStoreText = "; its own id is ";

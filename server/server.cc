@@ -157,6 +157,10 @@ absl::Status ServerImpl::StartAll(const std::optional<RestorePlan>& restore) {
                                              descriptors_.clients_end);
   const auto auth_enabled = [this] { return replica_->machine()->auth()->enabled(); };
   tls_->RegisterMetrics(metrics_->registry(), auth_enabled);
+  metrics_->registry()->AddGauge(
+      "holdfast_store_contested",
+      "1 if this new store has met its running source, and waits for the operator.",
+      [this] { return CheckNotContested(*member_.machine).ok() ? 0.0 : 1.0; });
   MakeComponents(root_hash);
   for (const auto& component : components_) component->RegisterMetrics(metrics_->registry());
   replica_->Run();

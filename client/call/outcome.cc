@@ -4,6 +4,7 @@
 
 #include "protocol/store_family.h"
 #include "protocol/store_id.h"
+#include "protocol/store_order.h"
 
 namespace holdfast::internal {
 namespace {
@@ -68,6 +69,7 @@ Outcome Classify(const grpc::Status& status, const Asked& asked) {
   if (word == AuthWord::kOldRights) return Outcome::kOldRights;
   if (word == AuthWord::kNoLogin) return Outcome::kNoLogin;
   if (IsEtcdText(status, protocol::kStoreReplacedText) ||
+      IsEtcdText(status, protocol::kStoreContestedText) ||
       IsEtcdText(status, protocol::kOtherStoreText))
     return Outcome::kReplaced;
   if (!asked.sent) {

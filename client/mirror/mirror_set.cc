@@ -9,7 +9,7 @@
 #include "base/user_text.h"
 #include "client/call/handshake_errors.h"
 #include "client/common/claim.h"
-#include "client/disk/cache_endpoints.h"
+#include "client/mirror/cache_endpoints.h"
 #include "holdfast/types.h"
 #include "protocol/store_family.h"
 

@@ -7,8 +7,8 @@
 #include <fmt/ranges.h>
 
 #include "client/disk/cache_directory.h"
-#include "client/disk/cache_endpoints.h"
 #include "client/disk/generation_file.h"
+#include "client/mirror/cache_endpoints.h"
 #include "client/mirror/guards.h"
 #include "client/mirror/mirror_impl.h"
 

@@ -9,7 +9,6 @@
 
 #include <fmt/format.h>
 
-#include "absl/time/clock.h"
 #include "base/file.h"
 #include "base/rng.h"
 #include "client/disk/disk_file.h"
@@ -24,8 +23,12 @@ constexpr size_t kStoresFileBytesMax = 4096;
 
 }  // namespace
 
-SeenStores::SeenStores(std::string dir, size_t endpoints, absl::Duration (*now)())
-    : dir_(std::move(dir)), now_(now), votes_(endpoints > 1 ? endpoints : 0) {
+SeenStores::SeenStores(std::string dir, size_t endpoints, absl::Duration (*now)(),
+                       absl::Time (*wall_time)())
+    : dir_(std::move(dir)),
+      now_(now),
+      wall_time_(wall_time),
+      votes_(endpoints > 1 ? endpoints : 0) {
   Load();
 }
 
@@ -98,7 +101,7 @@ protocol::StoreId SeenStores::CorrectForFastClocks(protocol::StoreId store) cons
       std::ranges::count(stores_, store, &Seen::id) > 0)
     return store;
   const absl::Duration age =
-      absl::Now() - absl::FromUnixMillis(static_cast<int64_t>(store.since_ms));
+      wall_time_() - absl::FromUnixMillis(static_cast<int64_t>(store.since_ms));
   for (const Seen& seen : stores_) {
     if (age >= absl::ZeroDuration() && age < now_() - seen.first_seen_at &&
         !protocol::IsPresumed(seen.id) &&

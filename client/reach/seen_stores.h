@@ -26,6 +26,7 @@
 #include <vector>
 
 #include "absl/status/status.h"
+#include "absl/time/clock.h"
 #include "absl/time/time.h"
 #include "base/steady.h"
 #include "protocol/store_id.h"
@@ -43,7 +44,8 @@ class SeenStores {
   // the constructor loads the list, and ignores a missing or unreadable file and lines that it
   // cannot parse.
   explicit SeenStores(std::string dir = "", size_t endpoints = 1,
-                      absl::Duration (*now)() = base::SteadyNow);
+                      absl::Duration (*now)() = base::SteadyNow,
+                      absl::Time (*wall_time)() = absl::Now);
 
   // Returns FailedPrecondition, with the reason, if a store that was seen has replaced this one,
   // or if this one is unrelated to the client's own.
@@ -97,6 +99,7 @@ class SeenStores {
 
   const std::string dir_;
   absl::Duration (*const now_)();
+  absl::Time (*const wall_time_)();
   std::atomic<uint64_t> version_ = 0;
   mutable std::mutex mutex_;
   std::vector<Seen> stores_;  // In the order in which they were seen.

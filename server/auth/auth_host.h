@@ -54,9 +54,11 @@ struct AuthHost : MemberContext {
     AddFreshness(context, age, node->status().role == raft::Role::kLeader);
     // An unknown incarnation is sent as 0, so that an agent can distinguish a member without data
     // from a member that runs an earlier release.
+    // A login must not bind a client to a contested store.
     const protocol::StoreId applied = machine->store_id();
-    applied.known() ? AddStore(context, applied)
-                    : context->AddTrailingMetadata(kIncarnationKey, "0");
+    applied.known() && admission->CheckStore().ok()
+        ? AddStore(context, applied)
+        : context->AddTrailingMetadata(kIncarnationKey, "0");
   }
 };
 

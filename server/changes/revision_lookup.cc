@@ -69,7 +69,7 @@ absl::StatusOr<int64_t> RevisionAtTime(const MvccStore::View& view, int64_t unix
   if ((revision == 1 || *own != 0) && (revision == state.revision || *next != 0)) return revision;
   return absl::OutOfRangeError(
       fmt::format("holdfast: the revisions around {} have no timestamps, because an earlier "
-                  "release wrote them: specify a revision instead",
+                  "release or a restore wrote them: specify a revision instead",
                   TimeText(unix_ms)));
 }
 

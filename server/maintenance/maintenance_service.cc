@@ -17,7 +17,6 @@
 #include "server/config/version.h"
 #include "server/maintenance/downgrade.h"
 #include "server/maintenance/state_hash.h"
-#include "server/members/store_record.h"
 #include "wire/etcd/call_terms.h"
 #include "wire/etcd/etcd_errors.h"
 
@@ -138,7 +137,7 @@ UnaryReactor* MaintenanceService::Status(CallContext* context, const etcdserverp
     response->add_errors(std::string(base::Message(ErrNoLeader())));
   const AlarmSet alarms = member_.machine->alarms();
   for (const AlarmSet::Alarm& alarm : alarms.alarms()) response->add_errors(AlarmText(alarm));
-  if (const absl::Status contested = CheckNotContested(*member_.machine); !contested.ok())
+  if (const absl::Status contested = member_.admission->CheckStore(); !contested.ok())
     response->add_errors(std::string(base::Message(contested)));
   if (member_.admission->fenced()) response->add_errors(std::string(base::Message(ErrCorrupt())));
   std::optional<absl::Duration> age;
@@ -272,8 +271,9 @@ UnaryReactor* MaintenanceService::HashKV(CallContext* context,
 
 WriteReactor<etcdserverpb::SnapshotResponse>* MaintenanceService::Snapshot(
     CallContext* context, const etcdserverpb::SnapshotRequest*) {
-  if (absl::Status status = member_.admission->Admit(*context, Admission::Call::kAdmin);
-      !status.ok()) {
+  absl::Status status = member_.admission->Admit(*context, Admission::Call::kAdmin);
+  status.Update(member_.admission->CheckStore());
+  if (!status.ok()) {
     return SnapshotStreams::Refuse(status);
   }
   const bool auth_only = context->Metadata(protocol::kAuthOnlyKey).has_value();

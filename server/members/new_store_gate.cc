@@ -7,6 +7,7 @@
 #include "base/strings.h"
 #include "server/features/features.h"
 #include "server/members/store_record.h"
+#include "server/request/admission.h"
 
 namespace holdfast::server {
 namespace {
@@ -24,6 +25,20 @@ bool IsClientsWrite(const command::v1::Command& command) {
 }
 
 }  // namespace
+
+NewStoreGate::NewStoreGate(MemberContext member, std::function<protocol::StoreId()> store)
+    : member_(std::move(member)), store_(std::move(store)), check_store_([this] {
+        // A store that is in use is never contested again.
+        if (IsInUse(*member_.machine, store_())) member_.admission->SetStoreCheck(nullptr);
+        return CheckNotContested(*member_.machine);
+      }) {
+  member_.admission->SetStoreCheck(&check_store_);
+}
+
+NewStoreGate::~NewStoreGate() {
+  Stop();
+  member_.admission->SetStoreCheck(nullptr);
+}
 
 void NewStoreGate::Propose(command::v1::Command command, Done done) {
   if (is_open_ || !IsClientsWrite(command))

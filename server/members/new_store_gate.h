@@ -22,9 +22,8 @@ namespace holdfast::server {
 class NewStoreGate final : public RequestPipeline {
  public:
   // `member.pipeline` gets the calls that pass. `store` returns this member's store.
-  NewStoreGate(MemberContext member, std::function<protocol::StoreId()> store)
-      : member_(std::move(member)), store_(std::move(store)) {}
-  ~NewStoreGate() override { Stop(); }
+  NewStoreGate(MemberContext member, std::function<protocol::StoreId()> store);
+  ~NewStoreGate() override;
 
   // Makes the store contested, unless it is in use. Does not block.
   void OnRunningSource(const protocol::StoreId& source);
@@ -61,6 +60,7 @@ class NewStoreGate final : public RequestPipeline {
 
   const MemberContext member_;
   const std::function<protocol::StoreId()> store_;
+  const std::function<absl::Status()> check_store_;
   std::atomic<bool> is_open_ = false;
   std::mutex mutex_;  // Guards the next three fields.
   std::vector<Waiting> waiting_;

@@ -34,8 +34,8 @@ absl::Status CheckNotContested(const KvStateMachine& machine) {
   const protocol::StoreId store = machine.store_id();
   const std::optional<MemberAttributes> record = machine.member(ContestedRecordId(store));
   if (!record.has_value() || IsInUse(machine, store)) return absl::OkStatus();
-  return absl::FailedPreconditionError(
-      fmt::format("{0}: this new store takes no writes, because it has met its source running with "
+  return absl::UnavailableError(
+      fmt::format("{0}: this new store serves no data, because it has met its source running with "
                   "a quorum. To keep the source, run `holdfastctl store keep {2} --over {1}`. To "
                   "replace it, run `holdfastctl store keep {1}`",
                   protocol::kStoreContestedText, store.ToText(), record->name));
@@ -65,7 +65,8 @@ absl::StatusOr<command::v1::Command> KeepStoreCommand(
                       other.ToText()));
     }
   }
-  if (!protocol::StoreId::Parse(kept.ToText()).has_value())
+  constexpr uint64_t kStartOf2200Ms = 7'258'118'400'000;
+  if (kept.since_ms > kStartOf2200Ms)
     return absl::InvalidArgumentError("holdfast: the time in a store id is out of range");
   command::v1::Command command = RecordCommand(kept.incarnation, "");
   command.mutable_member_attributes()->set_disk_id(kept.since_ms);

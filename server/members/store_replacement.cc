@@ -16,7 +16,6 @@
 #include "server/config/data_dir.h"
 #include "server/members/own_store.h"
 #include "server/members/store_record.h"
-#include "server/metrics/metrics.h"
 #include "server/peers/peers.h"
 
 namespace holdfast::server {
@@ -54,6 +53,16 @@ std::string ReplacedAdvice(const std::string& data_dir, const StoreId& own, cons
       "member add` against the newer store. To read those writes, or to go back to this data, see "
       "docs/run/two-stores.md",
       protocol::ReplacedBy(own, newer), data_dir);
+}
+
+// Returns whether `other` is newer only by a time that has not come yet, as after two restores of
+// one backup of which the first had a fast clock.
+bool IsNewerOnlyByFastClock(const StoreId& other, const StoreId& own, absl::Time now) {
+  constexpr absl::Duration kClockErrorMax = absl::Minutes(10);
+  const int64_t latest = absl::ToUnixMillis(now + kClockErrorMax);
+  return own.since_ms != 0 && std::cmp_less(own.since_ms, latest) &&
+         std::cmp_greater(other.since_ms, latest) && !protocol::IsGenerationsAhead(own, other) &&
+         !protocol::IsGenerationsAhead(other, own);
 }
 
 // Earlier releases ignore `newer`, and stop if the other fields match their own store and member
@@ -130,12 +139,6 @@ absl::Status StoreReplacement::OnNotice(const raft::v1::ReplacedRequest& request
   return absl::OkStatus();
 }
 
-void StoreReplacement::RegisterMetrics(MetricsRegistry* registry) {
-  registry->AddGauge("holdfast_store_contested",
-                     "1 if this new store has met its running source, and waits for the operator.",
-                     [this] { return CheckNotContested(*member_.machine).ok() ? 0.0 : 1.0; });
-}
-
 // The file stays, because after a crash this member has the earlier time until it has caught up.
 void StoreReplacement::UndoReplacement() {
   const auto is_pending = [this] {
@@ -143,7 +146,8 @@ void StoreReplacement::UndoReplacement() {
   };
   while (is_pending() && notify_task_.Pause(kNotifyEvery / 10)) {
     if (!notify_task_.CatchUp(*member_.pipeline).ok() || !is_pending()) continue;
-    const auto command = KeepStoreCommand(*member_.machine, member_.runtime->WallTime(), {undone_});
+    // With the present time, this would overrule a `store keep` that came after the undo.
+    const auto command = KeepStoreCommand(*member_.machine, absl::UnixEpoch(), {undone_});
     if (command.ok() && notify_task_.Propose(*member_.pipeline, *command).ok())
       LOG_INFO("the replacement by {} is undone, and that store will stop", undone_.ToText());
   }
@@ -204,6 +208,16 @@ void StoreReplacement::NotifyOnce(const std::set<std::string>& urls,
 
 void StoreReplacement::ShutDownAsReplaced(const StoreId& newer) {
   if (undone_.known() && newer.since_ms <= undone_.since_ms) return;
+  if (!newer.known() && has_met_future_store_) return;
+  if (IsNewerOnlyByFastClock(newer, options_.store(), member_.runtime->WallTime())) {
+    if (!has_met_future_store_.exchange(true)) {
+      LOG_ERROR(
+          "the store {0} is dated in the future, and will replace this one at that time. To keep "
+          "this one, run `holdfastctl store keep {1} --over {0}`",
+          newer.ToText(), options_.store().ToText());
+    }
+    return;
+  }
   const std::lock_guard lock(mutex_);
   if (std::exchange(ending_, true)) return;
   options_.reject_clients();

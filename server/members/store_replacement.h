@@ -12,6 +12,7 @@
 // Thread-safe. The component has a thread of its own only while there may be a member to notify.
 #pragma once
 
+#include <atomic>
 #include <functional>
 #include <mutex>
 #include <optional>
@@ -68,7 +69,6 @@ class StoreReplacement : public Component {
   // Shuts this member down because `newer` has replaced its store. `newer.known()` is false if the
   // notice came from an earlier release. Does not block, and only the first call has an effect.
   void ShutDownAsReplaced(const protocol::StoreId& newer);
-  void RegisterMetrics(MetricsRegistry* registry) override;
   void Stop() override;
 
  private:
@@ -86,6 +86,7 @@ class StoreReplacement : public Component {
   const protocol::StoreId undone_;
   std::mutex mutex_;
   bool ending_ = false;  // Guarded by mutex_. True once ShutDownAsReplaced or Stop has been called.
+  std::atomic<bool> has_met_future_store_ = false;
   BackgroundTask notify_task_;
   BackgroundTask shutdown_task_;
 };

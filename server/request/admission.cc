@@ -38,7 +38,12 @@ absl::Status Admission::Admit(bool wants_leader, Call call) const {
 
 absl::Status Admission::CheckTrust() const {
   if (fenced() || (alarms_ != nullptr && alarms_->corrupt())) return ErrCorrupt();
-  return absl::OkStatus();
+  return CheckStore();
+}
+
+absl::Status Admission::CheckStore() const {
+  const auto* const check = store_check_.load();
+  return check != nullptr ? (*check)() : absl::OkStatus();
 }
 
 absl::Status Admission::RefuseForSpace() const {

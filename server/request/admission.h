@@ -53,6 +53,10 @@ class Admission {
   absl::Status Admit(bool wants_leader, Call call) const;
   // For what is answered later than it was admitted: whether this member's data may still be shown.
   absl::Status CheckTrust() const;
+  // Fails while this member's store is contested (server/members/store_record.h). CheckTrust
+  // includes it. The check must stay valid while requests are served, and null removes it.
+  absl::Status CheckStore() const;
+  void SetStoreCheck(const std::function<absl::Status()>* check) { store_check_ = check; }
   // For what makes the data larger (a put, a grant), beside Admit: ErrNoSpace while this member is
   // short of space, or when a request of so many bytes does not fit into what is left
   // (server/maintenance/space_guard.h). The alarm NOSPACE is looked at when applied.
@@ -136,6 +140,7 @@ class Admission {
   std::atomic<uint64_t> denials_version_ = 0;
   mutable std::mutex denied_mutex_;
   std::set<std::string> denied_users_;
+  std::atomic<const std::function<absl::Status()>*> store_check_ = nullptr;
   std::atomic<bool> has_revocations_ = false;
   mutable std::mutex revocations_mutex_;
   CredentialPrefixes revocations_;

@@ -41,7 +41,6 @@ const std::map<std::string, std::string> kDates = {
     {"client/examples/config_service.cc", "prints the time"},
     {"client/disk/surroundings.cc", "estimates an age across a reboot (Freshness 7)"},
     {"client/disk/override_file.cc", "the age of a file, whose times are the wall clock's"},
-    {"client/reach/seen_stores.cc", "whether a store was created after another was seen"},
     {"client/testing/fake_data.cc", "the time at which a TTL ends"},
     {"wire/tls/tls_context.h", "whether a new certificate is valid"},
     {"wire/http_message.cc", "the Date of an answer"},

@@ -94,11 +94,13 @@ TEST_F(SeenStoresTest, AReplacedStoreReturnsWithALaterTime) {
 
 TEST_F(SeenStoresTest, AStoreThatWasCreatedAfterAnotherWasSeenIsNewer) {
   static absl::Duration now;
+  static constexpr absl::Time kWallTime = absl::FromUnixSeconds(1'800'000'000);
   const auto created = [](const protocol::StoreId& from, int hours_from_now) {
-    const uint64_t time = absl::ToUnixMillis(absl::Now() + absl::Hours(hours_from_now));
+    const uint64_t time = absl::ToUnixMillis(kWallTime + absl::Hours(hours_from_now));
     return protocol::SuccessorOf(from, 7, time, time);
   };
-  SeenStores seen(dir_, 1, [] { return now; });
+  SeenStores seen(
+      dir_, 1, [] { return now; }, [] { return kWallTime; });
   const protocol::StoreId ahead = created(forced_, 24);
   ASSERT_TRUE(seen.Admit(ahead).ok());
   now += absl::Hours(2);

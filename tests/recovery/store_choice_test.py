@@ -55,10 +55,11 @@ class Meeting(StoreTest):
 
     def assert_contested(self):
         client = self.client(self.new.client)
-        for write in lambda: client.put("/config/a", "lost"), client.lease:
-            with self.refused("FAILED_PRECONDITION", "holdfast: STORE_CONTESTED"):
-                write()
-        self.assertEqual(run("holdfastctl", self.endpoints(self.new), "del", "k").returncode, REFUSED)
+        for call in lambda: client.put("/config/a", "lost"), client.lease, lambda: client.get("k"):
+            with self.refused("UNAVAILABLE", "holdfast: STORE_CONTESTED"):
+                call()
+        for words in ("del", "k"), ("snapshot", "save", self.folder / "contested"):
+            self.assertIn("STORE_CONTESTED", run("holdfastctl", self.endpoints(self.new), *words).stderr)
         self.assertEqual(health(self.new, "/readyz"), 503)
 
     def test_the_operator_keeps_the_source_of_a_presumed_restore(self):
@@ -67,6 +68,8 @@ class Meeting(StoreTest):
         self.new.start()
         self.meet_unused()
         self.ctl("store", "keep", self.listed(self.old[0])["store"])
+        holdfastctl(self.endpoints(self.old[0]), "backup", self.folder / "backups")
+        self.assertEqual(len(list((self.folder / "backups").glob("*full*"))), 2, "it has a new id")
         self.assertEqual(self.new.exit_code(), 0, self.new.log)
         self.await_use(self.reader, "source")
 
@@ -75,7 +78,7 @@ class Meeting(StoreTest):
         self.meet_unused()
         self.kill_store()
         self.new.start()
-        self.contents(self.new)
+        await_result(lambda: self.listed(self.new)["state"] == "contested")
         self.assert_contested()
         self.ctl("store", "keep", self.listed(self.new)["store"])
         for member in self.old:

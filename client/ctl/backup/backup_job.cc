@@ -241,6 +241,9 @@ absl::Status BackupRound::Continue() {
     if (MayBeNewer(stray.file, newest.files.back()))
       return absl::FailedPreconditionError(stray.message);
   }
+  // A restore must know the store's latest id in order to get a newer one.
+  if (Tail().since_ms() < now_.store.since_ms)
+    return absl::FailedPreconditionError("the store has a new id");
   if (newest.increments() >= args_.increments_max) {
     return absl::FailedPreconditionError(
         fmt::format("the generation has {} increments", newest.increments()));

@@ -13,6 +13,7 @@
 #include "client/ctl/json_fields.h"
 #include "client/ctl/remote/admin.h"
 #include "holdfast/members.grpc.pb.h"
+#include "protocol/store_family.h"
 #include "protocol/store_order.h"
 
 namespace holdfast::ctl {
@@ -50,6 +51,7 @@ ExitCode ListStores(const Common& common, Io io) {
   const std::vector<EndpointStatus> all = AskStatus(common);
   nlohmann::ordered_json rows = nlohmann::ordered_json::array();
   ExitCode code = kOk;
+  StoreId first;
   for (const EndpointStatus& one : all) {
     const StoreId store = StoreAt(one);
     if (!store.known()) {
@@ -59,6 +61,10 @@ ExitCode ListStores(const Common& common, Io io) {
           io.err);
       continue;
     }
+    if (!first.known()) first = store;
+    if (protocol::AreUnrelated(first.incarnation, store.incarnation))
+      io.err << fmt::format("holdfastctl: {} belongs to another installation than {}\n",
+                            one.endpoint, first.ToText());
     const int64_t revision = one.status->header().revision();
     rows.push_back({{"endpoint", one.endpoint},
                     {"store", store.ToText()},
@@ -105,7 +111,7 @@ absl::Status KeepStore(const Common& common, const StoreId& store, const StoreAr
     return v1::Stores::NewStub(channel)->Keep(context, request, &response);
   });
   if (absl::IsUnimplemented(status))
-    return About("this needs members of release 0.15.0 or later", status);
+    return About("upgrade the members of that store to release 0.15.0 or later first", status);
   if (!status.ok()) return status;
   io.out << (common.json ? JsonLine(nlohmann::ordered_json{{"store", response.store()}})
                          : fmt::format("Kept the store, whose id is now {}.\n", response.store()));
@@ -128,7 +134,10 @@ absl::Status UndoReplacement(const Common& common, const StoreId& mistake, const
   const absl::StatusOr<StoreId> newer = StoreInMarker(replaced);
   if (!newer.ok()) {
     if (StoreInMarker(undone).value_or(StoreId()) != mistake)
-      return About("found no member that a replacement has stopped", newer.status());
+      return About(
+          "found no member that a replacement has stopped; if it was stopped in another way, start "
+          "it and run `holdfastctl store keep`",
+          newer.status());
   } else if (newer->since_ms == 0) {
     return absl::FailedPreconditionError(
         replaced + " names no store that can be undone: see docs/run/two-stores.md");
@@ -142,7 +151,8 @@ absl::Status UndoReplacement(const Common& common, const StoreId& mistake, const
   }
   io.out << (common.json
                  ? JsonLine(nlohmann::ordered_json{{"data_dir", dir}, {"undone", mistake.ToText()}})
-                 : "Start this member. The replacement is undone once its cluster has a quorum.\n");
+                 : "Start this member with release 0.15.0 or later. The undo needs its cluster's "
+                   "quorum.\n");
   return absl::OkStatus();
 }
 

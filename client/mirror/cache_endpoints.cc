@@ -1,4 +1,4 @@
-#include "client/disk/cache_endpoints.h"
+#include "client/mirror/cache_endpoints.h"
 
 #include <fcntl.h>
 
