@@ -20,7 +20,7 @@ inline constexpr std::string_view kCanaryValue = "yes";
 // A canary with this label runs its check of a change in the step that names the label, such as
 // "check=metrics:1", instead of first.
 inline constexpr std::string_view kCheckLabel = "check";
-// Mirrors with the same value of this label count as one kind of reader, and each kind must try a
+// Mirrors with the same value of this label count as one service, and each service must try a
 // change. Without the label, the client's name is used.
 inline constexpr std::string_view kKindLabel = "kind";
 // A mirror without this label gets the site of the member that it uses.

@@ -104,6 +104,8 @@ class AgentMirror final : public internal::MirrorTap {
   bool RepeatsValidation() const override {
     return settings_.files && !settings_.files->check.empty();
   }
+  bool KeepsFiles() const override { return files_ != nullptr; }
+  bool IsUpdatingFiles() const override { return files_ != nullptr && files_->IsUpdating(); }
   // Returns why the prefix's files are not up to date, or an empty string.
   std::string Problem() const override { return files_ != nullptr ? files_->problem() : ""; }
   // These pass the mirror's input to the watches: a load at a new revision, the events after it,

@@ -115,6 +115,11 @@ std::string FileKeeper::problem() const {
                  : problem_;
 }
 
+bool FileKeeper::IsUpdating() const {
+  const std::lock_guard lock(mutex_);
+  return is_new_ || working_;
+}
+
 void FileKeeper::Run() {
   std::unique_lock lock(mutex_);
   bool has_failed = false;

@@ -69,6 +69,8 @@ class FileKeeper {
   // Describes the current problem. Returns an empty string if the files are up to date, or are
   // about to be.
   std::string problem() const;
+  // Returns true until the result for the latest data has been reported.
+  bool IsUpdating() const;
 
  private:
   struct DesiredFiles {

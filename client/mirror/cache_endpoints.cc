@@ -44,6 +44,8 @@ absl::StatusOr<std::set<std::string>> RecordedEndpoints(const std::string& path,
 
 }  // namespace
 
+std::string (*recorded_name_of)(const Endpoint&) = [](const Endpoint& one) { return one.name; };
+
 void RecordCacheEndpoints(const std::string& dir, uint64_t incarnation,
                           const std::vector<Endpoint>& endpoints) {
   if (incarnation == 0) return;
@@ -51,8 +53,8 @@ void RecordCacheEndpoints(const std::string& dir, uint64_t incarnation,
   const auto recorded = RecordedEndpoints(path, incarnation);
   std::string lines;
   for (const Endpoint& endpoint : endpoints) {
-    if (!recorded.ok() || !recorded->contains(endpoint.name))
-      lines += LineStartOf(incarnation) + endpoint.name + "\n";
+    if (!recorded.ok() || !recorded->contains(recorded_name_of(endpoint)))
+      lines += LineStartOf(incarnation) + recorded_name_of(endpoint) + "\n";
   }
   if (lines.empty()) return;
   const auto file =
@@ -63,7 +65,9 @@ void RecordCacheEndpoints(const std::string& dir, uint64_t incarnation,
 absl::Status CheckCacheEndpoints(const std::string& dir, uint64_t incarnation,
                                  const std::vector<Endpoint>& endpoints) {
   const auto recorded = RecordedEndpoints(EndpointsPath(dir), incarnation);
-  const auto is_recorded = [&](const Endpoint& one) { return recorded->contains(one.name); };
+  const auto is_recorded = [&](const Endpoint& one) {
+    return recorded->contains(recorded_name_of(one));
+  };
   if (!recorded.ok() || recorded->empty() || std::ranges::any_of(endpoints, is_recorded))
     return absl::OkStatus();
   return absl::FailedPreconditionError(fmt::format(

@@ -8,6 +8,7 @@
 #pragma once
 
 #include <algorithm>
+#include <atomic>
 #include <functional>
 #include <memory>
 #include <string>
@@ -40,8 +41,9 @@ struct LiveSlot {
   AnyValue before_trial;  // Null if there was no such trial.
   // False while a default stands in for the store's value, which is not parsed yet.
   bool is_from_store = true;
-  bool is_from_cache_file = false;  // Its first value stands in for an invalid one.
-  Published value;                  // The same value as `latest`, for readers on any thread.
+  bool is_from_cache_file = false;     // Its first value stands in for an invalid one.
+  Published value;                     // The same value as `latest`, for readers on any thread.
+  std::atomic<bool> was_read = false;  // Since the last trial was published.
   // The value that a Policy::FailOpenAfter serves once the data is too old. May be null.
   AnyValue default_value;
   // Change callbacks. Scheduler thread only.
@@ -68,10 +70,10 @@ class LiveKeys {
   // Returns true if `records` has content for a live key that differs from the parsed content. A
   // key that `records` does not have counts as unchanged.
   bool ChangedIn(const MirrorSnapshot& records) const;
-  bool empty() const { return slots_.empty(); }
-  void ForEachKey(absl::FunctionRef<void(std::string_view key)> visit) const {
+
+  void ForEach(absl::FunctionRef<void(LiveSlot&)> visit) const {
     for (const auto& live : slots_) {
-      if (live.use_count() > 1) visit(live->key);  // Otherwise the service has dropped it.
+      if (live.use_count() > 1) visit(*live);  // Otherwise the service has dropped it.
     }
   }
   // Returns the keys for a validation run, which identifies them by index. No slot may be removed

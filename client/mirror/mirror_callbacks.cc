@@ -3,6 +3,7 @@
 #include <algorithm>
 #include <utility>
 
+#include "base/user_text.h"
 #include "client/mirror/rollout_participant.h"
 #include "client/mirror/trial_use.h"
 
@@ -88,15 +89,32 @@ bool MirrorCallbacks::Register(const std::shared_ptr<LiveSlot>& live,
   return true;
 }
 
+absl::Status MirrorCallbacks::CheckKeepsLiveKeys(const ProposedChange& change) const {
+  absl::Status status;
+  live_keys_.ForEach([&](const LiveSlot& live) {
+    if (change.accept || !std::ranges::binary_search(change.keys.deleted, live.key)) return;
+    status = absl::FailedPreconditionError(
+        "it deletes " + base::EscapeForMessage(live.key) +
+        ", which a new process needs as a live value: add --accept if that is intended");
+  });
+  return status;
+}
+
+void MirrorCallbacks::ForgetLiveReads() {
+  live_keys_.ForEach([](LiveSlot& live) { live.was_read = false; });
+}
+
 void MirrorCallbacks::RecordUsedKeys(TrialUse* use) const {
-  if (SeesAllKeys()) return use->MarkRangeUsed("", "");
-  live_keys_.ForEachKey([use](std::string_view key) { use->MarkKeyUsed(key); });
+  if (!changed_.empty()) return use->MarkRangeUsed("", "");
+  live_keys_.ForEach([use](const LiveSlot& live) {
+    if (live.was_read || !live.changed.empty()) use->MarkKeyUsed(live.key);
+  });
 }
 
 std::string MirrorCallbacks::FirstKeyMissingIn(const MirrorSnapshot& records) const {
   std::string missing;
-  live_keys_.ForEachKey([&](std::string_view key) {
-    if (missing.empty() && !records.Find(key)) missing = key;
+  live_keys_.ForEach([&](const LiveSlot& live) {
+    if (missing.empty() && !records.Find(live.key)) missing = live.key;
   });
   return missing;
 }

@@ -55,10 +55,12 @@ class MirrorCallbacks {
   bool Register(const std::shared_ptr<LiveSlot>& live, const MirrorSnapshot& published,
                 bool from_callback);
 
-  // Returns true if the service receives changes without reading the mirror.
-  bool IsListening() const { return SeesAllKeys() || !live_keys_.empty(); }
-  // Marks in `use` the keys of a trial that the service's code receives: all of them if there is a
-  // validator or a callback from Add, and otherwise those of the live values.
+  // Returns an error if `change` deletes the key of a live value, without which no process starts.
+  absl::Status CheckKeepsLiveKeys(const ProposedChange& change) const;
+  // Call this when a trial is published, because earlier reads of live values have not seen it.
+  void ForgetLiveReads();
+  // Marks in `use` the keys of a trial that a callback has received, or that were read as live
+  // values. A validator or a parser alone does not show that the service works with them.
   void RecordUsedKeys(TrialUse* use) const;
   // Returns the key of a live value that `records` lacks, or an empty string.
   std::string FirstKeyMissingIn(const MirrorSnapshot& records) const;
@@ -70,7 +72,6 @@ class MirrorCallbacks {
   void Notify(const effect::Notify& change);
 
  private:
-  bool SeesAllKeys() const { return !policy_->validators().empty() || !changed_.empty(); }
   std::vector<Verdict::Parsed> ParseAgain(const MirrorSnapshot& records);
 
   const Policy* const policy_;

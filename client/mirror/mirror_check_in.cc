@@ -9,6 +9,7 @@
 #include "base/user_text.h"
 #include "client/common/closing_after_error.h"
 #include "client/mirror/mirror_set.h"
+#include "protocol/record_digest.h"
 
 namespace holdfast::internal {
 namespace {
@@ -41,6 +42,12 @@ v1::CheckInRequest MirrorSet::MakeCheckIn(bool leaving) {
   request.set_name(base::EscapeForMessage(options_.name));
   request.mutable_labels()->insert(options_.labels.begin(), options_.labels.end());
   request.set_leaving(leaving);
+  if (const std::string& boot = options_.surroundings.boot_id; !boot.empty()) {
+    request.set_machine(static_cast<uint32_t>(protocol::DigestOfContent(boot, "").low));
+    if (!options_.disk_dir.empty())
+      request.set_cache(
+          static_cast<uint32_t>(protocol::DigestOfContent(boot, options_.disk_dir).low));
+  }
   return request;
 }
 

@@ -1,5 +1,6 @@
 #include "client/mirror/mirror_impl.h"
 
+#include <algorithm>
 #include <utility>
 #include <variant>
 
@@ -12,7 +13,7 @@
 namespace holdfast::internal {
 namespace {
 
-// A mirror that nobody has read for this long is chosen last for a trial.
+// A mirror is idle if it was not read for this long, or for half of its life.
 constexpr absl::Duration kIdleAfter = absl::Minutes(1);
 
 }  // namespace
@@ -26,7 +27,8 @@ MirrorImpl::MirrorImpl(Options options)
              .max_clock_slow = options_.max_clock_slow,
              .serves_other_programs = options_.tap != nullptr,
              .keeps_deletions = options_.tap != nullptr && options_.tap->KeepsDeletions(),
-             .repeats_validation = options_.tap != nullptr && options_.tap->RepeatsValidation()}),
+             .repeats_validation = options_.tap != nullptr && options_.tap->RepeatsValidation(),
+             .keeps_files = options_.tap != nullptr && options_.tap->KeepsFiles()}),
       callbacks_(&options_.policy, options_.scheduler),
       published_(store_.head()) {}
 
@@ -87,6 +89,13 @@ void MirrorImpl::NoteUse() {
     if (core_.served().trial == nullptr) trial_use_ = nullptr;
     return;
   }
+  const MirrorTap* const tap = options_.tap;
+  if (core_.served().trial == nullptr) return;
+  if (tap != nullptr && tap->KeepsFiles()) {
+    if (tap->IsUpdatingFiles()) return;
+    core_.NoteTrialLoaded();
+    trial_use_->MarkRangeUsed("", "");
+  }
   callbacks_.RecordUsedKeys(trial_use_.get());
   core_.NoteTrialUse(trial_use_->unused());
 }
@@ -95,9 +104,12 @@ void MirrorImpl::NoteUse() {
 
 void MirrorImpl::Run(const effect::Validate& request) {
   CatchUpLiveValues();
-  if (!callbacks_.IsNeededFor(request)) {
+  const ProposedChange* const trial = core_.head().trial.get();
+  const absl::Status can_start =
+      trial != nullptr ? callbacks_.CheckKeepsLiveKeys(*trial) : absl::OkStatus();
+  if (!can_start.ok() || !callbacks_.IsNeededFor(request)) {
     callbacks_.FinishValidation({});
-    return Step([this] { core_.OnVerdict(absl::OkStatus()); });
+    return Step([&] { core_.OnVerdict(can_start); });
   }
   callbacks_.StartValidation(request, [weak = weak_from_this()](Verdict verdict) {
     const auto self = weak.lock();
@@ -158,6 +170,7 @@ void MirrorImpl::Run(const effect::BeginTrial& trial) {
 }
 
 void MirrorImpl::Run(const effect::ReportTrial& trial) {
+  callbacks_.ForgetLiveReads();
   if (options_.observer != nullptr)
     options_.observer->OnTrial({prefix(), trial.rollout, /*serving=*/true, absl::OkStatus()});
 }
@@ -274,7 +287,7 @@ void MirrorImpl::FillCheckIn(v1::MirrorCheckIn* out) {
   core_.FillCheckIn(out);
   const absl::Duration now = options_.scheduler->Now();
   out->set_up_ms(static_cast<uint64_t>(absl::ToInt64Milliseconds(now - started_at_)));
-  out->set_is_idle(!callbacks_.IsListening() && now - read_at_ > kIdleAfter);
+  out->set_is_idle(now - read_at_ > std::min(kIdleAfter, (now - started_at_) / 2));
 }
 
 // --- events of the service ---

@@ -23,7 +23,11 @@ class MirrorImpl::LiveImpl : public LiveCore {
   LiveImpl(std::shared_ptr<MirrorImpl> mirror, std::shared_ptr<LiveSlot> slot)
       : mirror_(std::move(mirror)), slot_(std::move(slot)) {}
 
-  Any Current() const override { return slot_->value.Load(); }
+  Any Current() const override {
+    mirror_->NoteRead();
+    if (!slot_->was_read.load(std::memory_order_relaxed)) slot_->was_read = true;
+    return slot_->value.Load();
+  }
 
   absl::StatusOr<Aged> Read() const override {
     Aged now;

@@ -37,6 +37,10 @@ class MirrorTap {
   // Returns true if a validator may give a different result later. A rejected update is then
   // validated again after a growing pause. It is called once.
   virtual bool RepeatsValidation() const { return false; }
+  // These return true if the data is kept as files, and if the files and their program may still
+  // lack the published data.
+  virtual bool KeepsFiles() const { return false; }
+  virtual bool IsUpdatingFiles() const { return false; }
   // Returns why the program cannot put the published records to use, such as why the agent's files
   // for the prefix are out of date, or an empty string. `holdfastctl clients` shows it.
   virtual std::string Problem() const { return ""; }

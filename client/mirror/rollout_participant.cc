@@ -84,6 +84,13 @@ void RolloutParticipant::NoteFailure(Report::State state, std::string_view why) 
   AddFailure(std::move(failure));
 }
 
+bool RolloutParticipant::RepeatsAfterTimeout() {
+  constexpr int kAttempts = 3;
+  const int64_t rollout = trial()->change->rollout;
+  if (std::exchange(timed_out_rollout_, rollout) != rollout) timeouts_ = 0;
+  return ++timeouts_ < kAttempts;
+}
+
 void RolloutParticipant::NoteCrash(const RolloutMark& mark) {
   Report failure;
   failure.set_rollout(mark.rollout);
@@ -134,8 +141,9 @@ void RolloutParticipant::FillCheckIn(absl::Duration alive_at, v1::MirrorCheckIn*
   if (trial_.has_value()) {
     Report* const current = out->add_trials();
     current->set_rollout(trial_->change->rollout);
-    current->set_state(trial_->serving_since.has_value() ? Report::SERVING : Report::VALIDATING);
-    current->set_served_ms(ms_since(trial_->serving_since.value_or(alive_at)));
+    const auto since = trial_->awaits_reload ? std::nullopt : trial_->serving_since;
+    current->set_state(since.has_value() ? Report::SERVING : Report::VALIDATING);
+    current->set_served_ms(ms_since(since.value_or(alive_at)));
     current->set_unused_keys(static_cast<uint32_t>(trial_->unused_keys));
     if (trial_->used_since.has_value()) current->set_used_ms(ms_since(*trial_->used_since));
   }

@@ -46,18 +46,20 @@ struct CurrentTrial {
   // revision, because the commit may still be in flight.
   uint64_t over_at = 0;
   bool touched = false;  // The store may have changed one of its keys.
-  // True if the mirror rejects the store's data. It then only validates whether the change fixes
-  // that, and does not serve the change.
+  // True if the mirror rejects the store's data. The trial then also includes the rejected updates.
   bool tests_fix = false;
+  bool awaits_reload = false;  // True until a program has loaded the files of the change.
   // If this is finite, the service was failing before the trial, and must recover by this time.
   absl::Duration recover_by = absl::InfiniteDuration();
   // How many of the change's keys the service has not used yet, and since when it has used them
-  // all.
+  // all, or else the first.
   size_t unused_keys = 0;
   std::optional<absl::Duration> used_since = std::nullopt;
 
-  // Returns true if the mirror or its service was already failing when the trial began.
-  bool WasBroken() const { return tests_fix || recover_by != absl::InfiniteDuration(); }
+  // Returns true if a failure now would only repeat one from before the trial.
+  bool WasBroken() const {
+    return (tests_fix && !serving_since.has_value()) || recover_by != absl::InfiniteDuration();
+  }
 
   enum class Outcome { kOpen, kCommitted, kSuperseded };
   // Returns whether `head`, the newest data received, has left the change's keys untouched, has
@@ -101,6 +103,8 @@ class RolloutParticipant {
   // Records that the current trial has failed, with a `state` such as REJECTED or BAD. It does not
   // end the trial. REQUIRES: there is a trial.
   void NoteFailure(Report::State state, std::string_view why);
+  // Counts a timeout in validating the current trial. Returns true if it is to be repeated.
+  bool RepeatsAfterTimeout();
   // Records that an earlier process crashed during the trial that `mark` names.
   void NoteCrash(const RolloutMark& mark);
   // Call this when the mirror accepts the store's data again. It may then retry the changes that it
@@ -114,6 +118,8 @@ class RolloutParticipant {
   // Returns true if the mirror has failed on this rollout. A single crash does not count, because
   // it may have been unrelated.
   bool HasFailed(int64_t rollout) const;
+  // Causes a check-in.
+  void NoteNews() { ++change_count_; }
   // Records that the service has marked this revision as bad outside of a trial.
   void NoteBad(uint64_t revision, std::string_view why);
 
@@ -137,6 +143,8 @@ class RolloutParticipant {
   absl::Duration linger_until_;
   absl::Duration retry_fix_at_ = absl::InfiniteDuration();
   bool has_left_ = false;
+  int64_t timed_out_rollout_ = 0;
+  int timeouts_ = 0;
   std::deque<Report> failures_;  // Newest first.
   uint64_t bad_revision_ = 0;
   std::string bad_why_;

@@ -11,6 +11,7 @@
 #include "base/user_text.h"
 #include "protocol/labels.h"
 #include "protocol/record_digest.h"
+#include "server/rollouts/fleet_status.h"
 #include "server/rollouts/timing.h"
 
 namespace holdfast::server {
@@ -43,15 +44,13 @@ const Trial* FindTrial(const v1::MirrorCheckIn& mirror, int64_t rollout) {
 
 uint32_t Clamped(uint64_t ms) { return static_cast<uint32_t>(std::min<uint64_t>(ms, UINT32_MAX)); }
 
-// Returns a hash that is the same for all instances of one program (Rollout G7). A name is cut at
-// its first digit, because numbers usually distinguish the instances.
-uint32_t KindOf(const v1::CheckInRequest& request, const v1::MirrorCheckIn& mirror) {
+// Returns the name of the client's service (Rollout G7). Unless the rule names the services, a
+// client's name is cut at its first digit, because numbers usually distinguish the instances.
+std::string ServiceOf(const v1::CheckInRequest& request, const v1::Rule& rule) {
   const auto label = request.labels().find(std::string(protocol::kKindLabel));
-  const std::string name =
-      label != request.labels().end()
-          ? label->second
-          : request.name().substr(0, request.name().find_first_of("0123456789"));
-  return static_cast<uint32_t>(protocol::DigestOfContent(name, mirror.prefix()).low) | 1;
+  if (label != request.labels().end()) return label->second;
+  const std::string& name = request.name();
+  return rule.services().empty() ? name.substr(0, name.find_first_of("0123456789")) : name;
 }
 
 bool MirrorsCredentials(const v1::MirrorCheckIn& mirror) {
@@ -142,7 +141,8 @@ CensusReport DescribeCheckIn(const StagedPrefix& staged, const v1::Rollout& roll
                              base::EscapeForMessage(request.name(), kClientNameBytesMax),
                              call.peer.substr(0, call.peer.rfind(':'))));
   report.set_canary(has_label(protocol::kCanaryLabel, protocol::kCanaryValue));
-  report.set_kind(KindOf(request, mirror));
+  report.set_machine(request.machine());
+  report.set_cache(request.cache());
   report.set_client(static_cast<uint32_t>(request.mirrors(0).id()) | 1);
   report.set_connection(static_cast<uint32_t>(protocol::DigestOfContent(call.peer, "").low) | 1);
   if (mirror.has_up_ms()) report.set_up_ms(Clamped(mirror.up_ms()));
@@ -160,6 +160,10 @@ CensusReport DescribeCheckIn(const StagedPrefix& staged, const v1::Rollout& roll
     }
   }
   FillState(staged, rollout, mirror, &report);
+  report.set_is_unconfirmed(report.state() == CensusReport::BAD && mirror.is_unconfirmed());
+  report.set_had_no_offer(rollout.state() == v1::Rollout::TRYING &&
+                          report.state() == CensusReport::READY &&
+                          !staged.chosen.contains(mirror.id()));
   if (request.leaving() && report.state() < CensusReport::LEFT)
     SetState(CensusReport::LEFT, "", &report);
   return report;
@@ -209,6 +213,13 @@ absl::Status CheckIns::HandleCheckIn(const StagingState& state, const v1::CheckI
       if (chosen) every = std::clamp(step_time / 4, kCheckInEveryMin, every);
       CensusReport report = DescribeCheckIn(staged, *rollout, request, mirror, call);
       if (MirrorsCredentials(mirror)) RecordCredentials(*rollout, mirror.prefix(), report.who());
+      const auto& named = rollout->rule().services();
+      const std::string service = ServiceOf(request, rollout->rule());
+      if (!named.empty() && !report.canary() &&
+          std::count(named.begin(), named.end(), service) == 0)
+        continue;
+      report.set_kind(
+          static_cast<uint32_t>(protocol::DigestOfContent(service, mirror.prefix()).low) | 1);
       for (const Trial& trial : mirror.trials()) {
         if (rollout->state() != v1::Rollout::TRYING || trial.rollout() != rollout->id() ||
             trial.state() != Trial::CRASHED || !staged.chosen.contains(trial.predecessor())) {
@@ -218,37 +229,37 @@ absl::Status CheckIns::HandleCheckIn(const StagingState& state, const v1::CheckI
         predecessor.set_id(trial.predecessor());
         predecessor.clear_client();
         SetState(CensusReport::CRASHED, "", &predecessor);
-        Record(staged, std::move(predecessor), call.now);
+        Record(staged, service, predecessor, call.now);
       }
       if (chosen && rollout->state() == v1::Rollout::TRYING &&
           report.state() <= CensusReport::SERVING && !std::exchange(offered, true)) {
         Offer(staged, mirror, call.now, response);
       }
-      Record(staged, std::move(report), call.now);
+      Record(staged, service, report, call.now);
     }
   }
   response->set_next_ms(absl::ToInt64Milliseconds(every));
   return absl::OkStatus();
 }
 
-void CheckIns::Record(const StagedPrefix& staged, CensusReport report, absl::Duration now) {
+void CheckIns::Record(const StagedPrefix& staged, const std::string& service,
+                      const CensusReport& report, absl::Duration now) {
   const bool chosen = staged.chosen.contains(report.id());
   const std::lock_guard lock(mutex_);
-  Entries& entries = rollouts_[staged.in_progress()->id()].entries;
+  RolloutReports& reports = rollouts_[staged.in_progress()->id()];
+  Entries& entries = reports.entries;
   auto entry = entries.find(report.id());
   if (entry == entries.end()) {
     if (!chosen && (entries.size() >= kMirrorsMax || entries_ >= kEntriesMax)) return;
-    entry = entries.try_emplace(report.id()).first;
+    if (reports.service_names.size() < kServiceNamesMax)
+      reports.service_names.try_emplace(report.kind(),
+                                        base::EscapeForMessage(service, protocol::kLabelBytesMax));
+    entry = entries.try_emplace(report.id(), Entry{report, now}).first;
     ++entries_;
   }
-  // An orderly exit or a failure is final, even if an earlier check-in arrives after it.
-  const CensusReport::State before = entry->second.report.state();
-  if (before >= CensusReport::REJECTED ||
-      (before == CensusReport::LEFT && report.state() < CensusReport::LEFT))
-    return;
-  if (report.client() == 0) report.set_client(entry->second.report.client());
-  if (entry->second.report.was_broken()) report.set_was_broken(true);
-  entry->second = {std::move(report), now, chosen};
+  entry->second.chosen = chosen;
+  if (MergeReport(report, /*is_newer=*/true, &entry->second.report))
+    entry->second.reported_at = now;
 }
 
 void CheckIns::RecordCredentials(const v1::Rollout& rollout, const std::string& prefix,
@@ -290,6 +301,8 @@ v1::Census CheckIns::TakeCensus(int64_t rollout, absl::Duration now) const {
   const auto ms_since = [now](absl::Duration then) {
     return Clamped(absl::ToInt64Milliseconds(std::max(now - then, absl::ZeroDuration())));
   };
+  census.mutable_service_names()->insert(found->second.service_names.begin(),
+                                         found->second.service_names.end());
   census.set_watched_ms(ms_since(found->second.committed_at));
   for (const auto& [prefix, who] : found->second.credential_prefixes) {
     v1::Census::Revocations* const credentials = census.add_revocations();

@@ -38,6 +38,8 @@ class CheckIns {
   static constexpr size_t kReasonBytesMax = 400;
   // A census includes a name and a reason for at most this many mirrors.
   static constexpr size_t kNamedMax = 60;
+  // It names at most this many services.
+  static constexpr size_t kServiceNamesMax = 1000;
   // The rate limit for changes sent to mirrors. A mirror that checks in while it is exceeded gets
   // the changes at its next check-in.
   static constexpr double kOfferedBytesPerSecond = 64 << 20;
@@ -79,13 +81,15 @@ class CheckIns {
   using Entries = absl::flat_hash_map<uint64_t, Entry>;
   struct RolloutReports {
     Entries entries;
+    std::map<uint32_t, std::string> service_names;
     CredentialPrefixes credential_prefixes;
     absl::Duration committed_at = absl::InfiniteDuration();
   };
 
   void RecordCredentials(const v1::Rollout& rollout, const std::string& prefix,
                          const std::string& who);
-  void Record(const StagedPrefix& staged, v1::Census::Mirror report, absl::Duration now);
+  void Record(const StagedPrefix& staged, const std::string& service,
+              const v1::Census::Mirror& report, absl::Duration now);
   void Offer(const StagedPrefix& staged, const v1::MirrorCheckIn& mirror, absl::Duration now,
              v1::CheckInResponse* response);
 

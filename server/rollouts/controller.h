@@ -32,8 +32,9 @@ struct ControllerMemory {
     absl::Duration since = absl::ZeroDuration();
     absl::Duration last_seen_at = -absl::InfiniteDuration();
   };
-  std::map<uint64_t, Mirror> mirrors = {};  // By mirror id.
-  std::map<uint64_t, Member> members = {};  // By member id.
+  std::map<uint64_t, Mirror> mirrors = {};             // By mirror id.
+  std::map<uint64_t, Member> members = {};             // By member id.
+  std::map<uint32_t, std::string> service_names = {};  // By the `kind` of their reports.
   // The prefixes that clients mirror with a fail-closed policy or as user accounts. A revert leaves
   // their keys alone.
   CredentialPrefixes credential_prefixes = {};
@@ -69,7 +70,7 @@ struct RolloutDecision {
   Action action = Action::kWait;
   v1::Rollout next = {};
   std::string why = {};  // The reason for kHalt or kRevert, or a caveat for kCommit.
-  ChangeFault fault = ChangeFault::kNone;  // For kHalt: whether the change itself is at fault.
+  ChangeFault fault = ChangeFault::kNone;  // For kHalt and kRevert.
   v1::RolloutProgress progress = {};  // The counts of mirrors and the time left, for operators.
 };
 

@@ -193,7 +193,7 @@ absl::Status RolloutDriver::Execute(const StagedPrefix& staged, const RolloutDec
       return End(staged, v1::Rollout::COMMITTED, "");
     case Action::kRevert:
       return Write(staged, [&](const RolloutPlanner& plan) {
-        return plan.Revert(decision.why, ChangeFault::kFailed, credentials);
+        return plan.Revert(decision.why, decision.fault, credentials);
       });
     case Action::kUpdate:
       status =

@@ -9,6 +9,7 @@
 #include <cstddef>
 #include <cstdint>
 
+#include "absl/time/time.h"
 #include "holdfast/rollouts.pb.h"
 #include "server/apply/staging_records.h"
 
@@ -25,21 +26,30 @@ enum class ChangeFault {
   // The failure may have been an accident. The next trial of the change tolerates no accident.
   kSuspected,
   kFailed,  // The change is not tried again.
+  kHalted,  // A person has halted it. It is tried again only if a proposer asks for it.
 };
 
 // Records `changes`, the change of `record` itself, as failed, and drops the oldest entry if there
 // are too many. If the change overlaps an earlier failure, the overlap alone counts as failed from
 // then on. Does nothing if `changes` is empty or `fault` is kNone.
 void RememberFailure(const ChangeSet& changes, v1::Rollout* record,
-                     ChangeFault fault = ChangeFault::kFailed);
+                     ChangeFault fault = ChangeFault::kFailed, int64_t now_ms = 0);
 
 // Returns the id of an earlier rollout whose change was recorded with `fault` and is contained in
-// `changes`, or 0 if there is none. Always returns 0 if `record` has `accept` set (its proposer has
-// waived the clients' safety checks), because such a change is always tried.
+// `changes`, or 0 if there is none. Except for kHalted, returns 0 if `record` has `accept` set (its
+// proposer has waived the clients' safety checks), because such a change is always tried.
 int64_t FindFailure(const ChangeSet& changes, const v1::Rollout& record,
                     ChangeFault fault = ChangeFault::kFailed);
 
 // Removes the failures that overlap `changes`, or all failures if none overlaps.
 void ForgetFailuresOf(const ChangeSet& changes, v1::Rollout* record);
+// Removes the halts that overlap `changes`.
+void ForgetHaltsOf(const ChangeSet& changes, v1::Rollout* record);
+
+// Returns how much longer these keys get no trial, because their last changes have all done harm.
+// That stops a generator whose output differs each time.
+absl::Duration PauseAfterHarm(const ChangeSet& changes, const v1::Rollout& record, int64_t now_ms);
+// Ends that series of failures. Call it when a change stays committed.
+void ResetPauseAfterHarm(const ChangeSet& changes, v1::Rollout* record);
 
 }  // namespace holdfast::server

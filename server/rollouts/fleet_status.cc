@@ -14,14 +14,6 @@ using CensusReport = v1::Census::Mirror;
 
 constexpr int kProgressNotesMax = 10;
 
-// A report of a failure overrides one of an orderly exit, and neither is replaced by an ordinary
-// report.
-int WeightOf(const CensusReport& report) {
-  return report.state() >= CensusReport::REJECTED ? 2
-         : report.state() == CensusReport::LEFT   ? 1
-                                                  : 0;
-}
-
 // Prefers a report with a name, because a census names only some of its mirrors.
 const CensusReport& BestNamed(const FleetStatus::Group& mirrors) {
   const auto named = std::ranges::find_if(
@@ -31,6 +23,26 @@ const CensusReport& BestNamed(const FleetStatus::Group& mirrors) {
 
 }  // namespace
 
+// A failure overrides an orderly exit, and neither is replaced by an ordinary report.
+bool MergeReport(const CensusReport& report, bool is_newer, CensusReport* known) {
+  const auto weight_of = [](const CensusReport& one) {
+    if (one.state() >= CensusReport::REJECTED) return one.is_unconfirmed() ? 2 : 3;
+    return one.state() == CensusReport::LEFT ? 1 : 0;
+  };
+  const bool was_broken = known->was_broken() || report.was_broken();
+  const bool wins = weight_of(report) > weight_of(*known) || (is_newer && weight_of(*known) == 0);
+  // The process that reports a crash on trial knows nothing else about its predecessor.
+  const bool is_from_successor = report.state() == CensusReport::CRASHED && report.crash() == 0;
+  const bool has_read = known->has_used_ms();
+  if (wins && !is_from_successor) *known = report;
+  // That it has read the change remains known after its trial.
+  if (has_read) known->set_used_ms(known->used_ms());
+  if (wins) known->set_state(report.state());
+  if (known->who().empty()) known->set_who(report.who());
+  known->set_was_broken(was_broken);
+  return wins && !is_from_successor;
+}
+
 // A mirror may move between members, so the newest report at any member is used.
 void MergeCensuses(const ControllerRound& round, ControllerMemory* memory) {
   for (const auto& [id, census] : round.censuses) {
@@ -39,17 +51,17 @@ void MergeCensuses(const ControllerRound& round, ControllerMemory* memory) {
     member.last_seen_at = round.now;
     for (const v1::Census::Revocations& credentials : census.revocations())
       memory->credential_prefixes.try_emplace(credentials.prefix(), credentials.who());
+    for (const auto& [kind, name] : census.service_names())
+      memory->service_names.try_emplace(kind, name);
     for (const CensusReport& report : census.mirrors()) {
       const ControllerMemory::Mirror received = {
           report, round.now - absl::Milliseconds(report.heard_ms_ago()), id};
       ControllerMemory::Mirror& known =
           memory->mirrors.try_emplace(report.id(), received).first->second;
-      const bool was_broken = known.report.was_broken() || report.was_broken();
-      if (std::pair(WeightOf(report), received.last_seen_at) >=
-          std::pair(WeightOf(known.report), known.last_seen_at)) {
-        known = received;
-      }
-      known.report.set_was_broken(was_broken);
+      if (!MergeReport(report, received.last_seen_at >= known.last_seen_at, &known.report))
+        continue;
+      known.last_seen_at = received.last_seen_at;
+      known.member = id;
     }
   }
 }
@@ -76,18 +88,11 @@ std::string MirrorsText(int64_t count) {
   return fmt::format("{} mirror{}", count, count == 1 ? "" : "s");
 }
 
-int64_t CountClients(const FleetStatus::Group& mirrors) {
-  std::set<uint64_t> clients;
-  for (const FleetStatus::Mirror* const mirror : mirrors) clients.insert(ClientOf(mirror->report));
-  return std::ssize(clients);
-}
-
-std::string LossText(const FleetStatus::Group& mirrors) {
-  const auto crashed =
-      std::ranges::find(mirrors, CensusReport::CRASHED,
-                        [](const FleetStatus::Mirror* mirror) { return mirror->report.state(); });
-  if (crashed != mirrors.end()) {
-    std::string first = DescribeMirror((*crashed)->report);
+std::string FailureText(const FleetStatus::Group& mirrors) {
+  FleetStatus::Group failed = mirrors;
+  std::erase_if(failed, [](const auto* mirror) { return FleetStatus::IsRunning(*mirror); });
+  if (!failed.empty()) {
+    std::string first = DescribeMirror(BestNamed(failed));
     if (mirrors.size() == 1) return first;
     return fmt::format("{} failed, such as this one: {}", MirrorsText(std::ssize(mirrors)), first);
   }
@@ -104,14 +109,18 @@ FleetStatus::FleetStatus(const v1::Rollout& rollout, const ControllerMemory& mem
   // A new process also rejects the data if something else in it was invalid before the commit.
   std::set<uint32_t> broken_kinds;
   for (const auto& [id, mirror] : memory.mirrors) {
-    if (!mirror.report.canary()) kinds_[mirror.report.kind()].push_back(&mirror);
+    if (!mirror.report.canary()) services_[mirror.report.kind()].push_back(&mirror);
+    if (!mirror.report.is_idle() && mirror.report.state() != CensusReport::UNABLE &&
+        TimeSinceReport(mirror) < 2 * kMirrorLostAfter)
+      reading_services_.insert(mirror.report.kind());
+    if (IsAlive(mirror)) working_.insert({mirror.report.machine(), mirror.report.connection()});
     if (mirror.report.was_broken()) broken_kinds.insert(mirror.report.kind());
   }
   for (const auto& [id, mirror] : memory.mirrors) {
     const CensusReport& report = mirror.report;
     const bool was_already_broken =
         report.rejects_at_start() && broken_kinds.contains(report.kind());
-    if (report.state() == CensusReport::BAD ||
+    if ((report.state() == CensusReport::BAD && !report.is_unconfirmed()) ||
         (report.state() == CensusReport::REJECTED && !was_already_broken))
       objectors_.push_back(&mirror);
   }
@@ -143,10 +152,47 @@ bool FleetStatus::IsLost(const Mirror& mirror) const {
          now_ - std::max(mirror.last_seen_at, reachable_since) > kMirrorLostAfter;
 }
 
-std::string FleetStatus::ObjectionText() const {
-  std::string first = DescribeMirror(BestNamed(objectors_));
-  if (objectors_.size() == 1) return first;
-  return fmt::format("{} failed, such as this one: {}", MirrorsText(std::ssize(objectors_)), first);
+bool FleetStatus::IsOnTrial(uint64_t id) const {
+  const Mirror* const mirror = Find(id);
+  if (mirror == nullptr) return now_ - memory_.since <= kMirrorLostAfter;
+  if (mirror->report.state() > CensusReport::SERVING || IsLost(*mirror)) return false;
+  // A mirror that became unreachable together with its member is replaced, but does not count
+  // against the change.
+  return IsOverdue(*mirror) || TimeSinceReport(*mirror) <= kMirrorLostAfter;
+}
+
+bool FleetStatus::IsBystander(const Mirror& mirror) const {
+  const CensusReport& report = mirror.report;
+  return report.is_idle() && !report.is_new() && !report.has_used_ms() &&
+         reading_services_.contains(report.kind());
+}
+
+// Losses are one accident if they had the change at the same time, fell silent together, and share
+// a client, a disk cache, or a machine or connection that has gone silent as a whole.
+int64_t FleetStatus::CountAccidents(Group losses) const {
+  std::ranges::sort(losses, {}, &Mirror::last_seen_at);
+  std::map<uint32_t, absl::Duration> last_accident_at;
+  int64_t accidents = 0;
+  for (const Mirror* const loss : losses) {
+    const CensusReport& report = loss->report;
+    const absl::Duration exposure =
+        rollout_.state() == v1::Rollout::TRYING     ? absl::Milliseconds(report.served_ms())
+        : report.has_up_ms() && report.crash() == 0 ? absl::Milliseconds(report.up_ms())
+                                                    : kAliveWithin;
+    std::set<uint32_t> shared = {report.client(), report.cache()};
+    if (!working_.contains(report.connection())) shared.insert(report.connection());
+    if (!working_.empty() && !working_.contains(report.machine())) shared.insert(report.machine());
+    shared.erase(0);
+    const auto has_just_failed = [&](uint32_t id) {
+      const auto found = last_accident_at.find(id);
+      return found != last_accident_at.end() &&
+             loss->last_seen_at - found->second <= std::min(exposure, kAliveWithin);
+    };
+    if (std::ranges::any_of(shared, has_just_failed)) continue;
+    ++accidents;
+    for (const uint32_t id : shared) last_accident_at[id] = loss->last_seen_at;
+  }
+  return accidents;
 }
 
 void FleetStatus::FillProgress(const std::vector<Group>& groups,

@@ -18,6 +18,8 @@
 
 namespace holdfast::server {
 
+// Updates `known` with another report of the same mirror. Returns true if that has replaced it.
+bool MergeReport(const v1::Census::Mirror& report, bool is_newer, v1::Census::Mirror* known);
 // Adds the mirrors' reports from the censuses of one round to `memory`, which holds what this
 // leader has learned about the rollout in all rounds so far.
 void MergeCensuses(const ControllerRound& round, ControllerMemory* memory);
@@ -37,6 +39,17 @@ class FleetStatus {
   // Call MergeCensuses on `memory` first. The arguments must outlive this object. `now` is on the
   // monotonic clock of ControllerRound::now.
   FleetStatus(const v1::Rollout& rollout, const ControllerMemory& memory, absl::Duration now);
+
+  const v1::Rollout& rollout() const { return rollout_; }
+  const ControllerMemory& memory() const { return memory_; }
+  bool IsChosen(const Mirror& mirror) const { return chosen_.contains(mirror.report.id()); }
+  // Returns true for a chosen mirror that has not dropped out, even if it has not checked in yet.
+  bool IsOnTrial(uint64_t id) const;
+  // Returns true for a process that leaves the reading to others of its service, as the parent of
+  // forked workers does. Its trial would prove nothing.
+  bool IsBystander(const Mirror& mirror) const;
+  // Returns how many separate accidents would explain these losses (Rollout G3).
+  int64_t CountAccidents(Group losses) const;
 
   // Returns null if no mirror with this id has reported.
   const Mirror* Find(uint64_t id) const;
@@ -60,13 +73,10 @@ class FleetStatus {
   // and the mirror's member were responding is counted.
   bool IsLost(const Mirror& mirror) const;
 
-  // Returns all mirrors, grouped by kind, except the canaries, which only run a check on the
-  // change. Mirrors of one kind belong to the same program and have the same prefix.
-  const std::map<uint32_t, Group>& kinds() const { return kinds_; }
+  // Returns the mirrors of each service, without the canaries, which only run a check.
+  const std::map<uint32_t, Group>& services() const { return services_; }
   // Returns the mirrors that have rejected the change, or whose application has marked it bad.
   const Group& objectors() const { return objectors_; }
-  // Returns the reason for stopping a rollout because of the objectors. REQUIRES: there is one.
-  std::string ObjectionText() const;
 
   // Counts the live mirrors in `progress`. Adds a note (see DescribeMirror) for each mirror in
   // `groups`, which are those that the caller found to have a problem, and then for those that
@@ -77,19 +87,15 @@ class FleetStatus {
   const v1::Rollout& rollout_;
   const ControllerMemory& memory_;
   const absl::Duration now_;
-  std::map<uint32_t, Group> kinds_;
+  const std::set<uint64_t> chosen_{rollout_.chosen().begin(), rollout_.chosen().end()};
+  std::map<uint32_t, Group> services_;
+  std::set<uint32_t> reading_services_;
+  std::set<uint32_t> working_;  // The machines and connections that have a live mirror.
   Group objectors_;
 };
 
-// Returns an id that is the same for all mirrors of one client, because those are lost together.
-inline uint64_t ClientOf(const v1::Census::Mirror& report) {
-  return report.client() != 0 ? report.client() : report.id();
-}
-// Returns the number of distinct clients that these mirrors belong to.
-int64_t CountClients(const FleetStatus::Group& mirrors);
-
-// Returns the reason for stopping a rollout because these mirrors have crashed or are lost.
+// Returns the reason for stopping a rollout because these mirrors have failed or are lost.
 // REQUIRES: `mirrors` is not empty.
-std::string LossText(const FleetStatus::Group& mirrors);
+std::string FailureText(const FleetStatus::Group& mirrors);
 
 }  // namespace holdfast::server

@@ -91,6 +91,8 @@ RolloutPlan RolloutPlanner::Conclude(v1::Rollout record, v1::Rollout::State stat
     record.set_last_failed_id(record.id());
     record.set_last_failed_ms(now_ms_);
   }
+  if (state == v1::Rollout::COMMITTED && record.last_failed_id() != record.id())
+    ResetPauseAfterHarm(*staged_.changes, &record);
   RolloutPlan plan = Store(std::move(record));
   DeleteChangeSet(plan.record.id(), &plan.txn);
   plan.note.set_why(AsReason(outcome));
@@ -137,6 +139,13 @@ absl::StatusOr<RolloutPlan> RolloutPlanner::Start(bool even_if_failed) const {
   }
   if (even_if_failed && FindFailure(effective, record) != 0) ForgetFailuresOf(effective, &record);
   const int64_t failed_in = FindFailure(effective, record);
+  if (even_if_failed) {
+    ForgetHaltsOf(effective, &record);
+    ResetPauseAfterHarm(effective, &record);
+  }
+  const int64_t halted_in = FindFailure(effective, record, ChangeFault::kHalted);
+  const absl::Duration pause =
+      absl::Ceil(PauseAfterHarm(effective, record, now_ms_), absl::Minutes(1));
   record.set_is_suspected(FindFailure(effective, record, ChangeFault::kSuspected) != 0);
   RolloutPlan plan;
   if (record.incarnation() != incarnation_) {
@@ -152,6 +161,16 @@ absl::StatusOr<RolloutPlan> RolloutPlanner::Start(bool even_if_failed) const {
                  fmt::format("the same change has failed in rollout {}: to try it again, propose "
                              "it with `holdfastctl` and --retry",
                              failed_in));
+  } else if (halted_in != 0) {
+    plan = Conclude(record, v1::Rollout::HALTED,
+                    fmt::format("it includes the change that was stopped in rollout {}: remove "
+                                "that from the source, or add --retry",
+                                halted_in));
+  } else if (pause > absl::ZeroDuration()) {
+    plan = Conclude(record, v1::Rollout::HALTED,
+                    fmt::format("the last changes of these keys have all done harm: propose it "
+                                "again in {}, or with `holdfastctl` and --retry",
+                                absl::FormatDuration(pause)));
   } else if (!large_key.empty()) {
     plan = Conclude(record, v1::Rollout::HALTED,
                     fmt::format("the value of '{}' is stored in parts, which a revert could not "
@@ -173,11 +192,19 @@ absl::StatusOr<RolloutPlan> RolloutPlanner::Start(bool even_if_failed) const {
   return plan;
 }
 
-RolloutPlan RolloutPlanner::DropWaiting(std::string_view why) const {
+RolloutPlan RolloutPlanner::DropWaiting(std::string_view why, ChangeFault fault) const {
   RolloutPlan plan;
   plan.record = staged_.waiting.value_or(v1::Rollout());
   plan.record.set_state(v1::Rollout::HALTED);
   plan.record.set_outcome(std::string(why));
+  if (fault != ChangeFault::kNone && staged_.current.has_value()) {
+    v1::Rollout current = *staged_.current;
+    current.set_id(plan.record.id());  // The failure names the dropped proposal.
+    RememberFailure(ReadChangeSet(RangesOf(view_), current.id()).value_or(ChangeSet()), &current,
+                    fault, now_ms_);
+    current.set_id(staged_.current->id());
+    plan.txn = Store(std::move(current)).txn;
+  }
   const std::string key = WaitingKey(staged_.rule.prefix());
   RequireUnchanged(key, staged_.waiting_revision, &plan.txn);
   AddDelete(key, &plan.txn);
@@ -196,16 +223,10 @@ RolloutPlan RolloutPlanner::Update(const v1::Rollout& next) const {
   return plan;
 }
 
-RolloutPlan RolloutPlanner::ForgetFailures(const ChangeSet& retried) const {
-  v1::Rollout record = staged_.current.value_or(v1::Rollout());
-  ForgetFailuresOf(retried, &record);
-  return Store(std::move(record));
-}
-
 RolloutPlan RolloutPlanner::End(v1::Rollout::State state, std::string_view outcome,
                                 ChangeFault fault) const {
   v1::Rollout record = *staged_.in_progress();
-  RememberFailure(*staged_.changes, &record, fault);
+  RememberFailure(*staged_.changes, &record, fault, now_ms_);
   return Conclude(std::move(record), state, outcome);
 }
 
@@ -333,7 +354,7 @@ absl::StatusOr<RolloutPlan> RolloutPlanner::Revert(std::string_view why, ChangeF
   v1::Rollout record = *staged_.in_progress();
   for (const std::string& prefix : record.credential_prefixes())
     credential_prefixes.try_emplace(prefix);
-  RememberFailure(*staged_.changes, &record, fault);
+  RememberFailure(*staged_.changes, &record, fault, now_ms_);
   const int64_t committed = record.committed_revision();
   if (!INVARIANT(record.state() == v1::Rollout::WATCHING) ||
       !INVARIANT(committed > record.base_revision())) {

@@ -54,15 +54,11 @@ class RolloutPlanner {
   absl::StatusOr<RolloutPlan> Start(bool even_if_failed = false) const;
   // Discards the waiting proposal, and records `why` as the reason for the operator.
   // REQUIRES: a proposal is waiting.
-  RolloutPlan DropWaiting(std::string_view why) const;
-
-  // Forgets the earlier failures that overlap the change `retried`, or all if none does, so that it
-  // can be tried again. REQUIRES: the prefix has a rollout record.
-  RolloutPlan ForgetFailures(const ChangeSet& retried) const;
+  RolloutPlan DropWaiting(std::string_view why, ChangeFault fault = ChangeFault::kNone) const;
 
   // This and all following methods require that a rollout is in progress.
   //
-  // Stores `next` as the rollout's record.
+  // Stores `next` as the rollout's record. This one also works for a rollout that has ended.
   RolloutPlan Update(const v1::Rollout& next) const;
   // Ends the rollout. `state` is HALTED, or COMMITTED for a rollout that was being watched after
   // its commit. `outcome` is the reason for the operator. Unless `fault` is kNone, the change is

@@ -331,15 +331,19 @@ absl::Status RolloutsService::Propose(CallContext& context, const v1::ProposeReq
           CheckNoCredentialWrite(command, parts_.credential_prefixes->Get());
       !credentials_check.ok())
     return credentials_check;
-  if (request.retry() && staged->current.has_value() && !staged->current->failures().empty()) {
+  if ((request.retry() || !request.keeps_halts()) && staged->current.has_value() &&
+      !staged->current->failures().empty()) {
     ChangeSet retried;
     for (const v1::KeyChange& one : request.changes())
       retried[one.key()] = one.deleted() ? std::nullopt : std::optional(one.value());
-    absl::StatusOr<RolloutPlan> plan = parts_.writer->MakePlan(
-        *staged, [&](const auto& planner) { return planner.ForgetFailures(retried); });
-    absl::Status forgot =
-        plan.ok() ? Write(context, *std::move(plan), response->mutable_header()) : plan.status();
-    if (!forgot.ok()) return forgot;
+    v1::Rollout record = *staged->current;
+    (request.retry() ? ForgetFailuresOf : ForgetHaltsOf)(retried, &record);
+    if (record.failures_size() < staged->current->failures_size()) {
+      absl::Status forgot = PlanAndWrite(
+          context, *staged, [&](const RolloutPlanner& planner) { return planner.Update(record); },
+          response->mutable_header(), &record);
+      if (!forgot.ok()) return forgot;
+    }
   }
   auto header = parts_.writer->Propose(command, context.caller());
   // If two proposals arrive at the same moment, the first may still occupy the slot for the waiting

@@ -125,6 +125,14 @@ absl::StatusOr<v1::Rule> CompleteRule(v1::Rule rule) {
   for (const RolloutStep& step : *steps) {
     rule.mutable_steps()->append(rule.steps().empty() ? "" : ", ").append(step.ToString());
   }
+  if (rule.services_size() > kRuleServicesMax)
+    return InvalidRule(fmt::format("a rule can name at most {} services", kRuleServicesMax));
+  for (const std::string& service : rule.services()) {
+    const absl::Status status = protocol::CheckLabel(protocol::kKindLabel, service);
+    if (!status.ok())
+      return InvalidRule(
+          fmt::format("a service's name must be a valid label: {}", base::Message(status)));
+  }
   if (!rule.has_step_ms()) rule.set_step_ms(absl::ToInt64Milliseconds(kDefaultStepTime));
   if (!rule.has_watch_ms()) rule.set_watch_ms(absl::ToInt64Milliseconds(kDefaultWatchTime));
   if (!rule.has_give_up_ms()) rule.set_give_up_ms(absl::ToInt64Milliseconds(kDefaultGiveUpTime));

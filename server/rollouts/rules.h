@@ -16,8 +16,9 @@
 
 namespace holdfast::server {
 
-// A rule that exceeds one of these three limits is invalid.
+// A rule that exceeds one of these limits is invalid.
 inline constexpr size_t kRolloutStepsMax = 16;
+inline constexpr int kRuleServicesMax = 100;
 inline constexpr size_t kRulePrefixBytesMax = 1024;
 // The upper limit for each of a rule's step time, watch time and give-up time.
 inline constexpr absl::Duration kRuleTimeMax = absl::Hours(24);

@@ -19,7 +19,7 @@ namespace {
 // A halted change from plain writes counts as failed, because the job that wrote it would write it
 // again and so undo the operator's halt (Rollout S13).
 ChangeFault FaultOfHalt(const v1::Rollout& rollout) {
-  return rollout.plain() ? ChangeFault::kFailed : ChangeFault::kNone;
+  return rollout.plain() ? ChangeFault::kFailed : ChangeFault::kHalted;
 }
 
 using Steering = v1::SteerRequest;
@@ -56,7 +56,7 @@ RolloutPlan PlanNext(const RolloutPlanner& planner, const StagedPrefix& staged,
   v1::Rollout next = *staged.in_progress();
   const auto step = static_cast<size_t>(next.step());
   if (step >= staged.steps.size() || !staged.steps[step].is_approval) next.set_hurried(true);
-  // After the last step, the rollout may still be waiting for canaries or other kinds of reader.
+  // After the last step, the rollout may still be waiting for canaries or other services.
   if (step < staged.steps.size()) next.set_step(next.step() + 1);
   next.clear_step_first();
   RolloutPlan plan = planner.Update(next);
@@ -274,7 +274,7 @@ absl::Status RolloutsService::TryToSteer(CallContext& context, Steering* order,
     if (action == Steering::PUSH) return planner.Commit(order->why());
     if (action == Steering::NEXT) return PlanNext(planner, *staged, order->why());
     if (action == Steering::CONFIRM) return planner.End(v1::Rollout::COMMITTED, by);
-    if (is_waiting) return planner.DropWaiting(by);
+    if (is_waiting) return planner.DropWaiting(by, ChangeFault::kHalted);
     if (target.state() == v1::Rollout::WATCHING)
       return planner.Revert(by, FaultOfHalt(target), credentials);
     return planner.End(v1::Rollout::HALTED, by, FaultOfHalt(target));
@@ -379,7 +379,8 @@ absl::Status RolloutsService::Overrule(CallContext& context, const Steering& ord
     status = overrule(staged, keys, [&](const RolloutPlanner& planner) {
       return rollout.state() == v1::Rollout::WATCHING
                  ? planner.ExcludeKeys(keys, by)
-                 : planner.End(v1::Rollout::HALTED, by, FaultOfHalt(rollout));
+                 : planner.End(v1::Rollout::HALTED, by,
+                               rollout.plain() ? ChangeFault::kFailed : ChangeFault::kNone);
     });
     if (!status.ok()) return status;
   }

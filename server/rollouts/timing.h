@@ -23,6 +23,8 @@ inline constexpr absl::Duration kAccidentDelayMax = absl::Seconds(75);
 // A process that has run for this long, and for the rollout's step time (how long each step tries
 // the change), is assumed not to be a short job.
 inline constexpr absl::Duration kLongRunningMin = absl::Seconds(10);
+// A process that ends within this time of reading a change has probably ended because of it.
+inline constexpr absl::Duration kSuddenWithin = absl::Seconds(2);
 // Within this time, every mirror has learned of a rollout from a bookmark (a progress message on
 // its watch) and has checked in.
 inline constexpr absl::Duration kFirstCheckInsWithin = absl::Milliseconds(1500);

@@ -13,6 +13,7 @@
 #include "server/rollouts/fleet_status.h"
 #include "server/rollouts/rules.h"
 #include "server/rollouts/timing.h"
+#include "server/rollouts/verdicts.h"
 
 namespace holdfast::server {
 namespace {
@@ -22,9 +23,9 @@ using Mirror = FleetStatus::Mirror;
 using Group = FleetStatus::Group;
 using Action = RolloutDecision::Action;
 
-// The most kinds of mirror that are on trial at once. Once more kinds than this have passed, their
-// number is the limit. This matters if every process has a name of its own.
-constexpr int64_t kKindsAtOnce = 8;
+// Services begin their trials one at a time, or one for every so many that have begun.
+constexpr int64_t kBegunPerNewService = 4;
+constexpr int kCaveatServicesMax = 10;
 
 // Returns a pseudo-random rank that differs for each rollout, so that the same processes are not
 // always the ones at risk.
@@ -46,7 +47,7 @@ class TrialEvaluator {
         steps_(ParseSteps(rollout.rule().steps()).value_or(std::vector<RolloutStep>())),
         step_time_(absl::Milliseconds(rollout.rule().step_ms())),
         give_up_after_(absl::Milliseconds(rollout.rule().give_up_ms())),
-        tolerated_(rollout.rule().tolerate()),
+        proposal_waits_(round.proposal_waits),
         canaries_first_(std::ranges::none_of(
             steps_, [](const RolloutStep& step) { return step.label == protocol::kCanaryLabel; })),
         chosen_(rollout.chosen().begin(), rollout.chosen().end()) {
@@ -54,66 +55,37 @@ class TrialEvaluator {
   }
 
   RolloutDecision Run() && {
-    CountMirrors();
+    Survey();
     if (!HaltsForFailures() && now_ - memory_.since >= kFirstCheckInsWithin) Advance();
     return std::move(decision_);
   }
 
  private:
-  enum class KindStatus { kPassed, kNotNeeded, kWaiting, kNeedsMirror };
-  // The state of the trial for one kind of mirror.
-  struct Kind {
-    Group candidates;  // Able to try the change, and not chosen yet.
-    Group on_trial;
-    Group lost;
-    Group quit;  // Long-running mirrors that have exited in an orderly way during their step.
-    int64_t vanished = 0;  // Mirrors that became unreachable together with their member.
-    // A chosen mirror that can try the change once its short quarantine has ended.
-    const Mirror* quarantined = nullptr;
-    bool has_passed = false;
-  };
-
   const RolloutStep& step() const { return steps_[static_cast<size_t>(next_.step())]; }
   bool HasStep() const { return std::cmp_less(next_.step(), steps_.size()); }
   bool IsChosen(const Mirror& mirror) const { return chosen_.contains(mirror.report.id()); }
-  // Returns true for a chosen mirror that has not dropped out, even if it has not checked in yet.
-  bool IsOnTrial(uint64_t id) const;
-  bool IsLoss(const Mirror& mirror) const {
-    return IsChosen(mirror) &&
-           (mirror.report.state() == CensusReport::CRASHED ||
-            (mirror.report.state() != CensusReport::UNABLE && fleet_.IsLost(mirror)));
-  }
-  bool HasQuit(const Mirror& mirror) const {
-    return IsChosen(mirror) && mirror.report.state() == CensusReport::LEFT &&
-           absl::Milliseconds(mirror.report.served_ms()) < step_time_;
-  }
   bool IsRequiredCheck(const Mirror& mirror) const;
   bool CountsForStep(const Mirror& mirror) const;
-  // Returns how much longer the mirror has to serve the change, or to survive after its first use
-  // of it.
-  absl::Duration TimeLeftOf(const CensusReport& report) const;
 
-  void CountMirrors();
+  void Survey();
+  void Judge();
   bool HaltsForFailures();
   void Halt(std::string why, ChangeFault fault);
-  // A change from plain writes counts as failed at once, because the job that wrote it cannot be
-  // asked whether it wants another try (Rollout S13).
-  void HaltForLoss(const Group& lost) {
-    Halt(LossText(lost), rollout_.plain() ? ChangeFault::kFailed : ChangeFault::kSuspected);
-  }
   void Advance();
   absl::Duration TimeToGiveUp() const;
   // Each of these returns whether its part of the step is done.
   bool RunStep();
   bool TryOnCanaries();
   bool ChooseForStep();
-  bool TryOnEachKind();
-  bool AwaitStep(bool may_replace);
+  bool TryOnEachService(bool may_begin);
+  bool AwaitStep();
+  // Returns whether a worker of an earlier step has retired that would count for this one.
+  bool HasRetiredWitness() const;
   bool HaveServed(const std::vector<uint64_t>& ids, absl::Duration time);
   bool WaitForMirrors();
 
-  Kind Assess(const Group& mirrors) const;
-  KindStatus StatusOf(const Kind& kind);
+  // Returns the mirrors that were chosen from index `first` on, and are serving or have retired.
+  Group WitnessesFrom(int first) const;
   std::string Caveat() const;
   // Adds up to `count` of the candidates to the chosen mirrors. Returns false if it added none.
   bool Choose(int64_t count, Group candidates, bool youngest_first = false);
@@ -130,27 +102,17 @@ class TrialEvaluator {
   const std::vector<RolloutStep> steps_;
   const absl::Duration step_time_;
   const absl::Duration give_up_after_;
-  const int64_t tolerated_;
+  const bool proposal_waits_;
   const bool canaries_first_;  // True unless the rule has its own step for canaries.
   std::set<uint64_t> chosen_;
   RolloutDecision decision_;
   v1::Rollout& next_ = decision_.next;
   v1::RolloutProgress& progress_ = decision_.progress;
 
-  Group losses_;
-  Group quits_;                           // The early exits of the kind that has the most.
+  FleetVerdict verdict_;
   const CensusReport* unable_ = nullptr;  // One of the mirrors that cannot try the change.
   bool only_canaries_ = true;
 };
-
-bool TrialEvaluator::IsOnTrial(uint64_t id) const {
-  const Mirror* const mirror = fleet_.Find(id);
-  if (mirror == nullptr) return now_ - memory_.since <= kMirrorLostAfter;
-  if (mirror->report.state() > CensusReport::SERVING || fleet_.IsLost(*mirror)) return false;
-  // A mirror that became unreachable together with its member is replaced, but does not count
-  // against the change.
-  return fleet_.IsOverdue(*mirror) || fleet_.TimeSinceReport(*mirror) <= kMirrorLostAfter;
-}
 
 bool TrialEvaluator::IsRequiredCheck(const Mirror& mirror) const {
   for (size_t i = 0; mirror.report.canary() && i < steps_.size(); ++i) {
@@ -169,34 +131,18 @@ bool TrialEvaluator::CountsForStep(const Mirror& mirror) const {
   return ((mirror.report.steps() >> next_.step()) & 1) != 0;
 }
 
-absl::Duration TrialEvaluator::TimeLeftOf(const CensusReport& report) const {
-  const absl::Duration left = step_time_ - absl::Milliseconds(report.served_ms());
-  if (!report.has_used_ms()) return left;
-  return std::max(left, step_time_ / 2 - absl::Milliseconds(report.used_ms()));
+void TrialEvaluator::Judge() {
+  verdict_ = JudgeFleet(fleet_, [this](const Mirror& one) { return CountsForStep(one); });
 }
 
-void TrialEvaluator::CountMirrors() {
-  Group all_quits;
+void TrialEvaluator::Survey() {
   for (const auto& [id, mirror] : memory_.mirrors) {
-    if (IsLoss(mirror)) losses_.push_back(&mirror);
-    if (HasQuit(mirror)) all_quits.push_back(&mirror);
     if (fleet_.CanTry(mirror) && !mirror.report.canary()) only_canaries_ = false;
     const bool is_unable = fleet_.IsAlive(mirror) && !fleet_.CanTry(mirror);
     if (is_unable && (unable_ == nullptr || unable_->who().empty())) unable_ = &mirror.report;
   }
-  for (const auto& [id, mirrors] : fleet_.kinds()) {
-    Group quits;
-    std::ranges::copy_if(mirrors, std::back_inserter(quits), [this](const Mirror* mirror) {
-      return HasQuit(*mirror) && (!mirror->report.is_new() || fleet_.IsLongRunning(*mirror));
-    });
-    if (quits.size() > quits_.size()) quits_ = std::move(quits);
-  }
-  fleet_.FillProgress({fleet_.objectors(), losses_, all_quits}, &progress_);
-  const int64_t crashed = std::ranges::count_if(losses_, [](const Mirror* mirror) {
-    return mirror->report.state() == CensusReport::CRASHED;
-  });
-  progress_.set_failed(std::ssize(fleet_.objectors()) + crashed);
-  progress_.set_silent(std::ssize(losses_) - crashed);
+  Judge();
+  progress_ = verdict_.progress;
   progress_.set_steps(static_cast<int32_t>(steps_.size()));
   if (HasStep()) progress_.set_step(step().ToString());
   if (HasStep() && step().is_approval) {
@@ -208,11 +154,13 @@ void TrialEvaluator::CountMirrors() {
 // Whatever the reason for the halt, a lost mirror is remembered, and a second loss is not treated
 // as an accident (Rollout S13).
 void TrialEvaluator::Halt(std::string why, ChangeFault fault) {
+  // A job that uses plain writes cannot be asked whether it wants another try.
+  if (fault == ChangeFault::kSuspected && rollout_.plain()) fault = ChangeFault::kFailed;
   const bool misses_one = std::ranges::any_of(memory_.mirrors, [this](const auto& entry) {
     return IsChosen(entry.second) && entry.second.report.state() != CensusReport::UNABLE &&
            fleet_.IsOverdue(entry.second);
   });
-  if (fault == ChangeFault::kNone && (misses_one || !losses_.empty()))
+  if (fault == ChangeFault::kNone && (misses_one || !verdict_.losses.empty()))
     fault = ChangeFault::kSuspected;
   if (fault == ChangeFault::kSuspected && rollout_.is_suspected()) fault = ChangeFault::kFailed;
   decision_.action = Action::kHalt;
@@ -221,21 +169,18 @@ void TrialEvaluator::Halt(std::string why, ChangeFault fault) {
 }
 
 bool TrialEvaluator::HaltsForFailures() {
-  const int64_t accidents = (rollout_.is_suspected() ? 0 : 1) + std::ssize(chosen_) / 100;
   if (steps_.empty()) {
     Halt("this release does not understand its steps", ChangeFault::kNone);
   } else if (!memory_.credential_prefixes.empty()) {
     Halt(CredentialPrefixMessage(*memory_.credential_prefixes.begin()), ChangeFault::kNone);
-  } else if (std::ssize(fleet_.objectors()) > tolerated_) {
-    Halt(fleet_.ObjectionText(), ChangeFault::kFailed);
-  } else if (CountClients(losses_) > tolerated_ + accidents) {
-    Halt(LossText(losses_), ChangeFault::kFailed);
-  } else if (std::ssize(quits_) > tolerated_ + 2 + std::ssize(chosen_) / 10) {
-    // The change may also cause a process to exit in an orderly way.
-    const std::string& who = quits_.front()->report.who();
-    Halt(fmt::format("{} stopped soon after getting the change, perhaps because of it{}",
-                     MirrorsText(std::ssize(quits_)), who.empty() ? "" : ": " + who + ", ..."),
-         ChangeFault::kSuspected);
+  } else if (!verdict_.failure.empty()) {
+    Halt(verdict_.failure, verdict_.fault);
+  } else if (proposal_waits_ && memory_.mirrors.empty() && chosen_.empty() && HasStep() &&
+             !step().is_approval && now_ - memory_.since > std::max(step_time_, kMirrorLostAfter)) {
+    Halt(
+        "no mirror holds its keys, and another change is waiting: push it, or start a reader and "
+        "propose it again",
+        ChangeFault::kNone);
   }
   return decision_.action == Action::kHalt;
 }
@@ -244,8 +189,10 @@ void TrialEvaluator::Advance() {
   while (HasStep() && RunStep()) {
     next_.set_step(next_.step() + 1);
     next_.clear_step_first();
+    Judge();
+    if (HaltsForFailures()) return;
   }
-  if (!HasStep() && TryOnCanaries() && TryOnEachKind()) {
+  if (!HasStep() && TryOnCanaries() && TryOnEachService(/*may_begin=*/true)) {
     decision_.action = Action::kCommit;
     decision_.why = Caveat();
   }
@@ -272,21 +219,22 @@ absl::Duration TrialEvaluator::TimeToGiveUp() const {
     return mirror != nullptr && mirror->report.state() == CensusReport::UNABLE &&
            !mirror->report.in_short_quarantine();
   });
-  const absl::Duration one_trial = 2 * step_time_;
+  const int64_t others = std::max<int64_t>(std::ssize(fleet_.services()) - 1, 0);
+  const absl::Duration one_trial = (others > 0 ? 4 : 2) * step_time_ + others * kAliveWithin;
   return give_up_after_ + one_trial +
          (all_are_unable ? absl::ZeroDuration() : kAccidentDelayMax + one_trial);
 }
 
 bool TrialEvaluator::RunStep() {
   if (!TryOnCanaries() || step().is_approval) return false;
-  const bool has_chosen = ChooseForStep();
-  if (!next_.has_step_first()) return false;
-  const int chosen_before = next_.chosen_size();
-  const bool kinds_have_passed = TryOnEachKind();
-  if (!has_chosen || next_.chosen_size() != chosen_before || decision_.action == Action::kHalt)
+  if (!ChooseForStep()) return false;
+  const bool is_served = AwaitStep();
+  if (next_.chosen_size() != rollout_.chosen_size() || decision_.action == Action::kHalt)
     return false;
-  // A kind that has not passed chooses its own replacements.
-  return AwaitStep(/*may_replace=*/kinds_have_passed) && kinds_have_passed;
+  // The first mirrors have the change to themselves for a whole step.
+  Group first = WitnessesFrom(0);
+  std::erase_if(first, [](const Mirror* one) { return one->report.canary(); });
+  return TryOnEachService(is_served || TimeCovered(first) >= step_time_) && is_served;
 }
 
 // This runs before each step and before the commit, so that a canary that appears late is not left
@@ -314,11 +262,17 @@ bool TrialEvaluator::TryOnCanaries() {
   if (known == nullptr || one_has_passed) return true;
   if (has_failed(*known)) {
     Halt(DescribeMirror(*known),
-         known->state() == CensusReport::CRASHED ? ChangeFault::kSuspected : ChangeFault::kFailed);
+         known->state() == CensusReport::BAD ? ChangeFault::kFailed : ChangeFault::kNone);
   }
   progress_.set_waiting_for(
       fmt::format("a canary to accept the change ({})", DescribeMirror(*known)));
   return false;
+}
+
+bool TrialEvaluator::HasRetiredWitness() const {
+  return next_.step() > 0 && std::ranges::any_of(verdict_.retired, [this](const Mirror* one) {
+           return one->report.served_ms() > 0 && CountsForStep(*one);
+         });
 }
 
 bool TrialEvaluator::ChooseForStep() {
@@ -331,119 +285,63 @@ bool TrialEvaluator::ChooseForStep() {
     on_trial += chosen_.contains(id) ? 1 : 0;
   }
   if (mirrors == 0) return WaitForMirrors();
+  if (on_trial == 0 && HasRetiredWitness()) on_trial = 1;
   next_.set_step_first(next_.chosen_size());
   return !ChooseInStep(step().Target(mirrors) - on_trial);
 }
 
-// Tries the change on one mirror of each kind (Rollout G7). During a step, it considers the mirrors
-// with the step's label. After the last step, it considers all.
-bool TrialEvaluator::TryOnEachKind() {
+// Tries the change on one mirror of each service (Rollout G7). During a step, it considers the
+// mirrors with the step's label. After the last step, it considers all.
+bool TrialEvaluator::TryOnEachService(bool may_begin) {
   if (rollout_.hurried()) return true;
-  std::vector<Kind> untried;
-  int64_t passed = 0;
-  int64_t waiting = 0;
-  for (const auto& [id, mirrors] : fleet_.kinds()) {
-    Kind kind = Assess(mirrors);
-    const KindStatus kind_status = StatusOf(kind);
-    passed += kind_status == KindStatus::kPassed ? 1 : 0;
-    waiting += kind_status == KindStatus::kWaiting ? 1 : 0;
-    if (kind_status == KindStatus::kNeedsMirror) untried.push_back(std::move(kind));
+  const auto& services = verdict_.services;
+  int64_t openings = std::max<int64_t>(
+      1, std::ranges::count_if(services, &ServiceVerdict::has_begun) / kBegunPerNewService);
+  openings -= std::ranges::count_if(services, [](const ServiceVerdict& one) {
+    return one.has_begun && one.blocks_commit && one.blocks_others;
+  });
+  for (const ServiceVerdict& service : services) {
+    if (!service.blocks_commit) continue;
+    if (!service.candidates.empty() && (service.has_begun || (may_begin && openings-- > 0)))
+      Choose(1, service.candidates, /*youngest_first=*/service.replaces_processes);
+    if (!service.has_begun && !may_begin) continue;
+    if (!service.waits_for.empty()) progress_.set_waiting_for(service.waits_for);
+    if (progress_.left_ms() <= 0)
+      progress_.set_left_ms(absl::ToInt64Milliseconds(service.time_left));
   }
-  for (Kind& kind : untried) {
-    if (waiting++ >= std::max(kKindsAtOnce, passed)) break;
-    // During a deployment, the youngest process is the one that will keep running.
-    Choose(1, std::move(kind.candidates), /*youngest_first=*/!kind.quit.empty());
-  }
-  return waiting == 0 && decision_.action != Action::kHalt;
+  return std::ranges::none_of(services, &ServiceVerdict::blocks_commit);
 }
 
-TrialEvaluator::Kind TrialEvaluator::Assess(const Group& mirrors) const {
-  Kind kind;
-  for (const Mirror* const mirror : mirrors) {
-    if (!IsChosen(*mirror)) {
-      if (fleet_.CanTry(*mirror) && CountsForStep(*mirror)) kind.candidates.push_back(mirror);
-      continue;
-    }
-    const bool is_on_trial = IsOnTrial(mirror->report.id());
-    if (is_on_trial) kind.on_trial.push_back(mirror);
-    if (mirror->report.in_short_quarantine() && fleet_.IsAlive(*mirror)) kind.quarantined = mirror;
-    if (IsLoss(*mirror)) {
-      kind.lost.push_back(mirror);
-    } else if (!is_on_trial && mirror->report.state() <= CensusReport::SERVING) {
-      ++kind.vanished;
-    }
-    if (HasQuit(*mirror) && fleet_.IsLongRunning(*mirror)) kind.quit.push_back(mirror);
-    const bool has_survived = mirror->report.state() == CensusReport::LEFT
-                                  ? !HasQuit(*mirror)
-                                  : is_on_trial && fleet_.IsAlive(*mirror) &&
-                                        TimeLeftOf(mirror->report) <= absl::ZeroDuration();
-    kind.has_passed |= has_survived;
+Group TrialEvaluator::WitnessesFrom(int first) const {
+  const std::set<const Mirror*> retired(verdict_.retired.begin(), verdict_.retired.end());
+  Group witnesses;
+  for (int i = first; i < next_.chosen_size(); ++i) {
+    const Mirror* const one = fleet_.Find(next_.chosen(i));
+    if (one != nullptr && (fleet_.CanTry(*one) || retired.contains(one))) witnesses.push_back(one);
   }
-  return kind;
+  return witnesses;
 }
 
-TrialEvaluator::KindStatus TrialEvaluator::StatusOf(const Kind& kind) {
-  if (kind.has_passed) return KindStatus::kPassed;
-  if (!kind.on_trial.empty()) {
-    const Mirror& mirror = *kind.on_trial.front();
-    if (HaveServed({mirror.report.id()}, step_time_)) {
-      progress_.set_left_ms(
-          std::max(progress_.left_ms(), absl::ToInt64Milliseconds(TimeLeftOf(mirror.report))));
-    }
-    return KindStatus::kWaiting;
-  }
-  // No other mirror is chosen meanwhile, because all of them could then get the change at once.
-  if (kind.quarantined != nullptr) {
-    progress_.set_waiting_for(
-        fmt::format("the end of a quarantine ({})", DescribeMirror(kind.quarantined->report)));
-    return KindStatus::kWaiting;
-  }
-  // They may have crashed on the change too, so no further process is put at risk.
-  if (kind.vanished > 0 && kind.vanished + std::ssize(kind.lost) > tolerated_ + 1) {
-    progress_.set_waiting_for("chosen mirrors whose member does not respond");
-    return KindStatus::kWaiting;
-  }
-  const bool has_dropout = !kind.lost.empty() || !kind.quit.empty();
-  const auto may_be_chosen = [&](const Mirror* mirror) {
-    return has_dropout || fleet_.IsLongRunning(*mirror);
-  };
-  if (std::ranges::any_of(kind.candidates, may_be_chosen)) return KindStatus::kNeedsMirror;
-  if (!has_dropout) {
-    // The rollout waits until it is known whether a young process is a service or a short job.
-    const bool may_be_service = std::ranges::any_of(
-        kind.candidates, [](const Mirror* mirror) { return !mirror->report.is_new(); });
-    if (!may_be_service) return KindStatus::kNotNeeded;
-    progress_.set_waiting_for("processes that have only just started");
-    return KindStatus::kWaiting;
-  }
-  // The restarted process may still check in. One that has reported the crash would already be a
-  // candidate (Rollout G3).
-  for (const Group* const dropouts : {&kind.lost, &kind.quit}) {
-    for (const Mirror* const mirror : *dropouts) {
-      if (mirror->report.state() == CensusReport::CRASHED ||
-          fleet_.TimeSinceReport(*mirror) >= std::min(kRestartWithin, give_up_after_)) {
-        continue;
-      }
-      progress_.set_waiting_for(
-          fmt::format("a process to restart ({})", DescribeMirror(mirror->report)));
-      return KindStatus::kWaiting;
-    }
-  }
-  // No other mirror of the kind can show that the loss was an accident.
-  if (std::ssize(kind.lost) > tolerated_) HaltForLoss(kind.lost);
-  return KindStatus::kNotNeeded;
-}
-
-bool TrialEvaluator::AwaitStep(bool may_replace) {
+bool TrialEvaluator::AwaitStep() {
+  Group witnesses = WitnessesFrom(next_.step_first());
+  const bool is_covered = TimeCovered(witnesses) >= step_time_;
+  // A process continues the time of those that it has replaced.
+  std::erase_if(witnesses, [](const Mirror* one) { return FleetStatus::IsRunning(*one); });
+  const absl::Duration time =
+      step_time_ - (is_covered ? TimeCovered(witnesses) : absl::ZeroDuration());
   std::vector<uint64_t> earlier;
   std::vector<uint64_t> own;
   for (int i = 0; i < next_.chosen_size(); ++i) {
-    if (IsOnTrial(next_.chosen(i)))
+    if (fleet_.IsOnTrial(next_.chosen(i)))
       (i < next_.step_first() ? earlier : own).push_back(next_.chosen(i));
   }
   const bool adds_mirrors = next_.step_first() < next_.chosen_size();
-  if (own.empty()) {
-    if (!may_replace) return false;
+  if (own.empty() && !is_covered && (adds_mirrors || !HasRetiredWitness())) {
+    // A service whose trial is not over chooses its own replacements.
+    const auto is_open = [](const ServiceVerdict& one) {
+      return one.has_begun && one.blocks_commit;
+    };
+    if (!rollout_.hurried() && std::ranges::any_of(verdict_.services, is_open)) return false;
     // All of the step's mirrors have dropped out, so the next candidate takes their place (Rollout
     // G3).
     if (adds_mirrors && ChooseInStep(1)) return false;
@@ -455,14 +353,14 @@ bool TrialEvaluator::AwaitStep(bool may_replace) {
     if (!adds_mirrors && next_.step() > 0) own.clear();
   }
   const bool earlier_are_well = HaveServed(earlier, absl::ZeroDuration());
-  return HaveServed(own, step_time_) && earlier_are_well;
+  return HaveServed(own, time) && earlier_are_well;
 }
 
 // The mirrors measure the time themselves, so one that has crashed never completes it (Rollout G4).
 bool TrialEvaluator::HaveServed(const std::vector<uint64_t>& ids, absl::Duration time) {
   bool all = true;
   for (const uint64_t id : ids) {
-    if (!IsOnTrial(id)) continue;
+    if (!fleet_.IsOnTrial(id)) continue;
     const Mirror* const mirror = fleet_.Find(id);
     const bool is_alive = mirror != nullptr && fleet_.IsAlive(*mirror);
     if (!is_alive || mirror->report.state() != CensusReport::SERVING) {
@@ -483,16 +381,17 @@ bool TrialEvaluator::HaveServed(const std::vector<uint64_t>& ids, absl::Duration
 
 // Reports that the step is waiting for a mirror. Always returns false.
 bool TrialEvaluator::WaitForMirrors() {
-  // The check for each kind has not handled the loss if the lost mirror is a canary, or after
-  // `rollout next`.
-  if (std::ssize(losses_) > tolerated_) HaltForLoss(losses_);
-  const CensusReport* const example = quits_.empty() ? unable_ : &quits_.front()->report;
+  // No service accounts for the loss if the lost mirror is a canary, or after `rollout next`.
+  if (std::cmp_greater(verdict_.losses.size(), rollout_.rule().tolerate()))
+    Halt(FailureText(verdict_.losses), ChangeFault::kSuspected);
   progress_.set_waiting_for(fmt::format(
       "a mirror of {}{} that can try the change ({})", base::EscapeForMessage(rollout_.prefix()),
       step().label.empty() ? "" : fmt::format(" with the label {}={}", step().label, step().value),
-      example != nullptr ? DescribeMirror(*example)
-                         : "plain etcd clients and older libraries take no part, but "
-                           "`holdfastctl canary` does"));
+      unable_ != nullptr ? DescribeMirror(*unable_)
+      : !rollout_.rule().services().empty()
+          ? "its name or its label `kind` must be one of the rule's services"
+          : "plain etcd clients and older libraries take no part, but "
+            "`holdfastctl canary` does"));
   return false;
 }
 
@@ -505,7 +404,17 @@ std::string TrialEvaluator::Caveat() const {
            (mirror->report.served_ms() > 0 && mirror->report.unused_keys() == 0) ||
            mirror->report.canary();
   });
-  return was_used || rollout_.hurried() ? "" : "no mirror on trial has read all of its keys";
+  if (rollout_.hurried()) return "";
+  std::vector<std::string> notes;
+  if (!was_used) notes.emplace_back("no mirror on trial has read all of its keys");
+  int unknown = 0;
+  for (const ServiceVerdict& service : verdict_.services) {
+    if (service.result == ServiceVerdict::Result::kUnknown && ++unknown <= kCaveatServicesMax)
+      notes.push_back(fmt::format("no verdict for {}: {}", service.name, service.why));
+  }
+  if (unknown > kCaveatServicesMax)
+    notes.push_back(fmt::format("and {} more services", unknown - kCaveatServicesMax));
+  return fmt::to_string(fmt::join(notes, "; "));
 }
 
 template <class Fits>
@@ -524,7 +433,8 @@ bool TrialEvaluator::Choose(int64_t count, Group candidates, bool youngest_first
     // Among young processes, the oldest is the least likely to be a short job.
     const int64_t youth =
         fleet_.IsLongRunning(*mirror) ? INT64_MIN : -int64_t{report.up_ms() / 1000};
-    return std::tuple(report.is_broken(), youngest_first ? report.up_ms() : youth, report.is_idle(),
+    return std::tuple(report.is_broken(), fleet_.IsBystander(*mirror),
+                      youngest_first ? report.up_ms() : youth, report.is_idle(),
                       RandomRankOf(report.id(), rollout_.id()));
   });
   candidates.resize(static_cast<size_t>(std::clamp<int64_t>(count, 0, std::ssize(candidates))));

@@ -111,7 +111,7 @@ interface Restored extends Reply, Diff {
 
 interface Rule {
   prefix: Base64, steps: string, step_ms?: Int64, watch_ms?: Int64, give_up_ms?: Int64,
-  tolerate?: number, propose_plain_writes?: boolean,
+  tolerate?: number, propose_plain_writes?: boolean, services?: string[],
 }
 interface Rollout {
   id: Int64, prefix: Base64, state?: string, proposer?: string, from?: string, why?: string,
@@ -122,6 +122,7 @@ interface Rollout {
 interface RolloutProgress {
   steps?: number, step?: string, mirrors?: Int64, unable?: Int64, serving?: Int64, failed?: Int64,
   silent?: Int64, left_ms?: Int64, waiting_for?: string, notes?: string[], on_trial?: string[],
+  services?: {name: string, verdict: string, why?: string}[],
   awaits_approval?: boolean,
 }
 interface StagedPrefix { rule: Rule, rollouts?: Rollout[], progress?: RolloutProgress }

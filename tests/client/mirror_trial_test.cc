@@ -335,6 +335,56 @@ TEST_F(MirrorTrial, AFixIsTestedAgainOnceTheHarmlessChangesLeaveTheirQuarantine)
   EXPECT_FALSE(last_check_in_.mirrors(0).rejection().is_short());
 }
 
+TEST_F(MirrorTrial, AFixIsServedOverTheOldDataAndWithdrawnWithTheRejectedUpdates) {
+  EnableDiskCache();
+  Begin(RejectingBad());
+  Commit({{"/a/k", "bad"}, {"/a/other", "held"}});
+  Offer({{"/a/k", "harmful"}});
+  EXPECT_EQ(Value("/a/other"), "held");
+  EXPECT_TRUE(mirror().Get("/a/other")->fresh.trial());
+  mirror().MarkBad("errors rose");
+  scheduler_->Advance(absl::Seconds(15));
+  EXPECT_EQ(ReportedTrial().state(), TrialState::BAD);
+  EXPECT_FALSE(ReportedTrial().was_broken());
+  EXPECT_EQ(Value("/a/other"), "old");
+  Offer({{"/a/k", "fix"}});
+  Commit({{"/a/k", "fix"}});
+  EndRollout();
+  EXPECT_TRUE(ServesNewest());
+  EXPECT_THAT(seen_, ElementsAre("old", "harmful", "old", "fix"));
+}
+
+TEST_F(MirrorTrial, OnlyTheThirdTimeoutRejectsAChange) {
+  int timeouts = 0;
+  Begin(Policy::FailStatic().Validate([&timeouts](const auto&, const auto&) {
+    return timeouts-- > 0 ? absl::DeadlineExceededError("slow") : absl::OkStatus();
+  }));
+  for (const int count : {2, 3}) {
+    timeouts = count;
+    Offer({{"/a/k", "new"}});
+    scheduler_->Advance(kCheckedIn);
+    EXPECT_EQ(ReportedTrial().state(), count == 2 ? TrialState::SERVING : TrialState::REJECTED);
+    EndRollout();
+  }
+}
+
+TEST_F(MirrorTrial, ALiveValueCountsWhenItIsReadAndMustNotBeDeleted) {
+  GuardedTest::Begin();
+  const auto parse = [](std::string_view) -> absl::StatusOr<internal::AnyValue> {
+    return internal::AnyValue(std::make_shared<int>());
+  };
+  const auto live = OnAnotherThread([&] { return mirror().OpenLive("/a/k", parse); }).value();
+  live->Current();
+  Offer({{"/a/k", "new"}});
+  EXPECT_EQ(ReportedTrial().unused_keys(), 1U);
+  live->Current();
+  scheduler_->Advance(kCheckedIn);
+  EXPECT_EQ(ReportedTrial().unused_keys(), 0U);
+  EndRollout();
+  Offer({{"/a/k", ""}});
+  EXPECT_THAT(ReportedTrial().why(), HasSubstr("needs as a live value"));
+}
+
 TEST_F(MirrorTrial, ItReportsWhichKeysTheServiceHasNotUsed) {
   GuardedTest::Begin();
   Offer({{"/a/k", "new"}, {"/a/other", "new"}});
@@ -343,7 +393,7 @@ TEST_F(MirrorTrial, ItReportsWhichKeysTheServiceHasNotUsed) {
   Value("/a/k");
   scheduler_->Advance(absl::Seconds(6));
   EXPECT_EQ(ReportedTrial().unused_keys(), 1U);
-  EXPECT_FALSE(last_check_in_.mirrors(0).is_idle() || ReportedTrial().has_used_ms());
+  EXPECT_TRUE(ReportedTrial().has_used_ms());
   ASSERT_TRUE(mirror().Scan("/a/o").ok());
   scheduler_->Advance(absl::Seconds(6));
   EXPECT_EQ(ReportedTrial().unused_keys(), 0U);
@@ -442,7 +492,7 @@ TEST_F(MirrorTrial, AnUpdateThatIsValidOnlyWithTheTrialIsRejected) {
   Commit({{"/a/other", "new"}});
   EndRollout();
   EXPECT_EQ(Value("/a/k") + " " + Value("/a/other"), "old harmless");
-  EXPECT_THAT(seen_, ElementsAre("old", "new", "old"));
+  EXPECT_THAT(seen_, ElementsAre("old", "new", "old", "new", "old")) << "it is then tried as a fix";
 }
 
 TEST_F(MirrorTrial, MarkBadDropsTheTrial) {

@@ -19,6 +19,11 @@ constexpr absl::Duration kObservationTime = absl::Seconds(15);
 constexpr size_t kHarmedPerServiceMax = 2;
 constexpr absl::Duration kRolloutTimeMax = absl::Minutes(3);
 
+// A job that ends within a second also reads only at its start.
+bool ReadsOnlyAtStart(const FleetService& service) {
+  return service.reads == "at-start" || service.lifetime < absl::Seconds(1);
+}
+
 class FleetChange {
  public:
   FleetChange(World& world, const std::string& key) : world_(world), key_(kFleet + key) {}
@@ -34,15 +39,13 @@ class FleetChange {
                      .Unless(accidents > 1, "there was more than one accident")
                      .Unless(rollout.committed_revision == 0 && world_.MayLackSpace(began_, Now()),
                              kOutOfSpace))
-        .When(!cause.empty(), cause)
-        .When(!AnyReader([](const FleetService& service) { return service.reads != "at-start"; }),
+        .When(!AnyReader([](const FleetService& service) { return !ReadsOnlyAtStart(service); }),
               "no-reader")
-        .When(std::ranges::any_of(
-                  fleet_.services,
-                  [](const FleetService& service) { return service.lifetime != kNever; }),
-              "recycled-workers")
         .When(accidents == 1,
               rollout.committed_revision != 0 ? "machine-lost-in-watch" : "machine-lost-in-trial")
+        .When(!cause.empty(), cause)
+        .When(AnyReader([](const FleetService& service) { return service.lifetime != kNever; }),
+              "recycled-workers")
         .When(!world_.IsHealthy(began_, Now()), "during-fault")
         .When(fleet_.bad_data.count() > 0, "after-harm")
         .Expect(rollout.end == RolloutRecord::End::kCommitted, "rollout {} was not committed: {}",
@@ -175,8 +178,7 @@ class FleetChange {
     const auto name = [&](const Case& check) {
       return check.Unless(!has_victim, "the run has no service that it harms")
           .When(deletes, "deleted-live-key")
-          .When(AnyReader([](const FleetService& service) { return service.reads == "at-start"; }),
-                "read-at-start")
+          .When(AnyReader(ReadsOnlyAtStart), "read-at-start")
           .When(AnyReader([](const FleetService& service) { return service.lifetime != kNever; }),
                 "recycled-workers")
           .When(AnyReader([](const FleetService& service) { return service.harm == "exit"; }),

@@ -277,7 +277,6 @@ void CheckOldWatchEnds(const World& world, const Member* member, int64_t revisio
   }
   Judge<"G3/watch-resumes-in-restored-store">()
       .Unless(member->local_faults.Overlap(began, Now()), "its own machine is faulty")
-
       .Expect(response.canceled() || !response.has_header() ||
                   !absl::IsDeadlineExceeded(watch->Finish()),
               "a watch after revision {} got no error", revision);

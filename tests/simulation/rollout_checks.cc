@@ -295,7 +295,8 @@ class RolloutChecker {
     std::map<decltype(RolloutRecord::changes), std::set<int>> harmed_by_change;
     for (const auto& [id, rollout] : rollouts_) {
       const std::string value = HarmfulValueOf(rollout);
-      if (value.empty()) continue;
+      // A validator keeps an invalid value from being served, so it may be tried again.
+      if (value.empty() || value.starts_with("invalid")) continue;
       std::set<int> harmed = HarmedOnTrial(rollout, value);
       std::set<int>& so_far = harmed_by_change[rollout.changes];
       const size_t before = so_far.size();
@@ -323,9 +324,10 @@ class RolloutChecker {
   }
 
   // Returns whether it has all changes of an earlier rollout that was stopped.
-  bool RepeatsStoppedChange(const RolloutRecord& rollout) const {
+  bool RepeatsStoppedChange(const RolloutRecord& rollout, bool by_halt = false) const {
     return std::ranges::any_of(rollouts_, [&](const auto& entry) {
       const RolloutRecord& earlier = entry.second;
+      if (by_halt && !HasCommand(earlier, {Command::Kind::kHalt})) return false;
       return earlier.id < rollout.id && earlier.WasStopped() && !earlier.changes.empty() &&
              std::ranges::includes(rollout.changes, earlier.changes);
     });
@@ -349,6 +351,9 @@ class RolloutChecker {
     CountRollout(IfComplete(Judge<"G10/harmless-change-fails">(), rollout)
                      .Unless(is_stopped &&
                                  (IsEndedByCommand(rollout) || IsCancelledByLaterProposal(rollout)),
+                             kOperatorDecides)
+                     .Unless(is_stopped && rollout.started_at == kNever &&
+                                 RepeatsStoppedChange(rollout, /*by_halt=*/true),
                              kOperatorDecides)
                      .Unless(repeats_harm, "it repeats a harmful value that was stored")
                      .Unless(rollout.end == End::kHalted && IsHeldFailClosed(rollout),

@@ -198,6 +198,15 @@ class ServiceProcess {
                 "it served a trial on data that was {} old", SecondsText(reading.age));
     const Timeline& timeline = world_.cluster.store().timeline;
     const std::string set = fmt::format("holdfast/sets/{}/", mirror.status().trial);
+    // A mirror that rejects the stored data tries the change together with that data.
+    if (const auto rejected = static_cast<int64_t>(mirror.status().refused_revision)) {
+      Values keys = timeline.ValuesAt(kConfig, reading.revision);
+      keys.insert(reading.values.begin(), reading.values.end());
+      for (const auto& [key, value] : keys) {
+        const Version* const newest = timeline.Find(key, rejected);
+        if (newest != nullptr && newest->revision > reading.revision) reading.marked.insert(key);
+      }
+    }
     for (const Command& command : world_.seen.commands) {
       for (const auto& [key, desired_value] : command.desired) {
         const auto shown = reading.values.find(key);

@@ -1,4 +1,5 @@
 #include "tests/simulation/timeline.h"
+#include "protocol/store_order.h"
 
 #include <fmt/format.h>
 
@@ -32,6 +33,12 @@ bool InRange(std::string_view key, std::string_view range) {
 }
 
 std::string Timeline::Add(int64_t revision, const Versions& events) {
+  // A restored store raises its revision before its first write.
+  if (protocol::IsOfLaterRestore(revision, last_) && last_ > kRestoreBumpMin &&
+      revisions_.at(last_).events == 0) {
+    last_ = revision - 1;
+    revisions_[last_] = {events.begin()->second.seen_at, 0};
+  }
   if (revision > last_ + 1) return fmt::format("revision {} follows {}", revision, last_);
   if (revision <= last_) {
     if (!HasEvents(revision - 1, revision)) return "";

@@ -13,6 +13,7 @@
 #include "base/invariant.h"
 #include "client/call/grpc_use.h"
 #include "client/call/steady_timers.h"
+#include "client/mirror/cache_endpoints.h"
 #include "tests/simulation/steps.h"
 
 namespace holdfast::simulation {
@@ -108,7 +109,12 @@ OperatorLock::OperatorLock(bool& taken) : taken_(taken) {
 }
 
 World::World(const Settings& run_settings, Dice dice)
-    : settings(run_settings), cluster(run_settings, dice) {}
+    : settings(run_settings), cluster(run_settings, dice) {
+  // Leaves out the part of an address that identifies the caller (AddressFor).
+  internal::recorded_name_of = [](const internal::Endpoint& endpoint) {
+    return "host" + endpoint.name.substr(endpoint.name.rfind('.'));
+  };
+}
 
 bool World::IsHealthy(Moment from, Moment to) const {
   return !faults.Overlap(from - kHealingTime, to) && !recoveries.Overlap(from - kHealingTime, to);

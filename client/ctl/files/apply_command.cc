@@ -362,7 +362,8 @@ std::vector<Op> ApplyCommand::Changes() const {
 ExitCode ApplyCommand::Propose() const {
   const bool whole = follows_rollout_ || (follows_revertible_rollout_ && FitsOneProposal());
   const std::vector<Op> changes = whole ? WholeSource() : Changes();
-  return changes.empty() ? Finish(kOk, "") : ProposeChanges(common_, changes, io_);
+  return changes.empty() ? Finish(kOk, "")
+                         : ProposeChanges(common_, changes, io_, /*keeps_halts=*/true);
 }
 
 std::optional<ExitCode> ApplyCommand::Commit() {

@@ -185,10 +185,12 @@ ExitCode ReportRolloutError(const absl::Status& status, Io io) {
   return kMaybeCommitted;
 }
 
-ExitCode ProposeChanges(const Common& common, const std::vector<Op>& changes, Io io) {
-  const auto request = internal::ToProposal(
+ExitCode ProposeChanges(const Common& common, const std::vector<Op>& changes, Io io,
+                        bool keeps_halts) {
+  auto request = internal::ToProposal(
       changes, {.why = common.why, .accept = common.staging.accept, .retry = common.staging.retry});
   if (!request.ok()) return Complain(request.status(), io.err);
+  request->set_keeps_halts(keeps_halts);
   auto remote = ChangesRemote::Open(common, common.timeout + kRolloutCallSlack);
   if (!remote.ok()) return Complain(remote.status(), io.err);
   const auto response = remote->Write(&RolloutsStub::Propose, *request);

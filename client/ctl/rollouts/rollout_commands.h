@@ -55,7 +55,9 @@ ExitCode SetLimits(const Common& common, const RolloutArgs& args, Io io);
 
 // Proposes `changes` as a rollout. Unless `common.staging.no_wait` is set, shows the progress until
 // the change is committed or fails.
-ExitCode ProposeChanges(const Common& common, const std::vector<Op>& changes, Io io);
+// With `keeps_halts`, a change that a person has halted is not tried again.
+ExitCode ProposeChanges(const Common& common, const std::vector<Op>& changes, Io io,
+                        bool keeps_halts = false);
 // Runs `rollout status`, for all staged prefixes if args.prefix is empty.
 ExitCode ShowRollouts(const Common& common, const RolloutArgs& args, Io io);
 // Runs `rollout halt`, `next`, `confirm` or `push`, according to args.action.

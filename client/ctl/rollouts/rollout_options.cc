@@ -108,6 +108,16 @@ void AddRuleSet(CLI::App& rules, CommandLine& line) {
          "refuse (the default): a write without --staged fails; propose: it succeeds and becomes a "
          "proposal, so reads show the old value until that is committed")
       ->check(CLI::IsMember({"refuse", "propose"}));
+  const auto add_services = [&rule](const std::string& list) {
+    for (const std::string_view name : base::SplitCommaList(list))
+      rule.add_services(std::string(name));
+    if (rule.services().empty()) throw CLI::ValidationError("--services", "it is empty");
+  };
+  set.add_option_function<std::string>(
+         "--services", add_services,
+         "The services that take part, by their exact name or label kind; default: all")
+      ->type_name("NAME,...")
+      ->check(ErrorIfBlank);
   AddWhy(set, line.common);
 }
 

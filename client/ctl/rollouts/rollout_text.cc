@@ -35,7 +35,7 @@ std::string TrialText(const v1::Rollout& rollout, const v1::RolloutProgress& pro
     return "about to be committed";
   std::string text = fmt::format("trying, {}: served by {} of {}",
                                  rollout.step() >= progress.steps()
-                                     ? "on the remaining kinds of reader"
+                                     ? "on the remaining services"
                                      : fmt::format("step {} of {} ({})", rollout.step() + 1,
                                                    progress.steps(), ShownText(progress.step())),
                                  progress.serving(), Pluralize(progress.mirrors(), "mirror"));
@@ -63,10 +63,12 @@ std::string ProposalText(const v1::Rollout& rollout) {
 std::string RuleText(const v1::Rule& rule) {
   return fmt::format(
       "{} is staged: steps {}; step time {}; watch time {}; gives up after {}; tolerates {}; plain "
-      "writes {}",
+      "writes {}{}{}",
       ShownText(rule.prefix()), ShownText(rule.steps()), MillisecondsText(rule.step_ms()),
       MillisecondsText(rule.watch_ms()), MillisecondsText(rule.give_up_ms()), rule.tolerate(),
-      rule.propose_plain_writes() ? "become proposals" : "are refused");
+      rule.propose_plain_writes() ? "become proposals" : "are refused",
+      rule.services().empty() ? "" : "; services ",
+      ShownText(fmt::to_string(fmt::join(rule.services(), ", "))));
 }
 
 std::string StateText(const v1::Rollout& rollout, const v1::RolloutProgress* progress) {
@@ -116,6 +118,11 @@ std::string StagedPrefixText(const v1::RolloutStatusResponse::Prefix& staged) {
       text += fmt::format("    {}\n", ShownText(note));
     for (const std::string& mirror : progress.on_trial())
       text += fmt::format("    on trial: {}\n", ShownText(mirror));
+    for (const auto& service : progress.services()) {
+      text += fmt::format("    service {}: {}{}\n", ShownText(service.name()),
+                          ShownText(service.verdict()),
+                          service.why().empty() ? "" : " (" + ShownText(service.why()) + ")");
+    }
     for (const v1::Difference& difference : rollout.differences()) {
       const std::string lines = DifferenceText(difference, kDifferenceLinesShown);
       for (const absl::string_view line : absl::StrSplit(lines, '\n', absl::SkipEmpty()))
@@ -133,6 +140,7 @@ nlohmann::json RuleJson(const v1::Rule& rule) {
           {"watch_ms", rule.watch_ms()},
           {"give_up_ms", rule.give_up_ms()},
           {"tolerate", rule.tolerate()},
+          {"services", std::vector<std::string>(rule.services().begin(), rule.services().end())},
           {"propose_plain_writes", rule.propose_plain_writes()}};
 }
 
@@ -164,7 +172,11 @@ nlohmann::json StagedPrefixJson(const v1::RolloutStatusResponse::Prefix& staged)
     out["rollouts"].push_back(RolloutJson(rollout));
   if (!staged.has_progress()) return out;
   const v1::RolloutProgress& progress = staged.progress();
+  nlohmann::json services = nlohmann::json::array();
+  for (const auto& one : progress.services())
+    services.push_back({{"name", one.name()}, {"verdict", one.verdict()}, {"why", one.why()}});
   out["progress"] = {
+      {"services", services},
       {"steps", progress.steps()},
       {"step", progress.step()},
       {"mirrors", progress.mirrors()},

@@ -175,6 +175,11 @@ ExitCode SetRule(const Common& common, const RolloutArgs& args, Io io) {
          << std::flush;
   WarnOfOpenPrefix(args.prefix, io);
   io.err << RecentWritersText(*remote, response->rule());
+  if (response->rule().services_size() != args.rule.services_size())
+    return Complain(
+        absl::FailedPreconditionError(
+            "the rule was set without --services, which needs members of release 0.15.0 or later"),
+        io.err);
   return kOk;
 }
 

@@ -38,6 +38,7 @@ void MirrorCore::FillCheckIn(v1::MirrorCheckIn* out) const {
   out->set_first_revision(static_cast<int64_t>(first_revision_));
   out->set_opts_out(policy().no_trials());
   out->set_holds_revocations(KeepsRevocations());
+  out->set_is_unconfirmed(options_.keeps_files && health_.IsFailing());
   out->set_unable(WhyNoTrial());
   if (out->unable().empty()) {
     out->set_is_broken(rejection_.is_active() || health_.IsBroken(env_.now));
@@ -98,6 +99,7 @@ void MirrorCore::BeginTrial(const v1::CheckInResponse::Offer& offer, absl::Durat
                    .origin = std::move(origin),
                    .until = until,
                    .tests_fix = rejection_.is_active(),
+                   .awaits_reload = options_.keeps_files,
                    .recover_by = health_.IsBroken(env_.now) ? env_.now + kRecoveryTime
                                                             : absl::InfiniteDuration(),
                    .unused_keys = change->keys.put.size() + change->keys.deleted.size()});
@@ -106,8 +108,45 @@ void MirrorCore::BeginTrial(const v1::CheckInResponse::Offer& offer, absl::Durat
 void MirrorCore::NoteTrialUse(size_t unused_keys) {
   CurrentTrial* const trial = rollouts_.trial();
   if (trial == nullptr || !trial->serving_since.has_value()) return;
-  trial->unused_keys = unused_keys;
-  if (unused_keys == 0 && !trial->used_since.has_value()) trial->used_since = env_.now;
+  if (std::exchange(trial->unused_keys, unused_keys) == unused_keys) return;
+  if (unused_keys == 0 || !trial->used_since.has_value()) {
+    trial->used_since = env_.now;
+    rollouts_.NoteNews();
+  }
+}
+
+void MirrorCore::NoteTrialLoaded() {
+  if (ServesCurrentTrial() && std::exchange(rollouts_.trial()->awaits_reload, false))
+    rollouts_.NoteServing(env_.now);
+}
+
+bool MirrorCore::ServesCurrentTrial() const {
+  return served().trial != nullptr && head().trial != nullptr &&
+         served().trial->rollout == head().trial->rollout;
+}
+
+// The rejection continues, so the end of the trial leads back to the data that was served before.
+void MirrorCore::ServeFix() {
+  if (rollouts_.trial()->touched || served().trial != nullptr) return;
+  Build();
+  const Version before = served();
+  const uint64_t head_build = head().build;
+  RememberReplaced(head());
+  versions_.ServeHeadAsTrial();
+  proofs_.RenumberHead(head_build, head().build);
+  cache_.Renumber(before.build, served().build);
+  validation_.NoteExamined(head());
+  probation_.NoteServed(served());
+  const bool changes_content = !SameContent(before.records, served().records);
+  if (changes_content) {
+    ++counts_.updates;
+    probation_.NoteChange(env_.now);
+    if (SkipsProbation()) EndProbation();
+    RecordProbation();
+  }
+  Publish(effect::LiveSource::kVerdict);
+  NoteTrialServed();
+  Emit(effect::Notify{changes_content, before.records, served().records});
 }
 
 void MirrorCore::ApplyTrial(std::shared_ptr<const ProposedChange> change) {
@@ -118,8 +157,7 @@ void MirrorCore::ApplyTrial(std::shared_ptr<const ProposedChange> change) {
 
 void MirrorCore::NoteTrialServed() {
   const CurrentTrial* const trial = rollouts_.trial();
-  if (trial == nullptr || trial->change != served().trial || trial->serving_since.has_value())
-    return;
+  if (!ServesCurrentTrial() || trial->serving_since.has_value()) return;
   rollouts_.NoteServing(env_.now);
   probation_.EndWithdrawalWindow();
   Emit(effect::ReportTrial{static_cast<uint64_t>(trial->change->rollout)});
@@ -173,7 +211,7 @@ void MirrorCore::EndTrial(const absl::Status& why) {
 
 bool MirrorCore::BlameTrial(const Version& version, const absl::Status& why) {
   if (head().trial == nullptr) return false;
-  if (head().trial == served().trial) {
+  if (ServesCurrentTrial()) {
     // The store's update is validated alone, and then the change again on top of it.
     EndTrial();
     return true;
@@ -183,7 +221,9 @@ bool MirrorCore::BlameTrial(const Version& version, const absl::Status& why) {
     EndTrial();
     return false;
   }
-  rollouts_.NoteFailure(RolloutParticipant::Report::REJECTED, base::Message(why));
+  // A member offers the change again unless a failure is reported.
+  if (!absl::IsDeadlineExceeded(why) || !rollouts_.RepeatsAfterTimeout())
+    rollouts_.NoteFailure(RolloutParticipant::Report::REJECTED, base::Message(why));
   EndTrial(why);
   return true;
 }
@@ -207,7 +247,7 @@ void MirrorCore::EndTrialsPermanently() {
 }
 
 bool MirrorCore::FailTrial(std::string_view why) {
-  if (served().trial == nullptr || served().trial != head().trial) return false;
+  if (!ServesCurrentTrial()) return false;
   if (env_.now < rollouts_.trial()->recover_by && rollouts_.trial()->WasBroken()) return true;
   rollouts_.NoteFailure(RolloutParticipant::Report::BAD, why);
   EndTrial(absl::FailedPreconditionError(fmt::format("marked as bad: {}", why)));
@@ -231,6 +271,7 @@ void MirrorCore::MarkBad(std::string_view why) {
 }
 
 void MirrorCore::ReportHealth(const absl::Status& health) {
+  if (health.ok() && health_.IsFailing()) rollouts_.NoteNews();
   const bool is_new = health_.OnHealthReport(health.ok());
   if (health.ok()) return;
   const std::string why =

@@ -198,9 +198,7 @@ void MirrorCore::BeginValidation(bool is_same) {
 void MirrorCore::OnVerdict(const absl::Status& status) {
   const std::optional<Version> candidate = validation_.Finish();
   if (candidate.has_value() && status.ok() && candidate->trial != nullptr && IsTestingFix()) {
-    // The change is not served, because the rejected records under it could not be served when the
-    // trial ends.
-    rollouts_.NoteServing(env_.now);
+    ServeFix();
   } else if (candidate.has_value() && status.ok()) {
     Accept(*candidate);
     // There is nothing to fix any more, so the change is offered again and then served.
@@ -216,6 +214,7 @@ void MirrorCore::OnVerdict(const absl::Status& status) {
 }
 
 void MirrorCore::OnNewParser() {
+  if (IsTestingFix()) EndTrial();
   validation_.Discard();
   if (has_records()) validation_.ExamineAgain();
   Review();

@@ -80,6 +80,8 @@ class MirrorCore {
     bool keeps_deletions = false;
     // True if an update that a validator has rejected is validated again after a growing pause.
     bool repeats_validation = false;
+    // True if the data is kept as files, and ReportHealth has the results of their reloads.
+    bool keeps_files = false;
   };
 
   // The clocks and other inputs from outside the core. The shell sets them before each event.
@@ -220,6 +222,8 @@ class MirrorCore {
   void ReportHealth(const absl::Status& health);
   // Reports how many keys of the trial's change the service has not used yet.
   void NoteTrialUse(size_t unused_keys);
+  // With `keeps_files`, reports that the reload of the served trial has ended.
+  void NoteTrialLoaded();
   // Lets a reader such as Accounts replace the guards with `rule`. This ends probation permanently,
   // because that reader survives any data, and going back could restore revoked permissions.
   void Adopt(Guard rule, TakesEffect takes_effect = nullptr);
@@ -330,6 +334,8 @@ class MirrorCore {
   std::string WhyNoTrial() const;  // Empty if it can begin a trial, or can test a fix.
   void BeginTrial(const v1::CheckInResponse::Offer& offer, absl::Duration until);
   void ApplyTrial(std::shared_ptr<const ProposedChange> change);
+  bool ServesCurrentTrial() const;
+  void ServeFix();
   void NoteTrialServed();
   void ReviewTrial();
   void RemoveTrialFromHead(const absl::Status& why);  // Removes the trial from the head.

@@ -118,6 +118,31 @@ void Versions::ExtendServed(uint64_t revision) {
   served_.revision = std::max(served_.revision, revision);
 }
 
+void Versions::ServeHeadAsTrial() {
+  CHECK(!has_unbuilt_changes_ && head_.trial != nullptr && served_.trial == nullptr);
+  const auto hidden = std::make_shared<HiddenRecords>(*head_.hidden);
+  VersionStore::Diff(served_.records, head_.records, SIZE_MAX,
+                     [&](std::string_view key, const EntryView*, const EntryView*) {
+                       hidden->try_emplace(std::string(key));
+                     });
+  const auto change = std::make_shared<ProposedChange>(*head_.trial);
+  change->keys.put.clear();
+  change->keys.deleted.clear();
+  for (auto& [key, beneath] : *hidden) {
+    const std::optional<EntryView> old = served_.records.Find(key);
+    const std::optional<EntryView> shown = head_.records.Find(key);
+    beneath = old.has_value() ? std::optional(old->ToEntry()) : std::nullopt;
+    shown.has_value() ? change->keys.put.push_back(shown->ToEntry())
+                      : change->keys.deleted.push_back(key);
+  }
+  served_.records = store_->Build(served_.records.revision());
+  served_.build = ++head_.build;
+  served_.hidden = hidden;
+  served_.trial = change;
+  head_.records = store_->Build(head_.records.revision());
+  ++head_.build;
+}
+
 void Versions::GoBackTo(const MirrorSnapshot& older) {
   // If a restore has left the records unchanged, their own revision belongs to the old store.
   served_.revision = std::min(served_.revision, std::max(older.revision(), history_served_from_));

@@ -85,6 +85,9 @@ class Versions {
   }
   // Records that the served records are still current at this later revision.
   void ExtendServed(uint64_t revision);
+  // Serves the head's content as a trial that lies over the served version, and includes every key
+  // in which they differ. REQUIRES: the head is built, and only the head has a trial.
+  void ServeHeadAsTrial();
   // Serves the cluster's records without the trial. REQUIRES: the head is built.
   void WithdrawTrial() { ServeInstead(served_.store_records()); }
   // Serves an older version of the same history. REQUIRES: the head is built.

@@ -125,7 +125,8 @@ const ruleLine = rule => h('p.dim', 'Steps: ', text(rule.steps),
   ` · step time ${duration(rule.step_ms)} · watch time ${duration(rule.watch_ms)}`,
   ` · gives up after ${duration(rule.give_up_ms)}`,
   ` · tolerates ${count(rule.tolerate, 'failed mirror')}`,
-  ` · plain writes ${rule.propose_plain_writes ? 'become proposals' : 'are refused'}`);
+  ` · plain writes ${rule.propose_plain_writes ? 'become proposals' : 'are refused'}`,
+  rule.services && [' · services ', text(rule.services.join(', '))]);
 
 /** @param {Rollout} rollout @param {RolloutProgress} progress */
 function progressLines({state, step = 0, committed_revision: committed}, progress) {
@@ -135,7 +136,7 @@ function progressLines({state, step = 0, committed_revision: committed}, progres
   if (trying && isLast && !waitingFor && !num(left)) return h('p', 'It is about to be committed.');
   return [
     h('p', trying ?
-      [isLast ? h('b', 'The remaining kinds of reader') :
+      [isLast ? h('b', 'The remaining services') :
         [h('b', `Step ${step + 1} of ${steps}`), ' (', text(progress.step), ')'], ': ',
         `served by ${num(progress.serving)} of ${count(progress.mirrors, 'mirror')}`] :
       `Committed in revision ${committed}, and reverted if mirrors fail soon: ` +
@@ -147,6 +148,8 @@ function progressLines({state, step = 0, committed_revision: committed}, progres
     waitingFor && h('p.warn', 'Waiting for ', text(waitingFor), '.'),
     progress.notes?.map(note => h('p.warn', text(note))),
     trying && progress.on_trial && h('p.dim', 'On trial: ', text(progress.on_trial.join(', '))),
+    progress.services?.map(({name, verdict, why}) =>
+      h('p', text(name), ': ', h('b', verdict), why && [' (', text(why), ')'])),
   ];
 }
 

@@ -51,6 +51,7 @@ TEST(RolloutController, ARejectionHaltsWithinFiveSecondsAndNamesItsReason) {
     EXPECT_LT(world.RunWhile(Rollout::TRYING), absl::Seconds(5)) << seed;
     EXPECT_EQ(world.rollout().outcome(), "service at 192.0.2.1 rejected it: too many features");
     EXPECT_EQ(world.Exposed(), 1) << seed;
+    EXPECT_EQ(world.fault, ChangeFault::kNone) << "a rejection may be repeated";
   }
 }
 
@@ -115,15 +116,17 @@ TEST(RolloutController, TheOnlyMirrorDyingIsToleratedIfReplacedWithinAMinute) {
   EXPECT_EQ(world.state(), Rollout::WATCHING) << world.rollout().outcome();
 }
 
-TEST(RolloutController, EachKindOfReaderTriesItInTheFirstStep) {
+TEST(RolloutController, EachServiceTriesItInTheFirstStep) {
   for (const ProcessReaction reaction : {ProcessReaction::kServes, ProcessReaction::kDies}) {
     FleetWorld world(1, "steps: '1'");
     for (int i = 0; i < 50; ++i) world.Add(1, {.name = "agent-" + std::to_string(i)});
     world.Add(50, {.reaction = reaction, .name = "proxy"});
-    EXPECT_LT(world.RunWhile(Rollout::TRYING), absl::Seconds(70));
+    EXPECT_LT(world.RunWhile(Rollout::TRYING), absl::Seconds(140));
     EXPECT_EQ(world.state(),
               reaction == ProcessReaction::kServes ? Rollout::WATCHING : Rollout::HALTED);
-    EXPECT_EQ(world.Exposed(), reaction == ProcessReaction::kServes ? 2 : 3);
+    EXPECT_EQ(reaction == ProcessReaction::kServes ? world.Exposed()
+                                                   : world.Count(&FleetProcess::crashed),
+              2);
   }
 }
 
@@ -187,8 +190,8 @@ TEST(RolloutController, ProcessesWithNamesOfTheirOwnDoNotAllBeginAtOnce) {
   FleetWorld world(1, "steps: '1'");
   for (int i = 0; i < 100; ++i) world.Add(1, {.labels = {{"kind", std::to_string(i)}}});
   world.AdvanceTime(absl::Seconds(30));
-  EXPECT_EQ(world.Exposed(), 8);
-  world.RunWhile(Rollout::TRYING);
+  EXPECT_EQ(world.Exposed(), 1);
+  EXPECT_LT(world.RunWhile(Rollout::TRYING), absl::Minutes(5));
   EXPECT_EQ(world.state(), Rollout::WATCHING) << world.rollout().outcome();
 }
 
@@ -199,7 +202,7 @@ TEST(RolloutController, AMirrorInUseIsChosenBeforeIdleOnesAndShortJobs) {
     standby.report.set_is_idle(true);
     world.Add(10, standby);
     world.Add(10, {.started_at = world.now()});
-    world.Add(1);
+    world.Add(1, {.started_at = absl::ZeroDuration()});
     world.RunWhile(Rollout::TRYING);
     EXPECT_TRUE(world.processes.back().got_change) << seed;
     EXPECT_EQ(world.Exposed(), 1) << seed;
@@ -405,6 +408,101 @@ TEST(RolloutController, AnyMirrorCanBeChosenFirst) {
                                std::ranges::find_if(world.processes, &FleetProcess::got_change)));
   }
   EXPECT_EQ(first, (std::set<int64_t>{0, 1, 2, 3}));
+}
+
+// Adds an idle parent, and workers that are replaced after 30 seconds.
+void AddRecycledWorkers(FleetWorld* world, int workers, ProcessReaction reaction) {
+  FleetProcess parent = {.started_at = absl::ZeroDuration()};
+  parent.report.set_is_idle(true);
+  world->Add(1, parent);
+  for (int i = 0; i < workers; ++i) {
+    world->Add(1, {.reaction = reaction,
+                   .started_at = world->now() - absl::Seconds(world->rng().Below(25)),
+                   .machine = 1,
+                   .lifetime = absl::Seconds(30)});
+  }
+}
+
+TEST(ServiceVerdicts, RecycledWorkersPassAGoodChangeWithinThreeMinutes) {
+  for (uint64_t seed = 0; seed < 4 * kFleetSeeds; ++seed) {
+    FleetWorld world(seed, "");
+    AddRecycledWorkers(&world, 1 << (seed % 4), ProcessReaction::kServes);
+    const absl::Duration time = world.RunWhile(Rollout::TRYING);
+    EXPECT_TRUE(time >= absl::Minutes(1) && time < absl::Minutes(3)) << seed << ": " << time;
+    EXPECT_EQ(world.rollout().outcome(), "") << seed;
+    EXPECT_EQ(world.progress().services(0).verdict(), "passed") << seed;
+  }
+}
+
+TEST(ServiceVerdicts, AnIdleParentDoesNotPassAChangeThatEndsItsWorkers) {
+  for (uint64_t seed = 0; seed < 4 * kFleetSeeds; ++seed) {
+    FleetWorld world(seed, "");
+    AddRecycledWorkers(&world, 4, seed % 2 == 0 ? ProcessReaction::kDies : ProcessReaction::kExits);
+    world.RunWhile(Rollout::TRYING);
+    EXPECT_EQ(world.progress().services(0).verdict(), "failed") << seed;
+    EXPECT_LE(world.Count([](const FleetProcess& one) { return one.got_change && !one.alive; }), 4)
+        << seed;
+  }
+}
+
+TEST(ServiceVerdicts, AJobThatAlsoFailsWithoutTheChangeIsNamedAndNotBlamed) {
+  FleetWorld world(1, "");
+  world.Add(3, {.started_at = absl::ZeroDuration()});
+  world.Add(1, {.name = "job-1",
+                .started_at = world.now(),
+                .lifetime = absl::Seconds(6),
+                .fails_at_end = true});
+  world.RunWhile(Rollout::TRYING);
+  EXPECT_EQ(world.rollout().outcome(), "no verdict for job: it also fails without the change");
+  world.RunWhile(Rollout::WATCHING);
+  EXPECT_EQ(world.state(), Rollout::COMMITTED);
+}
+
+TEST(ServiceVerdicts, ARuleNamesTheServicesThatCount) {
+  FleetWorld world(1, "services: ['s3', 'web', 'absent']");
+  world.Add(2, {.name = "s3", .started_at = absl::ZeroDuration()});
+  world.Add(2, {.labels = {{"kind", "web"}}, .started_at = absl::ZeroDuration()});
+  world.Add(2, {.reaction = ProcessReaction::kRejects, .name = "s4"});
+  world.RunWhile(Rollout::TRYING);
+  EXPECT_EQ(world.Exposed(), 2);
+  EXPECT_EQ(world.rollout().outcome(),
+            "no verdict for absent: it has no mirror of the changed keys");
+}
+
+TEST(ServiceVerdicts, AChangeThatNoMirrorHoldsGivesWayToTheNext) {
+  FleetWorld world(1, "");
+  world.proposal_waits = true;
+  EXPECT_LT(world.RunWhile(Rollout::TRYING), absl::Seconds(61));
+  EXPECT_THAT(world.rollout().outcome(), HasSubstr("another change is waiting"));
+}
+
+TEST(ServiceVerdicts, AllServicesOfALostMachineAreOneAccident) {
+  for (const uint32_t lost : {1, 2}) {
+    FleetWorld world(1, "");
+    for (const uint32_t machine : {1, 2, 3}) {
+      for (const char* name : {"web", "search"}) world.Add(4, {.name = name, .machine = machine});
+    }
+    world.RunWhile(Rollout::TRYING);
+    for (FleetProcess& process : world.processes) process.alive = process.machine > lost;
+    world.RunWhile(Rollout::WATCHING);
+    EXPECT_EQ(world.state(), lost == 1 ? Rollout::COMMITTED : Rollout::REVERTED);
+  }
+}
+
+TEST(FailedChanges, AGeneratorWhoseFilesAllDifferGetsFewTrialsInADay) {
+  Rollout record;
+  int trials = 0;
+  int64_t now_ms = 0;
+  for (; now_ms < absl::ToInt64Milliseconds(absl::Hours(24)); now_ms += 300'000) {
+    const ChangeSet file = {{"a", "bad " + std::to_string(now_ms)}};
+    if (PauseAfterHarm(file, record, now_ms) > absl::ZeroDuration()) continue;
+    ++trials;
+    RememberFailure(file, &record, ChangeFault::kFailed, now_ms);
+  }
+  EXPECT_EQ(trials, 12);
+  EXPECT_EQ(PauseAfterHarm({{"b", "good"}}, record, now_ms), absl::ZeroDuration());
+  ResetPauseAfterHarm({{"a", "good"}}, &record);
+  EXPECT_EQ(PauseAfterHarm({{"a", "next"}}, record, now_ms), absl::ZeroDuration());
 }
 
 class WatchedRollout : public ::testing::Test {

@@ -51,6 +51,7 @@ v1::CheckInResponse FleetWorld::CheckIn(const FleetProcess& process, bool leavin
   v1::CheckInRequest request;
   request.set_name(process.name);
   request.set_leaving(leaving);
+  request.set_machine(process.machine);
   request.mutable_labels()->insert(process.labels.begin(), process.labels.end());
   v1::MirrorCheckIn* const mirror = request.add_mirrors();
   *mirror = process.report;
@@ -64,6 +65,8 @@ v1::CheckInResponse FleetWorld::CheckIn(const FleetProcess& process, bool leavin
     trial->set_rollout(kRollout);
     trial->set_state(TrialReport::SERVING);
     trial->set_served_ms(absl::ToInt64Milliseconds(now_ - *process.serving_since));
+    if (!process.report.is_idle() && process.started_at.has_value())
+      trial->set_used_ms(trial->served_ms());
   }
   v1::CheckInResponse response;
   CHECK_OK(
@@ -84,9 +87,22 @@ void FleetWorld::Leave(FleetProcess* process) {
   process->alive = false;
 }
 
+void FleetWorld::Replace(FleetProcess* process) {
+  FleetProcess successor = *process;
+  successor.started_at = now_;
+  successor.got_change = false;
+  successor.serving_since.reset();
+  successor.report.set_first_revision(kRollout + 1);
+  if (!process->fails_at_end) Leave(process);
+  process->alive = false;
+  Add(1, successor);
+}
+
 void FleetWorld::Run(FleetProcess* process) {
+  if (now_ - process->started_at.value_or(now_) >= process->lifetime) return Replace(process);
   if (process->reaction >= Reaction::kDies && process->serving_since.has_value() &&
       now_ - *process->serving_since >= process->dies_after) {
+    if (process->reaction == Reaction::kExits) return Replace(process);
     process->alive = false;
     process->crashed = true;
     if (process->reaction == Reaction::kDies) return;

@@ -24,7 +24,7 @@ namespace holdfast::server::testing {
 // One simulated process with its mirror.
 struct FleetProcess {
   // How the process reacts when it gets the change.
-  enum class Reaction { kServes, kRejects, kDies, kDiesAndRestarts };
+  enum class Reaction { kServes, kRejects, kDies, kDiesAndRestarts, kExits };
 
   uint64_t id = 0;
   size_t member = 0;  // The index of the member that it checks in with.
@@ -34,7 +34,11 @@ struct FleetProcess {
   // When it started, on the clock of FleetWorld::now(), which begins at one hour.
   // Unset for an older library, which does not report its uptime.
   std::optional<absl::Duration> started_at = std::nullopt;
-  uint64_t agent = 0;  // If not 0, it shares the connection of this agent (a local proxy).
+  uint64_t agent = 0;    // If not 0, it shares the connection of this agent (a local proxy).
+  uint32_t machine = 0;  // If not 0, it shares this machine.
+  // After this time it is replaced. It ends in order, unless `fails_at_end` is set.
+  absl::Duration lifetime = absl::InfiniteDuration();
+  bool fails_at_end = false;
   // How long the process serves the change before it dies, if that is its reaction.
   absl::Duration dies_after = absl::ZeroDuration();
   bool alive = true;
@@ -101,6 +105,7 @@ class FleetWorld {
   void Store(const v1::Rollout& rollout);
   v1::CheckInResponse CheckIn(const FleetProcess& process, bool leaving);
   void Run(FleetProcess* process);
+  void Replace(FleetProcess* process);
   void RunController();
 
   base::Rng rng_;

@@ -336,7 +336,7 @@ class Overruling(Staged):
 
 
 class Evidence(Staged):
-    def test_a_failed_change_is_tried_again_only_with_retry(self):
+    def test_a_rejected_change_is_tried_again(self):
         self.stage()
         flag = self.folder / "accepts"
         flag.touch()
@@ -344,10 +344,35 @@ class Evidence(Staged):
         flag.unlink()
         self.assertIn("rejected it", self.ctl("put", "--staged", "/config/a", "new", code=REFUSED))
         flag.touch()
+        self.ctl("put", "--staged", "/config/a", "new")
+        self.assertEqual(self.stored(), "new")
+
+    def test_a_harmful_change_is_tried_again_only_with_retry(self):
+        self.stage("--step-time=1h", "--services=web, s3")
+        mirror = self.mirror(name="s3")
+        self.propose("new")
+        eventually(lambda: mirror.get("/config/a").trial)
+        self.assertRegex(self.ctl("rollout", "status"),
+                         r"service s3: unknown .*\n *service web: unknown \(it has no mirror")
+        mirror.mark_bad("errors rose")
+        self.await_state("halted")
         self.assertIn("the same change has failed", self.ctl(
             "txn", "--staged", given="\nput /config/a new\nput /config/b 1\n", code=REFUSED))
-        self.ctl("put", "--staged", "--retry", "/config/a", "new")
-        self.assertEqual(self.stored(), "new")
+        self.ctl("put", "--staged", "--no-wait", "--retry", "/config/a", "new")
+        self.await_state("trying")
+
+    def test_apply_keeps_the_halt_of_a_trial_and_of_a_waiting_proposal(self):
+        self.stage()
+        self.propose("tried")
+        self.propose("waiting")
+        self.ctl("rollout", "halt", "/config/")
+        (source := self.folder / "source").mkdir()
+        for value in "tried", "waiting":
+            (source / "a").write_text(value)
+            self.assertIn("was stopped in rollout",
+                          self.ctl("apply", "/config/", source, "--yes", code=REFUSED))
+        self.propose("tried")
+        self.await_state("trying")
 
     def test_a_callback_that_raises_halts_a_trial(self):
         self.stage("--step-time=1h")

@@ -1,0 +1,470 @@
+#include "server/rollouts/verdicts.h"
+
+#include <fmt/format.h>
+
+#include <algorithm>
+#include <array>
+#include <iterator>
+#include <set>
+#include <utility>
+
+#include "server/rollouts/timing.h"
+
+namespace holdfast::server {
+namespace {
+
+using CensusReport = v1::Census::Mirror;
+using Mirror = FleetStatus::Mirror;
+using Group = FleetStatus::Group;
+using Outcome = ServiceVerdict::Result;
+
+constexpr int kListedServicesMax = 100;
+// A service of short processes works if this many have ended in order. It is unreliable if at least
+// one in this many fails.
+constexpr size_t kControlRuns = 5;
+
+absl::Duration AgeOf(const Mirror* mirror) { return absl::Milliseconds(mirror->report.up_ms()); }
+bool HasLeft(const Mirror* mirror) { return mirror->report.state() == CensusReport::LEFT; }
+bool HasRead(const Mirror* mirror) { return mirror->report.has_used_ms(); }
+bool IsSteady(const Mirror* mirror) {
+  return !mirror->report.has_up_ms() || AgeOf(mirror) >= kLongRunningMin;
+}
+bool EndedSuddenly(const Mirror* mirror) {
+  return HasRead(mirror) && absl::Milliseconds(mirror->report.used_ms()) < kSuddenWithin;
+}
+
+template <class Matches>
+Group Only(const Group& mirrors, Matches matches) {
+  Group found;
+  std::ranges::copy_if(mirrors, std::back_inserter(found), matches);
+  return found;
+}
+
+void AppendMirrors(const Group& more, Group* to) {
+  to->insert(to->end(), more.begin(), more.end());
+}
+
+// One loss may be an accident, and in a large fleet some process is always being killed.
+int64_t AccidentsAllowed(const v1::Rollout& rollout, int64_t exposed) {
+  const bool has_had_one = rollout.is_suspected() && rollout.state() == v1::Rollout::TRYING;
+  return int64_t{rollout.rule().tolerate()} + (has_had_one ? 0 : 1) + exposed / 100;
+}
+
+// Compares how the processes of one service have fared with the change and without it.
+class ServiceJudge {
+ public:
+  ServiceJudge(const FleetStatus& fleet, uint32_t kind)
+      : fleet_(fleet), kind_(kind), mirrors_(fleet.services().at(kind)) {
+    std::erase_if(mirrors_, [](const Mirror* one) {
+      return one->report.opts_out() && !one->report.is_unconfirmed();
+    });
+    LeaveOutUnreliableProcesses();
+    is_trial_ ? CollectOnTrial() : CollectAfterCommit();
+  }
+
+  void Judge(const MirrorFilter& may_be_chosen) {
+    is_trial_ ? JudgeOnTrial(may_be_chosen) : JudgeAfterCommit();
+  }
+
+  ServiceVerdict verdict;
+  ChangeFault fault = ChangeFault::kSuspected;  // Applies if the verdict is a failure.
+  bool has_control = true;  // The service is known to work without the change, so `losses` count.
+  Group losses;
+  Group overdue;
+  Group crashes;  // After the commit, one restarted process for each crash.
+  Group exits;    // The orderly exits on trial that are unusual for the service.
+  Group retired;
+
+ private:
+  bool HadChange(const Mirror* mirror) const;
+  void LeaveOutUnreliableProcesses();
+  void CollectOnTrial();
+  void CollectAfterCommit();
+  void JudgeOnTrial(const MirrorFilter& may_be_chosen);
+  // Each of these returns whether it has reached a verdict.
+  bool JudgeDropouts();
+  bool JudgeServedTime();
+  bool AwaitChosen();
+  void JudgeWithoutCandidate(const Group& eligible);
+  void JudgeAfterCommit();
+
+  bool Conclude(Outcome result, std::string why) {
+    verdict.result = result;
+    verdict.why = std::move(why);
+    return true;
+  }
+  bool WaitFor(const std::string& what) {
+    verdict.blocks_commit = true;
+    verdict.waits_for = what;
+    return Conclude(Outcome::kUnknown,
+                    what.empty() ? "its trial is not over" : "waiting for " + what);
+  }
+  absl::Duration TimeSinceLatest(const Group& mirrors) const {
+    return mirrors.empty()
+               ? absl::InfiniteDuration()
+               : fleet_.TimeSinceReport(*std::ranges::max(mirrors, {}, &Mirror::last_seen_at));
+  }
+
+  const FleetStatus& fleet_;
+  const v1::Rollout& rollout_ = fleet_.rollout();
+  const bool is_trial_ = rollout_.state() == v1::Rollout::TRYING;
+  const int64_t tolerated_ = rollout_.rule().tolerate();
+  const absl::Duration step_time_ = absl::Milliseconds(rollout_.rule().step_ms());
+  const uint32_t kind_;
+  Group mirrors_;
+  Group chosen_;
+  Group dropouts_;  // `losses` and `exits`.
+  // The control: how processes have ended that did not have the change.
+  Group usual_exits_;
+  Group usual_losses_;
+  bool is_unreliable_ = false;
+};
+
+bool ServiceJudge::HadChange(const Mirror* mirror) const {
+  const CensusReport& report = mirror->report;
+  if (!is_trial_)
+    return mirror->last_seen_at >=
+           fleet_.memory().phase_since - (HasLeft(mirror) ? absl::ZeroDuration() : kAliveWithin);
+  if (HasLeft(mirror)) return report.served_ms() > 0 || HasRead(mirror);
+  return report.state() >= CensusReport::REJECTED ||
+         (fleet_.IsChosen(*mirror) && !report.had_no_offer() &&
+          report.state() != CensusReport::UNABLE);
+}
+
+// If short processes fail one after the other without the change, their failures prove nothing.
+void ServiceJudge::LeaveOutUnreliableProcesses() {
+  const auto is_short = [this](const Mirror* one) { return !fleet_.IsLongRunning(*one); };
+  for (const Mirror* const one : mirrors_) {
+    if (HadChange(one)) continue;
+    if (HasLeft(one)) usual_exits_.push_back(one);
+    if (is_short(one) && (fleet_.IsOverdue(*one) || one->report.state() == CensusReport::CRASHED))
+      usual_losses_.push_back(one);
+  }
+  if (usual_losses_.empty()) return;
+  const auto [first, last] = std::ranges::minmax(usual_losses_, {}, &Mirror::last_seen_at);
+  is_unreliable_ = last->last_seen_at - AgeOf(last) > first->last_seen_at + kSuddenWithin &&
+                   usual_losses_.size() * kControlRuns > usual_exits_.size();
+  if (is_unreliable_) std::erase_if(mirrors_, is_short);
+}
+
+void ServiceJudge::CollectOnTrial() {
+  const absl::Duration usual_age = usual_exits_.empty()
+                                       ? absl::InfiniteDuration()
+                                       : AgeOf(std::ranges::min(usual_exits_, {}, AgeOf));
+  chosen_ = Only(mirrors_, [this](const Mirror* one) { return fleet_.IsChosen(*one); });
+  for (const Mirror* const one : chosen_) {
+    const CensusReport& report = one->report;
+    if (HasLeft(one)) {
+      const bool is_usual = !HadChange(one) || 2 * AgeOf(one) >= usual_age ||
+                            absl::Milliseconds(report.served_ms()) >= step_time_;
+      (is_usual ? retired : exits).push_back(one);
+    } else if (HadChange(one)) {
+      if (report.state() == CensusReport::CRASHED || report.is_unconfirmed() || fleet_.IsLost(*one))
+        losses.push_back(one);
+    }
+  }
+  dropouts_ = losses;
+  AppendMirrors(exits, &dropouts_);
+  if (dropouts_.empty()) return;
+  // A process has to outlive the dropouts without the change, or several have to end in order.
+  const absl::Duration age = std::max(
+      kLongRunningMin, std::min(2 * AgeOf(std::ranges::min(dropouts_, {}, AgeOf)), step_time_));
+  const auto outlives_them = [&](const Mirror* one) {
+    return !one->report.has_up_ms() ||
+           (!fleet_.IsBystander(*one) &&
+            AgeOf(one) - absl::Milliseconds(one->report.served_ms()) >= age);
+  };
+  has_control = std::ranges::any_of(mirrors_, outlives_them) ||
+                (usual_losses_.empty() && usual_exits_.size() >= kControlRuns);
+}
+
+void ServiceJudge::JudgeOnTrial(const MirrorFilter& may_be_chosen) {
+  verdict.has_begun = !chosen_.empty();
+  verdict.replaces_processes = !exits.empty() || !retired.empty();
+  if (JudgeDropouts() || JudgeServedTime() || AwaitChosen()) return;
+  const Group eligible = Only(mirrors_, [&](const Mirror* one) { return may_be_chosen(*one); });
+  bool has_bystander = false;
+  for (const Mirror* const one : eligible) {
+    // A process that has only just started may end before the offer could reach it.
+    if (fleet_.IsChosen(*one) || !fleet_.CanTry(*one) ||
+        (one->report.is_new() && AgeOf(one) + fleet_.TimeSinceReport(*one) < kSuddenWithin / 2))
+      continue;
+    has_bystander |= fleet_.IsBystander(*one);
+    if (!fleet_.IsBystander(*one)) verdict.candidates.push_back(one);
+  }
+  if (verdict.candidates.empty() && !has_bystander) return JudgeWithoutCandidate(eligible);
+  WaitFor(verdict.candidates.empty() ? "a process that reads the data" : "");
+}
+
+bool ServiceJudge::JudgeDropouts() {
+  const int64_t chosen = rollout_.chosen_size();
+  const int64_t sudden = std::ranges::count_if(exits, EndedSuddenly);
+  const int64_t exits_allowed = tolerated_ + 1 + chosen / 10;
+  const bool has_lost_many = fleet_.CountAccidents(losses) > AccidentsAllowed(rollout_, chosen);
+  verdict.blocks_others = !losses.empty() || sudden > 0;
+  if (!has_lost_many && sudden <= exits_allowed && std::ssize(exits) <= exits_allowed + 1)
+    return false;
+  const absl::Duration control_time =
+      kRestartWithin + (has_lost_many ? absl::ZeroDuration() : step_time_);
+  if (!has_control && TimeSinceLatest(dropouts_) < control_time)
+    return WaitFor(fmt::format("{} to run without the change, for comparison", verdict.name));
+  if (has_lost_many) {
+    has_control = true;
+    return Conclude(Outcome::kFailed, FailureText(losses));
+  }
+  if (sudden > exits_allowed) fault = ChangeFault::kFailed;
+  return Conclude(Outcome::kFailed,
+                  fmt::format("{} stopped soon after getting the change, perhaps because of it: {}",
+                              MirrorsText(std::ssize(exits)), verdict.name));
+}
+
+bool ServiceJudge::JudgeServedTime() {
+  Group witnesses = Only(chosen_, [this](const Mirror* one) {
+    return fleet_.CanTry(*one) && !fleet_.IsBystander(*one);
+  });
+  AppendMirrors(retired, &witnesses);
+  const absl::Duration served = TimeCovered(witnesses);
+  const bool has_read = std::ranges::any_of(witnesses, HasRead);
+  verdict.time_left = step_time_ - served;
+  if (has_read)
+    verdict.time_left = std::max(verdict.time_left,
+                                 step_time_ / 2 - TimeCovered(witnesses, &CensusReport::used_ms));
+  if (verdict.time_left <= absl::ZeroDuration())
+    return has_read ? Conclude(Outcome::kPassed, "")
+                    : Conclude(Outcome::kUnknown, "it has not read the change");
+  verdict.blocks_others |=
+      retired.empty() && exits.empty() && served < std::min(step_time_, kSuddenWithin);
+  // Short jobs may never add up to a step time.
+  const absl::Duration since_dropout = TimeSinceLatest(dropouts_);
+  const auto ended_long_ago = [&](const Mirror* one) {
+    const absl::Duration since = fleet_.TimeSinceReport(*one);
+    return !IsSteady(one) && since > std::max(step_time_, kMirrorLostAfter) &&
+           since < since_dropout;
+  };
+  const auto is_steady = [this](const Mirror* one) {
+    return IsSteady(one) && fleet_.CanTry(*one) && !fleet_.IsBystander(*one);
+  };
+  return std::ranges::any_of(retired, ended_long_ago) &&
+         std::ranges::none_of(mirrors_, is_steady) &&
+         Conclude(Outcome::kUnknown, "its processes end too soon");
+}
+
+bool ServiceJudge::AwaitChosen() {
+  int64_t vanished = 0;
+  for (const Mirror* const one : chosen_) {
+    const CensusReport& report = one->report;
+    if (fleet_.IsOnTrial(report.id())) {
+      if (!fleet_.IsBystander(*one))
+        return WaitFor(fleet_.IsAlive(*one) ? "" : "a chosen mirror that is silent");
+    } else if (report.in_short_quarantine() && fleet_.IsAlive(*one)) {
+      // No other mirror is chosen meanwhile, because all of them could then get the change at once.
+      return WaitFor(fmt::format("the end of a quarantine ({})", DescribeMirror(report)));
+    } else if (report.is_unconfirmed() && fleet_.TimeSinceReport(*one) < kAliveWithin) {
+      return WaitFor("a reload of the previous files, for comparison");
+    } else if (report.state() <= CensusReport::SERVING && !fleet_.IsLost(*one)) {
+      ++vanished;
+    }
+  }
+  // They may have crashed on the change too, so no further process is put at risk.
+  return vanished > 0 && vanished + std::ssize(losses) > tolerated_ + 1 &&
+         WaitFor("chosen mirrors whose member does not respond");
+}
+
+void ServiceJudge::JudgeWithoutCandidate(const Group& eligible) {
+  const Group unable = Only(fleet_.services().at(kind_), [this](const Mirror* one) {
+    return fleet_.IsAlive(*one) && !fleet_.CanTry(*one);
+  });
+  const Group may_restart = Only(dropouts_, [&](const Mirror* one) {
+    if (HasLeft(one)) return IsSteady(one) || EndedSuddenly(one);
+    return !one->report.is_unconfirmed() && (FleetStatus::IsRunning(*one) || unable.empty());
+  });
+  const Group recycled =
+      Only(eligible, [](const Mirror* one) { return HasLeft(one) && AgeOf(one) >= kSuddenWithin; });
+  if (TimeSinceLatest(may_restart) <
+          std::min(kRestartWithin, absl::Milliseconds(rollout_.rule().give_up_ms())) ||
+      TimeSinceLatest(recycled) < kAliveWithin) {
+    WaitFor(fmt::format("a process of {} to restart", verdict.name));
+    return;
+  }
+  // No other process can show that these were accidents.
+  const Group harmed = Only(dropouts_, [&](const Mirror* one) {
+    if (HasLeft(one)) return IsSteady(one) && EndedSuddenly(one);
+    const bool ignored_it = FleetStatus::IsRunning(*one) && !HasRead(one) &&
+                            one->report.unused_keys() > 0 &&
+                            absl::Milliseconds(one->report.served_ms()) >= kSuddenWithin;
+    return !ignored_it && (has_control || !one->report.is_new() || !usual_exits_.empty());
+  });
+  if (std::ssize(harmed) > tolerated_) {
+    Conclude(Outcome::kFailed, FailureText(harmed));
+  } else if (is_unreliable_) {
+    Conclude(Outcome::kUnknown, "it also fails without the change");
+  } else {
+    Conclude(Outcome::kUnknown, unable.empty() ? "it has no process that can try the change"
+                                               : DescribeMirror(unable.front()->report));
+  }
+}
+
+void ServiceJudge::CollectAfterCommit() {
+  const Group exposed = Only(
+      mirrors_, [this](const Mirror* one) { return HadChange(one) && !one->report.was_broken(); });
+  const auto is_established = [this](const Mirror* one) {
+    return !one->report.is_new() || fleet_.IsLongRunning(*one);
+  };
+  has_control = std::ranges::any_of(exposed, is_established) ||
+                (usual_losses_.empty() && usual_exits_.size() > 1);
+  // A young process may be a job that fails by itself, so it counts only if none works.
+  const bool one_works = std::ranges::any_of(exposed, [&](const Mirror* one) {
+    if (HasLeft(one)) return one->last_seen_at - AgeOf(one) > fleet_.memory().phase_since;
+    return is_established(one) && fleet_.IsAlive(*one) && !fleet_.IsBystander(*one);
+  });
+  for (const Mirror* const one : exposed) {
+    if (one->report.is_unconfirmed() &&
+        one->last_seen_at >= fleet_.memory().phase_since - kSuddenWithin)
+      losses.push_back(one);
+    if (!fleet_.IsOverdue(*one) || (one_works && !is_established(one))) continue;
+    (fleet_.IsLost(*one) ? losses : overdue).push_back(one);
+  }
+  std::set<uint64_t> crash_ids;
+  crashes = Only(mirrors_, [&](const Mirror* one) {
+    const CensusReport& report = one->report;
+    // An older member reports neither crash ids nor services.
+    return report.state() == CensusReport::CRASHED &&
+           (report.crash() != 0 ? crash_ids.insert(report.crash()).second
+                                : kind_ == 0 && !fleet_.IsChosen(*one));
+  });
+}
+
+void ServiceJudge::JudgeAfterCommit() {
+  const Group failed_reloads =
+      Only(losses, [](const Mirror* one) { return one->report.is_unconfirmed(); });
+  const auto works = [this](const Mirror* one) {
+    return fleet_.IsAlive(*one) && !one->report.is_broken();
+  };
+  if (std::ranges::none_of(fleet_.services().at(kind_), works)) {
+    std::ssize(failed_reloads) > tolerated_
+        ? Conclude(Outcome::kFailed, FailureText(failed_reloads))
+        : Conclude(Outcome::kUnknown, "it has no working process");
+  } else if (std::ranges::any_of(mirrors_, HasRead)) {
+    Conclude(Outcome::kPassed, "");
+  } else {
+    Conclude(Outcome::kUnknown, "it is not known to have read the change");
+  }
+}
+
+std::string ServiceName(const FleetStatus& fleet, uint32_t kind) {
+  const auto found = fleet.memory().service_names.find(kind);
+  std::string name = found != fleet.memory().service_names.end() ? found->second : "";
+  if (fleet.rollout().rule().services().empty()) name.erase(name.find_last_not_of("-_. ") + 1);
+  return name.empty() ? "a service" : name;
+}
+
+// Stops the rollout because of these mirrors, and fails their services.
+void Blame(const FleetStatus& fleet, const Group& mirrors, ChangeFault fault, FleetVerdict* all) {
+  all->failure = FailureText(mirrors);
+  all->fault = fault;
+  std::map<uint32_t, Group> by_service;
+  for (const Mirror* const one : mirrors) by_service[one->report.kind()].push_back(one);
+  auto service = all->services.begin();
+  for (const auto& entry : fleet.services()) {
+    if (by_service.contains(entry.first))
+      *service = {.name = service->name,
+                  .result = Outcome::kFailed,
+                  .why = FailureText(by_service[entry.first])};
+    ++service;
+  }
+}
+
+void ListServices(const v1::Rule& rule, FleetVerdict* all) {
+  for (const std::string& name : rule.services()) {
+    if (std::ranges::count(all->services, name, &ServiceVerdict::name) == 0)
+      all->services.push_back({.name = name, .why = "it has no mirror of the changed keys"});
+  }
+  std::ranges::stable_sort(
+      all->services, {}, [](const ServiceVerdict& one) { return std::tie(one.result, one.name); });
+  for (const ServiceVerdict& one : all->services) {
+    if (all->progress.services_size() == kListedServicesMax) break;
+    v1::RolloutProgress::Service* const listed = all->progress.add_services();
+    listed->set_name(one.name);
+    listed->set_verdict(
+        std::array{"failed", "unknown", "passed"}.at(static_cast<size_t>(one.result)));
+    listed->set_why(one.why);
+  }
+}
+
+}  // namespace
+
+absl::Duration TimeCovered(Group mirrors, uint32_t (CensusReport::*milliseconds)() const) {
+  std::ranges::sort(mirrors, std::greater(), &Mirror::last_seen_at);
+  absl::Duration total;
+  absl::Duration counted_from = absl::InfiniteDuration();
+  for (const Mirror* const one : mirrors) {
+    const absl::Duration start =
+        one->last_seen_at - absl::Milliseconds((one->report.*milliseconds)());
+    if (start >= counted_from) continue;
+    total += std::min(one->last_seen_at, std::exchange(counted_from, start)) - start;
+  }
+  return total;
+}
+
+FleetVerdict JudgeFleet(const FleetStatus& fleet, const MirrorFilter& may_be_chosen) {
+  const v1::Rollout& rollout = fleet.rollout();
+  const bool is_trial = rollout.state() == v1::Rollout::TRYING;
+  FleetVerdict all;
+  Group counted;
+  Group overdue;
+  Group crashes;
+  Group exits;
+  for (const auto& [id, one] : fleet.memory().mirrors) {
+    if (is_trial && one.report.canary() && fleet.IsChosen(one) &&
+        (one.report.state() == CensusReport::CRASHED || one.report.is_unconfirmed() ||
+         fleet.IsLost(one)))
+      counted.push_back(&one);
+  }
+  all.losses = counted;
+  for (const auto& entry : fleet.services()) {
+    ServiceJudge judge(fleet, entry.first);
+    judge.verdict.name = ServiceName(fleet, entry.first);
+    judge.Judge(may_be_chosen);
+    if (judge.verdict.result == Outcome::kFailed) {
+      all.failure = judge.verdict.why;
+      all.fault = judge.fault;
+    }
+    all.services.push_back(std::move(judge.verdict));
+    AppendMirrors(judge.losses, &all.losses);
+    AppendMirrors(judge.retired, &all.retired);
+    AppendMirrors(judge.exits, &exits);
+    if (!judge.has_control) continue;
+    AppendMirrors(judge.losses, &counted);
+    AppendMirrors(judge.overdue, &overdue);
+    AppendMirrors(judge.crashes, &crashes);
+  }
+  const Group& objectors = fleet.objectors();
+  fleet.FillProgress({objectors, crashes, all.losses, exits}, &all.progress);
+  const int64_t silent = std::ranges::count_if(
+      all.losses, [](const Mirror* one) { return FleetStatus::IsRunning(*one); });
+  all.progress.set_silent(silent);
+  all.progress.set_failed(std::ssize(objectors) + std::ssize(crashes) + std::ssize(all.losses) -
+                          silent);
+  const int64_t allowed =
+      AccidentsAllowed(rollout, is_trial ? rollout.chosen_size() : all.progress.mirrors() + silent);
+  if (std::cmp_greater(objectors.size(), rollout.rule().tolerate())) {
+    // A rejection on trial has harmed no process, so it may be repeated freely (Rollout S13).
+    const bool did_harm = !is_trial || std::ranges::any_of(objectors, [](const Mirror* one) {
+      return one->report.state() == CensusReport::BAD;
+    });
+    Blame(fleet, objectors, did_harm ? ChangeFault::kFailed : ChangeFault::kNone, &all);
+  } else if (fleet.CountAccidents(crashes) > allowed) {
+    // A crash also leaves a silent mirror, so the two counts are not added.
+    Blame(fleet, crashes, ChangeFault::kFailed, &all);
+  } else if (fleet.CountAccidents(counted) > allowed) {
+    const bool is_unconfirmed = std::ranges::all_of(
+        counted, [](const Mirror* one) { return one->report.is_unconfirmed(); });
+    Blame(fleet, counted, is_unconfirmed ? ChangeFault::kSuspected : ChangeFault::kFailed, &all);
+  }
+  AppendMirrors(counted, &overdue);
+  all.may_still_fail = fleet.CountAccidents(overdue) > allowed;
+  ListServices(rollout.rule(), &all);
+  return all;
+}
+
+}  // namespace holdfast::server
