@@ -29,15 +29,6 @@ bool LogReachesJoin(NodeId self, const storage::RecoveredLog& log, Index limit) 
   });
 }
 
-// --force-new-cluster appends a membership entry and then two commands, so only the two entries
-// after each membership entry have to be read.
-Index NextForcedRecoveryIndex(const storage::RecoveredLog& log, Index from) {
-  for (const storage::EntryRef& entry : log.config_entries) {
-    if (entry->index + 2 >= from) return std::max(from, entry->index + 1);
-  }
-  return log.last + 1;
-}
-
 }  // namespace
 
 absl::StatusOr<protocol::StoreId> StoreAt(Index limit, const storage::LogStore& log,
@@ -45,9 +36,8 @@ absl::StatusOr<protocol::StoreId> StoreAt(Index limit, const storage::LogStore& 
   protocol::StoreId store = machine.store_id();
   std::map<uint64_t, uint64_t> times;
   for (Index next = machine.applied() + 1;;) {
-    if (store.known()) next = NextForcedRecoveryIndex(log.recovered(), next);
     if (next > limit) return store;
-    const auto entries = log.Read(next, store.known() ? next : limit, kScanLogBytes);
+    const auto entries = log.Read(next, limit, kScanLogBytes);
     // The log does not match the state machine. The Raft node fixes or reports that when it starts.
     if (absl::IsOutOfRange(entries.status())) return store;
     if (!entries.ok()) return entries.status();
@@ -58,6 +48,8 @@ absl::StatusOr<protocol::StoreId> StoreAt(Index limit, const storage::LogStore& 
         continue;
       }
       times[command.member_attributes().id()] = command.member_attributes().disk_id();
+      if (store.known() && command.member_attributes().id() == store.incarnation)
+        store.since_ms = std::max(store.since_ms, times[store.incarnation]);  // `store keep`.
       // The same condition as in ApplyClusterBirth.
       const command::v1::ClusterBirth& birth = command.cluster_birth();
       if (birth.incarnation() == 0 || birth.replaces() != store.incarnation) continue;

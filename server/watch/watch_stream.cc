@@ -189,8 +189,14 @@ void WatchHubImpl::Create(StreamState& stream, const WatchCreateRequest& request
       Place(*watch, request.start_revision() == 0 ? now + 1 : request.start_revision());
       if (terms.progress_notify && stream.notified_watches++ == 0) PlanProgress(stream);
       // Such a watch would wait for ever. A member at revision 1 may only lack its snapshot.
-      if (now > 1 && protocol::IsOfLaterRestore(request.start_revision(), now))
+      const int64_t start = request.start_revision();
+      if (now > 1 && protocol::IsOfLaterRestore(start, now)) {
         CancelCompacted(*watch, now);
+      } else if (start > dispatched_ + 1) {
+        // The store may have skipped that revision just now.
+        const int64_t compacted = member_.machine->applied_state().compact_revision;
+        if (start < compacted) CancelCompacted(*watch, compacted);
+      }
     } else if (admitted) {
       PushRefusal(stream, checked);
     }

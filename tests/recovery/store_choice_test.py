@@ -86,6 +86,26 @@ class Meeting(StoreTest):
             self.assertEqual(member.exit_code(), 0, member.log)
         self.await_use(self.reader, "old")
 
+    def test_a_store_that_is_kept_after_an_undo_wins_even_after_a_crash(self):
+        self.force()
+        self.client(self.new.client).put("/config/a", "kept")
+        store = self.listed(self.new)["store"]
+        for member in self.old:
+            member.launch(NEW)
+            self.assertEqual(member.exit_code(), 0, member.log)
+            holdfastctl("store", "undo", store, "--data-dir", member.data)
+        self.ctl("store", "keep", store)
+        for value in "still", "kept":
+            self.client(self.new.client).put("/config/a", value)
+        self.new.kill()
+        for member in self.old:
+            member.start()
+        await_result(lambda: self.listed(self.old[0])["since_unix_ms"])
+        self.new.start()
+        for member in self.old:
+            self.assertEqual(member.exit_code(), 0, member.log)
+        self.await_use(self.reader, "kept")
+
     def test_a_replacement_is_undone_although_its_time_is_in_the_future(self):
         self.force()
         store = self.listed(self.new)["store"]

@@ -1,5 +1,4 @@
 #include "tests/simulation/timeline.h"
-#include "protocol/store_order.h"
 
 #include <fmt/format.h>
 
@@ -34,7 +33,7 @@ bool InRange(std::string_view key, std::string_view range) {
 
 std::string Timeline::Add(int64_t revision, const Versions& events) {
   // A restored store raises its revision before its first write.
-  if (protocol::IsOfLaterRestore(revision, last_) && last_ > kRestoreBumpMin &&
+  if (revision - last_ > kRestoreBumpMin && last_ > kRestoreBumpMin &&
       revisions_.at(last_).events == 0) {
     last_ = revision - 1;
     revisions_[last_] = {events.begin()->second.seen_at, 0};
