@@ -93,11 +93,13 @@ class MirrorImpl::LiveImpl : public LiveCore {
 absl::StatusOr<std::shared_ptr<LiveCore>> MirrorImpl::OpenLive(std::string_view key,
                                                                const ParseAny& parse) {
   for (int i = 0; i < kOpenLiveTries; ++i) {
+    const bool was_read = liveness_.was_read;  // Opening a live value is no use of it.
     std::optional<Entry> entry;
     absl::StatusOr<Freshness> read = Visit(key, [&entry](const EntryView* found) {
       if (found != nullptr) entry = found->ToEntry();
     });
     if (!read.ok()) return read.status();
+    liveness_.was_read = was_read;
     // Parses on the caller's thread, so that a slow parser does not delay the mirror's updates.
     absl::StatusOr<AnyValue> value =
         entry.has_value() ? parse(entry->value) : absl::NotFoundError("");

@@ -85,6 +85,8 @@ int64_t FindFailure(const ChangeSet& changes, const v1::Rollout& record, ChangeF
   const std::set<uint64_t> digests = DigestsWithSumOf(changes);
   for (const v1::Rollout::Failure& failure : record.failures()) {
     if (FaultOf(failure) != fault) continue;
+    // It is unknown which key a person has objected to.
+    if (failure.is_halt() && !CommonTo(failure, digests).empty()) return failure.rollout();
     if (std::ranges::all_of(failure.digests(), [&](uint64_t one) { return digests.contains(one); }))
       return failure.rollout();
   }

@@ -3,6 +3,7 @@
 #include <fmt/format.h>
 
 #include <algorithm>
+#include <optional>
 #include <utility>
 
 #include "server/rollouts/timing.h"
@@ -33,10 +34,11 @@ bool MergeReport(const CensusReport& report, bool is_newer, CensusReport* known)
   const bool wins = weight_of(report) > weight_of(*known) || (is_newer && weight_of(*known) == 0);
   // The process that reports a crash on trial knows nothing else about its predecessor.
   const bool is_from_successor = report.state() == CensusReport::CRASHED && report.crash() == 0;
-  const bool has_read = known->has_used_ms();
+  const std::optional<uint32_t> used_ms =
+      known->has_used_ms() ? std::optional(known->used_ms()) : std::nullopt;
   if (wins && !is_from_successor) *known = report;
   // That it has read the change remains known after its trial.
-  if (has_read) known->set_used_ms(known->used_ms());
+  if (used_ms.has_value() && !known->has_used_ms()) known->set_used_ms(*used_ms);
   if (wins) known->set_state(report.state());
   if (known->who().empty()) known->set_who(report.who());
   known->set_was_broken(was_broken);
@@ -163,8 +165,7 @@ bool FleetStatus::IsOnTrial(uint64_t id) const {
 
 bool FleetStatus::IsBystander(const Mirror& mirror) const {
   const CensusReport& report = mirror.report;
-  return report.is_idle() && !report.is_new() && !report.has_used_ms() &&
-         reading_services_.contains(report.kind());
+  return report.is_idle() && !report.has_used_ms() && reading_services_.contains(report.kind());
 }
 
 // Losses are one accident if they had the change at the same time, fell silent together, and share

@@ -163,7 +163,7 @@ absl::StatusOr<RolloutPlan> RolloutPlanner::Start(bool even_if_failed) const {
                              failed_in));
   } else if (halted_in != 0) {
     plan = Conclude(record, v1::Rollout::HALTED,
-                    fmt::format("it includes the change that was stopped in rollout {}: remove "
+                    fmt::format("it repeats a value that was stopped in rollout {}: remove "
                                 "that from the source, or add --retry",
                                 halted_in));
   } else if (pause > absl::ZeroDuration()) {

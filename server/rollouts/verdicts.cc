@@ -29,6 +29,9 @@ bool HasRead(const Mirror* mirror) { return mirror->report.has_used_ms(); }
 bool IsSteady(const Mirror* mirror) {
   return !mirror->report.has_up_ms() || AgeOf(mirror) >= kLongRunningMin;
 }
+bool IsBrief(const Mirror* mirror) {
+  return mirror->report.has_up_ms() && AgeOf(mirror) < kSuddenWithin / 2;
+}
 bool EndedSuddenly(const Mirror* mirror) {
   return HasRead(mirror) && absl::Milliseconds(mirror->report.used_ms()) < kSuddenWithin;
 }
@@ -148,14 +151,21 @@ void ServiceJudge::LeaveOutUnreliableProcesses() {
 }
 
 void ServiceJudge::CollectOnTrial() {
-  const absl::Duration usual_age = usual_exits_.empty()
-                                       ? absl::InfiniteDuration()
-                                       : AgeOf(std::ranges::min(usual_exits_, {}, AgeOf));
+  // A parent's mirror restarts at each fork, which says nothing about the life of its workers.
+  absl::Duration usual_age = absl::InfiniteDuration();
+  absl::Duration usual_age_of_readers = absl::InfiniteDuration();
+  for (const Mirror* const one : usual_exits_) {
+    usual_age = std::min(usual_age, AgeOf(one));
+    if (!one->report.is_idle() && !IsBrief(one))
+      usual_age_of_readers = std::min(usual_age_of_readers, AgeOf(one));
+  }
   chosen_ = Only(mirrors_, [this](const Mirror* one) { return fleet_.IsChosen(*one); });
   for (const Mirror* const one : chosen_) {
     const CensusReport& report = one->report;
     if (HasLeft(one)) {
-      const bool is_usual = !HadChange(one) || 2 * AgeOf(one) >= usual_age ||
+      if (fleet_.IsBystander(*one) && HadChange(one)) continue;
+      const bool is_usual = !HadChange(one) ||
+                            2 * AgeOf(one) >= (HasRead(one) ? usual_age_of_readers : usual_age) ||
                             absl::Milliseconds(report.served_ms()) >= step_time_;
       (is_usual ? retired : exits).push_back(one);
     } else if (HadChange(one)) {
@@ -175,7 +185,9 @@ void ServiceJudge::CollectOnTrial() {
             AgeOf(one) - absl::Milliseconds(one->report.served_ms()) >= age);
   };
   has_control = std::ranges::any_of(mirrors_, outlives_them) ||
-                (usual_losses_.empty() && usual_exits_.size() >= kControlRuns);
+                (usual_losses_.empty() && Only(usual_exits_, [this](const Mirror* one) {
+                                            return !fleet_.IsBystander(*one);
+                                          }).size() >= kControlRuns);
 }
 
 void ServiceJudge::JudgeOnTrial(const MirrorFilter& may_be_chosen) {
@@ -224,11 +236,14 @@ bool ServiceJudge::JudgeServedTime() {
   });
   AppendMirrors(retired, &witnesses);
   const absl::Duration served = TimeCovered(witnesses);
-  const bool has_read = std::ranges::any_of(witnesses, HasRead);
+  // If the only readers have retired too soon, their successors get one more step time to read.
+  const absl::Duration used = TimeCovered(witnesses, &CensusReport::used_ms);
+  const bool has_read =
+      used >= step_time_ / 2 || std::ranges::any_of(witnesses, [&](const Mirror* one) {
+        return HasRead(one) && (!HasLeft(one) || served < 2 * step_time_);
+      });
   verdict.time_left = step_time_ - served;
-  if (has_read)
-    verdict.time_left = std::max(verdict.time_left,
-                                 step_time_ / 2 - TimeCovered(witnesses, &CensusReport::used_ms));
+  if (has_read) verdict.time_left = std::max(verdict.time_left, step_time_ / 2 - used);
   if (verdict.time_left <= absl::ZeroDuration())
     return has_read ? Conclude(Outcome::kPassed, "")
                     : Conclude(Outcome::kUnknown, "it has not read the change");
@@ -340,11 +355,13 @@ void ServiceJudge::JudgeAfterCommit() {
   const auto works = [this](const Mirror* one) {
     return fleet_.IsAlive(*one) && !one->report.is_broken();
   };
+  absl::Duration used;
+  for (const Mirror* const one : mirrors_) used += absl::Milliseconds(one->report.used_ms());
   if (std::ranges::none_of(fleet_.services().at(kind_), works)) {
     std::ssize(failed_reloads) > tolerated_
         ? Conclude(Outcome::kFailed, FailureText(failed_reloads))
-        : Conclude(Outcome::kUnknown, "it has no working process");
-  } else if (std::ranges::any_of(mirrors_, HasRead)) {
+        : Conclude(Outcome::kUnknown, "none of its processes is running or healthy");
+  } else if (used >= step_time_ / 2) {
     Conclude(Outcome::kPassed, "");
   } else {
     Conclude(Outcome::kUnknown, "it is not known to have read the change");

@@ -128,12 +128,13 @@ class FleetChange {
     });
   }
 
-  // Returns whether every machine that reads the key was stopped or suspended in this period.
+  // Returns whether every machine that the change harms was stopped or suspended in this period.
   bool WereReadersAway(Moment from, Moment to) const {
     return !AnyReader([&](const FleetService& service) {
-      return std::ranges::any_of(service.machines, [&](const FleetMachine& machine) {
-        return !machine.away.Overlap(from, from) || !machine.away.Overlap(to, to);
-      });
+      return (values_.contains(key_) || service.reads == "live" || service.idle_parent) &&
+             std::ranges::any_of(service.machines, [&](const FleetMachine& machine) {
+               return !machine.away.Overlap(from, from) || !machine.away.Overlap(to, to);
+             });
     });
   }
 
@@ -188,7 +189,12 @@ class FleetChange {
           .When(fleet_.bad_data.count() > 1, "mirror-holds-updates");
     };
     const bool stays = rollout.end == RolloutRecord::End::kCommitted;
-    const Moment offered_at = rollout.started_at + kFreshWithin;
+    Moment offered_at = rollout.started_at + kFreshWithin;
+    // Services take turns, so one that has not had the change was due until the commit.
+    const bool was_tried =
+        AnyReader([&](const FleetService& one) { return one.harmed_on_trial.contains(value); });
+    if (rollout.committed_revision != 0 && !was_tried && fleet_.services.size() > 1)
+      offered_at = timeline().Find(key_, rollout.committed_revision)->seen_at - kFreshWithin;
     CountRollout(name(Judge<"G9/harmful-change-stays">())
                      .Unless(stays && WereReadersAway(offered_at, rollout.ended_at - kFreshWithin),
                              "no application ran"))

@@ -324,12 +324,20 @@ class RolloutChecker {
   }
 
   // Returns whether it has all changes of an earlier rollout that was stopped.
-  bool RepeatsStoppedChange(const RolloutRecord& rollout, bool by_halt = false) const {
+  bool RepeatsStoppedChange(const RolloutRecord& rollout) const {
     return std::ranges::any_of(rollouts_, [&](const auto& entry) {
       const RolloutRecord& earlier = entry.second;
-      if (by_halt && !HasCommand(earlier, {Command::Kind::kHalt})) return false;
       return earlier.id < rollout.id && earlier.WasStopped() && !earlier.changes.empty() &&
              std::ranges::includes(rollout.changes, earlier.changes);
+    });
+  }
+
+  bool RepeatsHaltedValue(const RolloutRecord& rollout) const {
+    return std::ranges::any_of(rollouts_, [&](const auto& entry) {
+      const RolloutRecord& earlier = entry.second;
+      return earlier.id < rollout.id && earlier.end != End::kCommitted &&
+             HasCommand(earlier, {Command::Kind::kHalt}) &&
+             std::ranges::find_first_of(rollout.changes, earlier.changes) != rollout.changes.end();
     });
   }
 
@@ -348,21 +356,21 @@ class RolloutChecker {
     using enum Incident::Kind;
     const Moment began =
         (rollout.started_at != kNever ? rollout.started_at : rollout.proposed_at) - kHealingTime;
-    CountRollout(IfComplete(Judge<"G10/harmless-change-fails">(), rollout)
-                     .Unless(is_stopped &&
-                                 (IsEndedByCommand(rollout) || IsCancelledByLaterProposal(rollout)),
-                             kOperatorDecides)
-                     .Unless(is_stopped && rollout.started_at == kNever &&
-                                 RepeatsStoppedChange(rollout, /*by_halt=*/true),
-                             kOperatorDecides)
-                     .Unless(repeats_harm, "it repeats a harmful value that was stored")
-                     .Unless(rollout.end == End::kHalted && IsHeldFailClosed(rollout),
-                             "a fail-closed mirror holds its keys (G6)")
-                     .Unless(rollout.end == End::kHalted &&
-                                 world_.MayLackSpace(rollout.proposed_at, rollout.ended_at),
-                             kOutOfSpace)
-                     .Unless(CountIncidents({kAccident}, began, rollout.ended_at) > 1,
-                             "there was more than one accident"))
+    CountRollout(
+        IfComplete(Judge<"G10/harmless-change-fails">(), rollout)
+            .Unless(
+                is_stopped && (IsEndedByCommand(rollout) || IsCancelledByLaterProposal(rollout)),
+                kOperatorDecides)
+            .Unless(is_stopped && rollout.started_at == kNever && RepeatsHaltedValue(rollout),
+                    kOperatorDecides)
+            .Unless(repeats_harm, "it repeats a harmful value that was stored")
+            .Unless(rollout.end == End::kHalted && IsHeldFailClosed(rollout),
+                    "a fail-closed mirror holds its keys (G6)")
+            .Unless(rollout.end == End::kHalted &&
+                        world_.MayLackSpace(rollout.proposed_at, rollout.ended_at),
+                    kOutOfSpace)
+            .Unless(CountIncidents({kAccident}, began, rollout.ended_at) > 1,
+                    "there was more than one accident"))
         .When(!HasService(rollout, Service::Kind::kApplication), "no-reader")
         .When(IsHarmStored(rollout.ended_revision), "stored-data-harms")
         .When(CountIncidents({kFailedJob, kAccident}, began, rollout.ended_at) > 1, "failing-job")

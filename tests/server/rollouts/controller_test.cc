@@ -412,7 +412,9 @@ TEST(RolloutController, AnyMirrorCanBeChosenFirst) {
 
 // Adds an idle parent, and workers that are replaced after 30 seconds.
 void AddRecycledWorkers(FleetWorld* world, int workers, ProcessReaction reaction) {
-  FleetProcess parent = {.started_at = absl::ZeroDuration()};
+  // The mirror of the parent restarts at each fork.
+  FleetProcess parent = {.started_at = world->now(),
+                         .lifetime = absl::Seconds(2 + world->rng().Below(30))};
   parent.report.set_is_idle(true);
   world->Add(1, parent);
   for (int i = 0; i < workers; ++i) {
@@ -440,7 +442,10 @@ TEST(ServiceVerdicts, AnIdleParentDoesNotPassAChangeThatEndsItsWorkers) {
     AddRecycledWorkers(&world, 4, seed % 2 == 0 ? ProcessReaction::kDies : ProcessReaction::kExits);
     world.RunWhile(Rollout::TRYING);
     EXPECT_EQ(world.progress().services(0).verdict(), "failed") << seed;
-    EXPECT_LE(world.Count([](const FleetProcess& one) { return one.got_change && !one.alive; }), 4)
+    EXPECT_LE(world.Count([](const FleetProcess& one) {
+      return one.got_change && !one.alive && !one.report.is_idle();
+    }),
+              4)
         << seed;
   }
 }
@@ -487,6 +492,14 @@ TEST(ServiceVerdicts, AllServicesOfALostMachineAreOneAccident) {
     world.RunWhile(Rollout::WATCHING);
     EXPECT_EQ(world.state(), lost == 1 ? Rollout::COMMITTED : Rollout::REVERTED);
   }
+}
+
+TEST(FailedChanges, AHaltCoversEachOfItsValues) {
+  Rollout record;
+  record.set_id(5);
+  RememberFailure({{"a", "slow"}, {"stamp", "1"}}, &record, ChangeFault::kHalted);
+  EXPECT_EQ(FindFailure({{"a", "slow"}, {"stamp", "2"}}, record, ChangeFault::kHalted), 5);
+  EXPECT_EQ(FindFailure({{"a", "fast"}, {"stamp", "2"}}, record, ChangeFault::kHalted), 0);
 }
 
 TEST(FailedChanges, AGeneratorWhoseFilesAllDifferGetsFewTrialsInADay) {
