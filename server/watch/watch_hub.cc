@@ -4,6 +4,7 @@
 
 #include "base/check.h"
 #include "base/log.h"
+#include "protocol/store_order.h"
 #include "server/watch/watch_hub_impl.h"
 #include "wire/etcd/etcd_errors.h"
 
@@ -275,6 +276,12 @@ void WatchHubImpl::DispatchChunk() {
   FlushTouched(through);
   dispatched_ = through;
   if (!queue.empty()) return;
+  // A watch from a revision that a restore has skipped belongs to another store, so it must fail.
+  const int64_t compacted = current_.state.compact_revision;
+  if (compacted - std::max(compact_revision_, recent_from_) > protocol::kRevisionsPerSecond) {
+    recent_from_ = compacted + 1;
+    recent_previous_from_ = std::max(recent_previous_from_, recent_from_);
+  }
   NoteState(current_.state);
   current_ = PendingBatch();
 }
@@ -389,7 +396,7 @@ void WatchHubImpl::KeepRecent(EncodedEvent event) {
       recent_bytes_ -= recent_.front().bytes();
       recent_.pop_front();
     }
-    recent_from_ = revision + 1;
+    recent_from_ = std::max(recent_from_, revision + 1);
     recent_previous_from_ = std::max(recent_previous_from_, recent_from_);
   }
 }

@@ -32,9 +32,8 @@ bool InRange(std::string_view key, std::string_view range) {
 }
 
 std::string Timeline::Add(int64_t revision, const Versions& events) {
-  // A restored store raises its revision before its first write.
-  if (revision - last_ > kRestoreBumpMin && last_ > kRestoreBumpMin &&
-      revisions_.at(last_).events == 0) {
+  // A restored store raises its revision before a client's first write.
+  if (revision - last_ > kRestoreBumpMin && last_ > kRestoreBumpMin) {
     last_ = revision - 1;
     revisions_[last_] = {events.begin()->second.seen_at, 0};
   }
