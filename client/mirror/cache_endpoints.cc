@@ -10,6 +10,7 @@
 
 #include "base/file.h"
 #include "base/strings.h"
+#include "base/user_text.h"
 #include "client/disk/disk_file.h"
 #include "protocol/store_family.h"
 

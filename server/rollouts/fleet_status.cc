@@ -213,7 +213,8 @@ void FleetStatus::FillProgress(const std::vector<Group>& groups,
     if (report.state() == CensusReport::SERVING) {
       progress->set_serving(progress->serving() + 1);
       if (!report.who().empty() && progress->on_trial_size() < kProgressNotesMax)
-        progress->add_on_trial(report.who() + (report.unused_keys() > 0 ? " (not read yet)" : ""));
+        progress->add_on_trial(
+            report.who() + (report.unused_keys() > 0 && !report.canary() ? " (not read yet)" : ""));
     } else if (report.state() == CensusReport::UNABLE && rollout_.state() == v1::Rollout::TRYING) {
       progress->set_unable(progress->unable() + 1);
       add_note(report);

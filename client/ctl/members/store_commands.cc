@@ -9,6 +9,7 @@
 
 #include "base/file.h"
 #include "base/strings.h"
+#include "base/user_text.h"
 #include "client/ctl/changes/moment.h"
 #include "client/ctl/json_fields.h"
 #include "client/ctl/remote/admin.h"
