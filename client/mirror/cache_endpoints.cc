@@ -26,6 +26,12 @@ std::string LineStartOf(uint64_t incarnation) {
   return fmt::format("holdfast-endpoint 1 {:07x} ", incarnation >> protocol::kFamilyShift);
 }
 
+// A move to TLS, or back, may change the port but keeps the host. This sorts after the endpoints.
+std::string HostEntryOf(const Endpoint& endpoint, bool uses_tls) {
+  const std::string name = recorded_name_of(endpoint);
+  return (uses_tls ? "~tls " : "~plain ") + name.substr(0, name.rfind(':'));
+}
+
 absl::StatusOr<std::set<std::string>> RecordedEndpoints(const std::string& path,
                                                         uint64_t incarnation) {
   const auto file = OpenFile(path, O_RDONLY | O_NONBLOCK);
@@ -54,8 +60,11 @@ void RecordCacheEndpoints(const std::string& dir, uint64_t incarnation,
   const auto recorded = RecordedEndpoints(path, incarnation);
   std::string lines;
   for (const Endpoint& endpoint : endpoints) {
-    if (!recorded.ok() || !recorded->contains(recorded_name_of(endpoint)))
-      lines += LineStartOf(incarnation) + recorded_name_of(endpoint) + "\n";
+    for (const std::string& name :
+         {recorded_name_of(endpoint), HostEntryOf(endpoint, endpoint.tls != nullptr)}) {
+      if (!recorded.ok() || !recorded->contains(name))
+        lines += LineStartOf(incarnation) + name + "\n";
+    }
   }
   if (lines.empty()) return;
   const auto file =
@@ -67,7 +76,8 @@ absl::Status CheckCacheEndpoints(const std::string& dir, uint64_t incarnation,
                                  const std::vector<Endpoint>& endpoints) {
   const auto recorded = RecordedEndpoints(EndpointsPath(dir), incarnation);
   const auto is_recorded = [&](const Endpoint& one) {
-    return recorded->contains(recorded_name_of(one));
+    return recorded->contains(recorded_name_of(one)) ||
+           recorded->contains(HostEntryOf(one, one.tls == nullptr));
   };
   if (!recorded.ok() || recorded->empty() || std::ranges::any_of(endpoints, is_recorded))
     return absl::OkStatus();
