@@ -192,7 +192,7 @@ void WatchHubImpl::Create(StreamState& stream, const WatchCreateRequest& request
       const int64_t start = request.start_revision();
       if (now > 1 && protocol::IsOfLaterRestore(start, now)) {
         CancelCompacted(*watch, now);
-      } else if (start > dispatched_ + 1) {
+      } else if (start > dispatched_ + 1 && now - dispatched_ > protocol::kRevisionsPerSecond) {
         // The store may have skipped that revision just now.
         const int64_t compacted = member_.machine->applied_state().compact_revision;
         if (start < compacted) CancelCompacted(*watch, compacted);
