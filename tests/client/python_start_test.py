@@ -26,7 +26,7 @@ class ShortProcesses(Cluster):
         [self.member] = self.found(NEW)
 
     def job(self, code, endpoint=None, cache="cache", validator="lambda records: True"):
-        config = {"endpoints": [endpoint or self.member.client],
+        config = {"endpoints": (endpoint or self.member.client).split(","),
                   "disk_dir": cache and str(self.folder / cache),
                   "prefixes": [{"prefix": "/c/", "policy": "latest", "cluster_wait": "1h",
                                 "validator_timeout": "1h"}]}
@@ -40,6 +40,8 @@ class ShortProcesses(Cluster):
         self.job(f"client.put('/c/k', {value!r})", cache="writer").check_returncode()
 
     def test_a_job_reads_and_caches_the_newest_value_however_it_exits(self):
+        # The cache serves only clients that have an endpoint of its cluster.
+        self.job("", f"{self.member.client},{REFUSING}").check_returncode()
         for end in ("", "client.close()", "pass", "sys.exit(3)", "os._exit(0)", "1 / 0"):
             self.put(end)
             healthy = self.job(f"{READ}\n{end}")
