@@ -29,7 +29,8 @@ std::string LineStartOf(uint64_t incarnation) {
 // A move to TLS, or back, may change the port but keeps the host. This sorts after the endpoints.
 std::string HostEntryOf(const Endpoint& endpoint, bool uses_tls) {
   const std::string name = recorded_name_of(endpoint);
-  return (uses_tls ? "~tls " : "~plain ") + name.substr(0, name.rfind(':'));
+  const std::string host = name.substr(0, name.rfind(':'));
+  return (uses_tls ? "~tls " : "~plain ") + (host.starts_with("127.") ? "localhost" : host);
 }
 
 absl::StatusOr<std::set<std::string>> RecordedEndpoints(const std::string& path,
