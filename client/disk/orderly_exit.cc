@@ -9,6 +9,7 @@
 #include <vector>
 
 #include "absl/time/clock.h"
+#include "client/common/closing_after_error.h"
 #include "client/disk/termination.h"
 
 namespace holdfast::internal {
@@ -63,7 +64,8 @@ AtOrderlyExit::~AtOrderlyExit() {
 void PrepareOrderlyExit() {
   // The files are removed first, because a signal may end the process while an action blocks.
   RemovedAtTermination::RemoveAll();
-  for (const std::function<void(bool)>& action : TakeExitActions()) action(/*is_orderly=*/true);
+  for (const std::function<void(bool)>& action : TakeExitActions())
+    action(/*is_orderly=*/!ClosingAfterError::OnThisThread());
 }
 
 }  // namespace holdfast::internal

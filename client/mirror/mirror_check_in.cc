@@ -18,6 +18,7 @@ namespace {
 constexpr absl::Duration kCheckInPauseMax = absl::Seconds(5);
 constexpr absl::Duration kCheckInPauseMin = absl::Milliseconds(100);
 constexpr absl::Duration kCheckInRetryPause = absl::Seconds(1);
+constexpr absl::Duration kStartDelayMax = absl::Seconds(2);
 // A farewell that is lost counts as a crash, so it is worth a round trip to a distant member.
 constexpr absl::Duration kFarewellWaitMax = absl::Seconds(1);
 
@@ -34,9 +35,15 @@ void MirrorSet::NoteRollouts(Feed& feed, int64_t announced) {
 v1::CheckInRequest MirrorSet::MakeCheckIn(bool leaving) {
   v1::CheckInRequest request;
   for (Feed& feed : feeds_) {
-    feed.in_check_in = feed.ChecksIn() && (feed.live || leaving);
-    if (!feed.in_check_in) continue;
-    feed.mirror->FillCheckIn(request.add_mirrors());
+    const bool takes_part = feed.TakesPart() && (feed.live || leaving);
+    // A service that hangs gets no offer, and does not say farewell.
+    feed.in_check_in = takes_part && !feed.mirror->MissesHeartbeat();
+    if (!takes_part) continue;
+    v1::MirrorCheckIn* const report =
+        feed.in_check_in ? request.add_mirrors() : request.add_hanging();
+    feed.mirror->FillCheckIn(report);
+    if (tries_at_start_)
+      report->set_is_starting(finish_open_ != nullptr && feed.mirror->CanTryAtStart());
     feed.news_checked_in = feed.mirror->rollout_news();
   }
   request.set_name(base::EscapeForMessage(options_.name));
@@ -55,7 +62,7 @@ void MirrorSet::CheckInIfDue() {
   if (uplink_ == nullptr || left_rollouts_ || checking_in_on_ == connection_) return;
   const absl::Duration now = scheduler_->Now();
   const auto is_due = [&](const Feed& feed) {
-    return feed.live && feed.ChecksIn() &&
+    return feed.live && feed.TakesPart() &&
            (now >= next_check_in_ || feed.news_checked_in != feed.mirror->rollout_news());
   };
   if (std::ranges::none_of(feeds_, is_due)) return;
@@ -63,13 +70,14 @@ void MirrorSet::CheckInIfDue() {
   next_check_in_ = now + kCheckInPauseMax;
   report_pass_ = TakePass().number;
   uplink_->CheckIn(MakeCheckIn(/*leaving=*/false),
-                   [weak = weak_from_this(), connection = connection_, now](const auto& response) {
+                   [weak = weak_from_this(), connection = connection_, now,
+                    is_starting = finish_open_ != nullptr](const auto& response) {
                      if (const auto self = weak.lock())
-                       self->OnCheckedIn(connection, now, response);
+                       self->OnCheckedIn(connection, now, is_starting, response);
                    });
 }
 
-void MirrorSet::OnCheckedIn(uint64_t connection, absl::Duration sent_at,
+void MirrorSet::OnCheckedIn(uint64_t connection, absl::Duration sent_at, bool was_starting,
                             const absl::StatusOr<v1::CheckInResponse>& response) {
   if (!current(connection)) return;
   checking_in_on_ = 0;
@@ -77,10 +85,37 @@ void MirrorSet::OnCheckedIn(uint64_t connection, absl::Duration sent_at,
                                                           kCheckInPauseMin, kCheckInPauseMax)
                                              : kCheckInRetryPause;
   next_check_in_ = std::min(next_check_in_, sent_at + pause);
-  if (!response.ok()) return;
   for (Feed& feed : feeds_) {
-    if (feed.in_check_in) feed.mirror->TakeCheckIn(*response, sent_at);
+    if (feed.in_check_in && response.ok())
+      feed.mirror->TakeCheckIn(*response, sent_at, finish_open_ != nullptr);
   }
+  if (finish_open_ == nullptr) return;
+  if (!response.ok() || (was_starting && !response->delays_start())) return FinishOpen();
+  next_check_in_ = -absl::InfiniteDuration();
+  scheduler_->After(was_starting ? kCheckInPauseMin : absl::ZeroDuration(),
+                    [weak = weak_from_this()] {
+                      if (const auto self = weak.lock()) self->CheckInIfDue();
+                    });
+}
+
+void MirrorSet::AwaitTrialAtStart(std::function<void()> done) {
+  const auto is_in_rollout = [](const Feed& feed) {
+    return feed.live && feed.TakesPart() && !feed.mirror->policy().no_trials();
+  };
+  if (std::ranges::none_of(feeds_, is_in_rollout)) return done();
+  tries_at_start_ = true;
+  finish_open_ = std::move(done);
+  next_check_in_ = -absl::InfiniteDuration();
+  CheckInIfDue();
+  scheduler_->After(kStartDelayMax, [weak = weak_from_this()] {
+    if (const auto self = weak.lock()) self->FinishOpen();
+  });
+}
+
+void MirrorSet::FinishOpen() {
+  if (finish_open_ == nullptr) return;
+  next_check_in_ = -absl::InfiniteDuration();
+  std::exchange(finish_open_, nullptr)();
 }
 
 void MirrorSet::SayFarewell(const std::function<void()>& heard) {

@@ -241,8 +241,9 @@ void MirrorImpl::TakeAcceptances(const v1::ReportResponse& response) {
   Step([&] { core_.OnApprovals(response); });
 }
 
-void MirrorImpl::TakeCheckIn(const v1::CheckInResponse& response, absl::Duration sent_at) {
-  Step([&] { core_.OnCheckInResponse(response, sent_at); });
+void MirrorImpl::TakeCheckIn(const v1::CheckInResponse& response, absl::Duration sent_at,
+                             bool is_starting) {
+  Step([&] { core_.OnCheckInResponse(response, sent_at, is_starting); });
 }
 
 void MirrorImpl::EndTrialsForGood() {

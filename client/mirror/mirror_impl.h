@@ -86,6 +86,7 @@ class MirrorImpl : public MirrorReader, public std::enable_shared_from_this<Mirr
   std::string problem() const;
   uint64_t override_of_agent() const { return core_.override_of_agent(); }
   std::string DeletedLiveKey() const { return callbacks_.FirstKeyMissingIn(published_); }
+  bool CanTryAtStart() const { return core_.CanTryAtStart(); }
   bool validating() const { return core_.is_validating(); }
   bool keeps_revocations() const { return core_.KeepsRevocations(); }
   bool awaits_acceptance() const { return core_.AwaitsApproval(); }
@@ -108,7 +109,8 @@ class MirrorImpl : public MirrorReader, public std::enable_shared_from_this<Mirr
   void Flush();
   void TakeClaim(uint64_t revision, uint64_t epoch, const Claim& claim);
   void TakeAcceptances(const v1::ReportResponse& response);
-  void TakeCheckIn(const v1::CheckInResponse& response, absl::Duration sent_at);
+  void TakeCheckIn(const v1::CheckInResponse& response, absl::Duration sent_at,
+                   bool is_starting = false);
   void EndTrialsForGood();
   void Forget();
   void Tick();
@@ -153,6 +155,7 @@ class MirrorImpl : public MirrorReader, public std::enable_shared_from_this<Mirr
   void CatchUpLiveValues();
   std::shared_ptr<LiveSlot> MakeSlot(const Entry& entry, const ParseAny& parse,
                                      AnyValue value) const;
+  bool RejectsTrial(std::string_view key, std::string_view why);
   bool Register(const std::shared_ptr<LiveSlot>& live);
   // Returns a registered slot, or null. It may also make the mirror serve other data.
   std::shared_ptr<LiveSlot> TryAlternative(std::string_view key, const ParseAny& parse);

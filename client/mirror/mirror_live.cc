@@ -104,6 +104,9 @@ absl::StatusOr<std::shared_ptr<LiveCore>> MirrorImpl::OpenLive(std::string_view 
     absl::StatusOr<AnyValue> value =
         entry.has_value() ? parse(entry->value) : absl::NotFoundError("");
     if (!value.ok()) {
+      if (RejectsTrial(key, entry.has_value() ? base::Message(value.status())
+                                              : "a new process needs it as a live value"))
+        continue;
       auto live = TryAlternative(key, parse);
       if (live == nullptr && entry.has_value()) live = TryCacheFiles(key, parse);
       if (live != nullptr) return std::make_shared<LiveImpl>(shared_from_this(), std::move(live));
@@ -123,6 +126,15 @@ absl::StatusOr<std::shared_ptr<LiveCore>> MirrorImpl::OpenLive(std::string_view 
   }
   return absl::AbortedError(base::ToAbsl(
       fmt::format("\"{}\" changes faster than it can be parsed", base::Printable(key))));
+}
+
+bool MirrorImpl::RejectsTrial(std::string_view key, std::string_view why) {
+  if (trial_id() == 0 || IsInForkedChild() || options_.scheduler->OnThread()) return false;
+  const absl::Status status =
+      absl::FailedPreconditionError(fmt::format("{}: {}", base::Printable(key), why));
+  bool rejects = false;
+  RunAndWait([&] { Step([&] { rejects = core_.RejectTrial(key, status); }); });
+  return rejects;
 }
 
 std::shared_ptr<LiveSlot> MirrorImpl::MakeSlot(const Entry& entry, const ParseAny& parse,

@@ -131,16 +131,19 @@ absl::Status MirrorSet::AwaitFirstData() {
                                                     : feed.cache_problem)));
   }
   AwaitCluster();
-  const auto logged = std::make_shared<absl::Notification>();
+  const auto opened = std::make_shared<absl::Notification>();
   const bool has_waited = std::ranges::all_of(feeds_, [](const Feed& feed) {
     return feed.mirror->policy().cluster_wait() > absl::ZeroDuration();
   });
-  scheduler_->Post([self = shared_from_this(), logged, has_waited] {
-    for (Feed& feed : self->feeds_) feed.mirror->Opened();
-    if (has_waited) self->UpdateLogs();
-    logged->Notify();
+  scheduler_->Post([self = shared_from_this(), opened, has_waited] {
+    const auto finish = [set = self.get(), opened, has_waited] {
+      for (Feed& feed : set->feeds_) feed.mirror->Opened();
+      if (has_waited) set->UpdateLogs();
+      opened->Notify();
+    };
+    has_waited ? self->AwaitTrialAtStart(finish) : finish();
   });
-  if (has_waited && options_.log != nullptr) logged->WaitForNotification();
+  if (has_waited && options_.log != nullptr) opened->WaitForNotification();
   return absl::OkStatus();
 }
 

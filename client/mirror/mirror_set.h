@@ -187,8 +187,6 @@ class MirrorSet : public UplinkSink, public std::enable_shared_from_this<MirrorS
     int64_t member_revision = 0;  // When the watch was created.
 
     bool TakesPart() const { return rollouts != 0 || mirror->trial_id() != 0; }
-    // A service that hangs is silent, and does not even say farewell.
-    bool ChecksIn() const { return TakesPart() && !mirror->MissesHeartbeat(); }
     void Idle();  // nothing of it is under way any more
   };
 
@@ -200,6 +198,9 @@ class MirrorSet : public UplinkSink, public std::enable_shared_from_this<MirrorS
   void ContinueStart(Feed& feed, absl::Duration age);  // After a bookmark with this age.
   static void FinishStart(Feed& feed);
   static void StartFromCache(Feed& feed);  // If the mirror can serve.
+  // Calls `done` once the cluster has had its chance to offer a trial (Rollout G9).
+  void AwaitTrialAtStart(std::function<void()> done);
+  void FinishOpen();
   void UpdateLogs();
 
   void Attempt();
@@ -249,7 +250,7 @@ class MirrorSet : public UplinkSink, public std::enable_shared_from_this<MirrorS
   void NoteRollouts(Feed& feed, int64_t announced);
   v1::CheckInRequest MakeCheckIn(bool leaving);
   void CheckInIfDue();
-  void OnCheckedIn(uint64_t connection, absl::Duration sent_at,
+  void OnCheckedIn(uint64_t connection, absl::Duration sent_at, bool was_starting,
                    const absl::StatusOr<v1::CheckInResponse>& response);
   // `heard` runs once the farewell has a response, or at once if there is none to send.
   void SayFarewell(const std::function<void()>& heard);
@@ -322,6 +323,8 @@ class MirrorSet : public UplinkSink, public std::enable_shared_from_this<MirrorS
   uint64_t checking_in_on_ = 0;  // the connection on which a check-in awaits its response
   std::optional<AtOrderlyExit> at_exit_;
   bool left_rollouts_ = false;
+  bool tries_at_start_ = false;
+  std::function<void()> finish_open_;                  // Not null while Open waits for a trial.
   std::optional<TerminationDelay> termination_delay_;  // while a farewell would be needed
   bool flush_posted_ = false;
   size_t failed_attempts_ = 0;

@@ -49,6 +49,7 @@ class Probation {
   // Returns true for 10 seconds after a withdrawal. A MarkBad is then assumed to be about the
   // withdrawn data, because requests that used it are still failing.
   bool IsJustAfterWithdrawal(absl::Duration now) const { return now < withdrawal_window_end_; }
+  absl::Duration withdrawn_at() const { return withdrawn_at_; }
   // Makes IsJustAfterWithdrawal false. Call it when the mirror begins to serve a proposed change.
   void EndWithdrawalWindow() { withdrawal_window_end_ = -absl::InfiniteDuration(); }
   // Records that the service has marked the best snapshot (see IsBest) as bad, so that GoBack does

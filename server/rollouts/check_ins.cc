@@ -143,7 +143,8 @@ CensusReport DescribeCheckIn(const StagedPrefix& staged, const v1::Rollout& roll
   report.set_canary(has_label(protocol::kCanaryLabel, protocol::kCanaryValue));
   report.set_machine(request.machine());
   report.set_cache(request.cache());
-  report.set_client(static_cast<uint32_t>(request.mirrors(0).id()) | 1);
+  if (!request.mirrors().empty())
+    report.set_client(static_cast<uint32_t>(request.mirrors(0).id()) | 1);
   report.set_connection(static_cast<uint32_t>(protocol::DigestOfContent(call.peer, "").low) | 1);
   if (mirror.has_up_ms()) report.set_up_ms(Clamped(mirror.up_ms()));
   report.set_is_new(mirror.first_revision() >= rollout.id());
@@ -164,6 +165,8 @@ CensusReport DescribeCheckIn(const StagedPrefix& staged, const v1::Rollout& roll
   report.set_had_no_offer(rollout.state() == v1::Rollout::TRYING &&
                           report.state() == CensusReport::READY &&
                           !staged.chosen.contains(mirror.id()));
+  if (mirror.has_is_starting()) report.set_is_starting(mirror.is_starting());
+  report.set_started_with_change(mirror.is_starting() && report.state() == CensusReport::SERVING);
   if (request.leaving() && report.state() < CensusReport::LEFT)
     SetState(CensusReport::LEFT, "", &report);
   return report;
@@ -173,8 +176,9 @@ absl::Status ValidateCheckIn(const v1::CheckInRequest& request) {
   const auto too_many_trials = [](const v1::MirrorCheckIn& mirror) {
     return mirror.trials_size() > kTrialsPerMirrorMax;
   };
-  if (request.mirrors_size() <= CheckIns::kMirrorsPerRequestMax &&
-      std::ranges::none_of(request.mirrors(), too_many_trials)) {
+  if (request.mirrors_size() + request.hanging_size() <= CheckIns::kMirrorsPerRequestMax &&
+      std::ranges::none_of(request.mirrors(), too_many_trials) &&
+      std::ranges::none_of(request.hanging(), too_many_trials)) {
     return absl::OkStatus();
   }
   return absl::InvalidArgumentError(
@@ -192,7 +196,9 @@ absl::Status CheckIns::HandleCheckIn(const StagingState& state, const v1::CheckI
   if (may_offer) response->set_valid_ms(absl::ToInt64Milliseconds(kOfferValidFor - age));
   response->set_incarnation(call.incarnation);
   absl::Duration every = kCheckInEvery;
-  for (const v1::MirrorCheckIn& mirror : request.mirrors()) {
+  for (int i = -request.hanging_size(); i < request.mirrors_size(); ++i) {
+    const bool hangs = i < 0;
+    const v1::MirrorCheckIn& mirror = hangs ? request.hanging(-i - 1) : request.mirrors(i);
     if (const absl::Status verdict = call.may_read(mirror.prefix()); !verdict.ok()) {
       v1::CheckInResponse::Ignored* const ignored = response->add_ignored();
       ignored->set_mirror(mirror.id());
@@ -209,9 +215,13 @@ absl::Status CheckIns::HandleCheckIn(const StagingState& state, const v1::CheckI
         continue;
       }
       const bool chosen = staged.chosen.contains(mirror.id());
+      // A mirror that hangs with the change counts as silent.
+      if (hangs && (chosen || rollout->state() != v1::Rollout::TRYING)) continue;
       const absl::Duration step_time = absl::Milliseconds(rollout->rule().step_ms());
       if (chosen) every = std::clamp(step_time / 4, kCheckInEveryMin, every);
       CensusReport report = DescribeCheckIn(staged, *rollout, request, mirror, call);
+      report.set_hangs(hangs);
+      if (hangs) SetState(CensusReport::UNABLE, "its service has missed a heartbeat", &report);
       if (MirrorsCredentials(mirror)) RecordCredentials(*rollout, mirror.prefix(), report.who());
       const auto& named = rollout->rule().services();
       const std::string service = ServiceOf(request, rollout->rule());
@@ -220,26 +230,34 @@ absl::Status CheckIns::HandleCheckIn(const StagingState& state, const v1::CheckI
         continue;
       report.set_kind(
           static_cast<uint32_t>(protocol::DigestOfContent(service, mirror.prefix()).low) | 1);
-      for (const Trial& trial : mirror.trials()) {
-        if (rollout->state() != v1::Rollout::TRYING || trial.rollout() != rollout->id() ||
-            trial.state() != Trial::CRASHED || !staged.chosen.contains(trial.predecessor())) {
-          continue;
-        }
-        CensusReport predecessor = report;
-        predecessor.set_id(trial.predecessor());
-        predecessor.clear_client();
-        SetState(CensusReport::CRASHED, "", &predecessor);
-        Record(staged, service, predecessor, call.now);
-      }
-      if (chosen && rollout->state() == v1::Rollout::TRYING &&
-          report.state() <= CensusReport::SERVING && !std::exchange(offered, true)) {
-        Offer(staged, mirror, call.now, response);
+      if (rollout->state() == v1::Rollout::TRYING) {
+        RecordCrashes(staged, service, mirror, report, call.now);
+        if (chosen && report.state() <= CensusReport::SERVING && !std::exchange(offered, true))
+          Offer(staged, mirror, call.now, response);
+        if (may_offer && mirror.is_starting() && report.state() == CensusReport::READY &&
+            (chosen || std::ranges::count(rollout->awaited_jobs(), report.kind()) > 0))
+          response->set_delays_start(true);
       }
       Record(staged, service, report, call.now);
     }
   }
   response->set_next_ms(absl::ToInt64Milliseconds(every));
   return absl::OkStatus();
+}
+
+void CheckIns::RecordCrashes(const StagedPrefix& staged, const std::string& service,
+                             const v1::MirrorCheckIn& mirror, const CensusReport& report,
+                             absl::Duration now) {
+  for (const Trial& trial : mirror.trials()) {
+    if (trial.rollout() != staged.in_progress()->id() || trial.state() != Trial::CRASHED ||
+        !staged.chosen.contains(trial.predecessor()))
+      continue;
+    CensusReport predecessor = report;
+    predecessor.set_id(trial.predecessor());
+    predecessor.clear_client();
+    SetState(CensusReport::CRASHED, "", &predecessor);
+    Record(staged, service, predecessor, now);
+  }
 }
 
 void CheckIns::Record(const StagedPrefix& staged, const std::string& service,

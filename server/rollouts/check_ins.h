@@ -90,6 +90,10 @@ class CheckIns {
                          const std::string& who);
   void Record(const StagedPrefix& staged, const std::string& service,
               const v1::Census::Mirror& report, absl::Duration now);
+  // Records the crashes on trial that `mirror` reports of earlier processes.
+  void RecordCrashes(const StagedPrefix& staged, const std::string& service,
+                     const v1::MirrorCheckIn& mirror, const v1::Census::Mirror& report,
+                     absl::Duration now);
   void Offer(const StagedPrefix& staged, const v1::MirrorCheckIn& mirror, absl::Duration now,
              v1::CheckInResponse* response);
 

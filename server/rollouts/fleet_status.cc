@@ -30,7 +30,8 @@ bool MergeReport(const CensusReport& report, bool is_newer, CensusReport* known)
     if (one.state() >= CensusReport::REJECTED) return one.is_unconfirmed() ? 2 : 3;
     return one.state() == CensusReport::LEFT ? 1 : 0;
   };
-  const bool was_broken = known->was_broken() || report.was_broken();
+  const bool was_broken = known->was_broken() || report.was_broken() || report.hangs();
+  const bool started_with_change = known->started_with_change() || report.started_with_change();
   const bool wins = weight_of(report) > weight_of(*known) || (is_newer && weight_of(*known) == 0);
   // The process that reports a crash on trial knows nothing else about its predecessor.
   const bool is_from_successor = report.state() == CensusReport::CRASHED && report.crash() == 0;
@@ -42,6 +43,7 @@ bool MergeReport(const CensusReport& report, bool is_newer, CensusReport* known)
   if (wins) known->set_state(report.state());
   if (known->who().empty()) known->set_who(report.who());
   known->set_was_broken(was_broken);
+  known->set_started_with_change(started_with_change);
   return wins && !is_from_successor;
 }
 
@@ -165,7 +167,8 @@ bool FleetStatus::IsOnTrial(uint64_t id) const {
 
 bool FleetStatus::IsBystander(const Mirror& mirror) const {
   const CensusReport& report = mirror.report;
-  return report.is_idle() && !report.has_used_ms() && reading_services_.contains(report.kind());
+  return report.is_idle() && !report.has_used_ms() && !report.is_starting() &&
+         !report.started_with_change() && reading_services_.contains(report.kind());
 }
 
 // Losses are one accident if they had the change at the same time, fell silent together, and share

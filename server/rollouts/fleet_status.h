@@ -54,6 +54,7 @@ class FleetStatus {
   // Returns null if no mirror with this id has reported.
   const Mirror* Find(uint64_t id) const;
   absl::Duration TimeSinceReport(const Mirror& mirror) const { return now_ - mirror.last_seen_at; }
+  absl::Duration TimeInPhase() const { return now_ - memory_.phase_since; }
   // Returns whether the mirror has neither exited nor failed.
   static bool IsRunning(const Mirror& mirror) { return mirror.report.state() < CensusReport::LEFT; }
   // Returns whether the mirror is running and has checked in within kAliveWithin (7 s, timing.h).

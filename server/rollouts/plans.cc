@@ -86,6 +86,7 @@ RolloutPlan RolloutPlanner::Conclude(v1::Rollout record, v1::Rollout::State stat
   record.set_changed_ms(now_ms_);
   record.clear_chosen();
   record.clear_step_first();
+  record.clear_awaited_jobs();
   record.clear_credential_prefixes();
   if (state == v1::Rollout::HALTED || state == v1::Rollout::REVERTED) {
     record.set_last_failed_id(record.id());
@@ -192,7 +193,8 @@ absl::StatusOr<RolloutPlan> RolloutPlanner::Start(bool even_if_failed) const {
   return plan;
 }
 
-RolloutPlan RolloutPlanner::DropWaiting(std::string_view why, ChangeFault fault) const {
+absl::StatusOr<RolloutPlan> RolloutPlanner::DropWaiting(std::string_view why,
+                                                        ChangeFault fault) const {
   RolloutPlan plan;
   plan.record = staged_.waiting.value_or(v1::Rollout());
   plan.record.set_state(v1::Rollout::HALTED);
@@ -200,8 +202,9 @@ RolloutPlan RolloutPlanner::DropWaiting(std::string_view why, ChangeFault fault)
   if (fault != ChangeFault::kNone && staged_.current.has_value()) {
     v1::Rollout current = *staged_.current;
     current.set_id(plan.record.id());  // The failure names the dropped proposal.
-    RememberFailure(ReadChangeSet(RangesOf(view_), current.id()).value_or(ChangeSet()), &current,
-                    fault, now_ms_);
+    const absl::StatusOr<ChangeSet> changes = ReadChangeSet(RangesOf(view_), current.id());
+    if (!changes.ok()) return changes.status();
+    RememberFailure(*changes, &current, fault, now_ms_);
     current.set_id(staged_.current->id());
     plan.txn = Store(std::move(current)).txn;
   }

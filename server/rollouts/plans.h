@@ -54,7 +54,8 @@ class RolloutPlanner {
   absl::StatusOr<RolloutPlan> Start(bool even_if_failed = false) const;
   // Discards the waiting proposal, and records `why` as the reason for the operator.
   // REQUIRES: a proposal is waiting.
-  RolloutPlan DropWaiting(std::string_view why, ChangeFault fault = ChangeFault::kNone) const;
+  absl::StatusOr<RolloutPlan> DropWaiting(std::string_view why,
+                                          ChangeFault fault = ChangeFault::kNone) const;
 
   // This and all following methods require that a rollout is in progress.
   //

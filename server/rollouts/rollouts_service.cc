@@ -113,6 +113,7 @@ v1::Rollout RolloutsService::WithoutInternalFields(v1::Rollout rollout) {
   rollout.clear_proposer_id();
   rollout.clear_failures();
   rollout.clear_is_suspected();
+  rollout.clear_awaited_jobs();
   rollout.clear_credential_prefixes();
   return rollout;
 }

@@ -17,6 +17,8 @@ inline constexpr absl::Duration kMirrorLostAfter = absl::Seconds(15);
 // If no other mirror of the same program is left, the rollout waits this long for a process to
 // restart.
 inline constexpr absl::Duration kRestartWithin = absl::Seconds(60);
+// It waits at most this long for a silent one, whose machine may be rebooting.
+inline constexpr absl::Duration kRebootWithin = absl::Minutes(3);
 // The longest delay that one accident causes: the loss has to show, and the next process may then
 // reject the newest data for a minute, which is called a short quarantine.
 inline constexpr absl::Duration kAccidentDelayMax = absl::Seconds(75);

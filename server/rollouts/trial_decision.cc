@@ -67,6 +67,8 @@ class TrialEvaluator {
   bool IsRequiredCheck(const Mirror& mirror) const;
   bool CountsForStep(const Mirror& mirror) const;
 
+  bool HasOnlyJobs() const;
+
   void Survey();
   void Judge();
   bool HaltsForFailures();
@@ -77,6 +79,7 @@ class TrialEvaluator {
   bool RunStep();
   bool TryOnCanaries();
   bool ChooseForStep();
+  bool RunStepOnJobs();
   bool TryOnEachService(bool may_begin);
   bool AwaitStep();
   // Returns whether a worker of an earlier step has retired that would count for this one.
@@ -186,6 +189,7 @@ bool TrialEvaluator::HaltsForFailures() {
 }
 
 void TrialEvaluator::Advance() {
+  next_.clear_awaited_jobs();
   while (HasStep() && RunStep()) {
     next_.set_step(next_.step() + 1);
     next_.clear_step_first();
@@ -198,7 +202,8 @@ void TrialEvaluator::Advance() {
   }
   if (decision_.action != Action::kWait) return;
   if (next_.step() != rollout_.step() || next_.chosen_size() != rollout_.chosen_size() ||
-      next_.has_step_first() != rollout_.has_step_first()) {
+      next_.has_step_first() != rollout_.has_step_first() ||
+      !std::ranges::equal(next_.awaited_jobs(), rollout_.awaited_jobs())) {
     decision_.action = Action::kUpdate;
     return;
   }
@@ -213,7 +218,10 @@ void TrialEvaluator::Advance() {
 // The rule limits how long a step waits for mirrors. The time in which they serve the change comes
 // on top, and so does the time to recover from an accident and to try the change again.
 absl::Duration TrialEvaluator::TimeToGiveUp() const {
-  if (!rollout_.has_step_first() && HasStep()) return give_up_after_;
+  const bool awaits_service =
+      std::ranges::any_of(verdict_.services, &ServiceVerdict::blocks_commit);
+  if (!rollout_.has_step_first() && HasStep() && !awaits_service && !HasOnlyJobs())
+    return give_up_after_;
   const bool all_are_unable = std::ranges::all_of(chosen_, [this](uint64_t id) {
     const Mirror* const mirror = fleet_.Find(id);
     return mirror != nullptr && mirror->report.state() == CensusReport::UNABLE &&
@@ -222,11 +230,12 @@ absl::Duration TrialEvaluator::TimeToGiveUp() const {
   const int64_t others = std::max<int64_t>(std::ssize(fleet_.services()) - 1, 0);
   const absl::Duration one_trial = (others > 0 ? 4 : 2) * step_time_ + others * kAliveWithin;
   return give_up_after_ + one_trial +
-         (all_are_unable ? absl::ZeroDuration() : kAccidentDelayMax + one_trial);
+         (all_are_unable && !awaits_service ? absl::ZeroDuration() : kAccidentDelayMax + one_trial);
 }
 
 bool TrialEvaluator::RunStep() {
   if (!TryOnCanaries() || step().is_approval) return false;
+  if (HasOnlyJobs() && !rollout_.hurried()) return RunStepOnJobs();
   if (!ChooseForStep()) return false;
   const bool is_served = AwaitStep();
   if (next_.chosen_size() != rollout_.chosen_size() || decision_.action == Action::kHalt)
@@ -235,6 +244,34 @@ bool TrialEvaluator::RunStep() {
   Group first = WitnessesFrom(0);
   std::erase_if(first, [](const Mirror* one) { return one->report.canary(); });
   return TryOnEachService(is_served || TimeCovered(first) >= step_time_) && is_served;
+}
+
+bool TrialEvaluator::HasOnlyJobs() const {
+  std::set<uint32_t> jobs;
+  for (const ServiceVerdict& service : verdict_.services) {
+    if (service.is_job) jobs.insert(service.kind);
+  }
+  bool has_job = false;
+  for (const auto& [id, mirror] : memory_.mirrors) {
+    if (!CountsForStep(mirror)) continue;
+    if (!jobs.contains(mirror.report.kind()) && fleet_.CanTry(mirror)) return false;
+    has_job |= jobs.contains(mirror.report.kind());
+  }
+  return has_job;
+}
+
+// The step still takes its time, in which other services may appear.
+bool TrialEvaluator::RunStepOnJobs() {
+  if (!TryOnEachService(/*may_begin=*/true)) return false;
+  absl::Duration left = absl::InfiniteDuration();
+  for (const Mirror* const one : verdict_.retired) {
+    const absl::Duration served = absl::Milliseconds(one->report.served_ms());
+    if (CountsForStep(*one) && (served > absl::ZeroDuration() || one->report.started_with_change()))
+      left = std::min(left, step_time_ - served - fleet_.TimeSinceReport(*one));
+  }
+  if (left == absl::InfiniteDuration()) return WaitForMirrors();
+  progress_.set_left_ms(absl::ToInt64Milliseconds(std::max(left, absl::ZeroDuration())));
+  return left <= absl::ZeroDuration();
 }
 
 // This runs before each step and before the commit, so that a canary that appears late is not left
@@ -302,8 +339,19 @@ bool TrialEvaluator::TryOnEachService(bool may_begin) {
   });
   for (const ServiceVerdict& service : services) {
     if (!service.blocks_commit) continue;
-    if (!service.candidates.empty() && (service.has_begun || (may_begin && openings-- > 0)))
+    if (service.awaits_run) {
+      if (!service.has_begun && !(may_begin && openings > 0)) continue;
+      // Only a run that a member has asked to wait can start with the change.
+      const bool is_awaited = std::ranges::count(rollout_.awaited_jobs(), service.kind) > 0;
+      if (is_awaited && Choose(1, service.candidates, /*youngest_first=*/true)) {
+        --openings;
+      } else {
+        next_.add_awaited_jobs(service.kind);
+      }
+    } else if (!service.candidates.empty() &&
+               (service.has_begun || (may_begin && openings-- > 0))) {
       Choose(1, service.candidates, /*youngest_first=*/service.replaces_processes);
+    }
     if (!service.has_begun && !may_begin) continue;
     if (!service.waits_for.empty()) progress_.set_waiting_for(service.waits_for);
     if (progress_.left_ms() <= 0)

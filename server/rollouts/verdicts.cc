@@ -36,6 +36,10 @@ bool EndedSuddenly(const Mirror* mirror) {
   return HasRead(mirror) && absl::Milliseconds(mirror->report.used_ms()) < kSuddenWithin;
 }
 
+bool HasRunWithChange(const Mirror* mirror) {
+  return HasLeft(mirror) && mirror->report.started_with_change() && HasRead(mirror);
+}
+
 template <class Matches>
 Group Only(const Group& mirrors, Matches matches) {
   Group found;
@@ -81,6 +85,7 @@ class ServiceJudge {
  private:
   bool HadChange(const Mirror* mirror) const;
   void LeaveOutUnreliableProcesses();
+  bool IsJob() const;
   void CollectOnTrial();
   void CollectAfterCommit();
   void JudgeOnTrial(const MirrorFilter& may_be_chosen);
@@ -88,6 +93,7 @@ class ServiceJudge {
   bool JudgeDropouts();
   bool JudgeServedTime();
   bool AwaitChosen();
+  bool JudgeJob(const Group& eligible);
   void JudgeWithoutCandidate(const Group& eligible);
   void JudgeAfterCommit();
 
@@ -164,9 +170,11 @@ void ServiceJudge::CollectOnTrial() {
     const CensusReport& report = one->report;
     if (HasLeft(one)) {
       if (fleet_.IsBystander(*one) && HadChange(one)) continue;
-      const bool is_usual = !HadChange(one) ||
-                            2 * AgeOf(one) >= (HasRead(one) ? usual_age_of_readers : usual_age) ||
-                            absl::Milliseconds(report.served_ms()) >= step_time_;
+      const bool is_usual =
+          !HadChange(one) ||
+          2 * AgeOf(one) >=
+              (HasRead(one) && !report.started_with_change() ? usual_age_of_readers : usual_age) ||
+          absl::Milliseconds(report.served_ms()) >= step_time_;
       (is_usual ? retired : exits).push_back(one);
     } else if (HadChange(one)) {
       if (report.state() == CensusReport::CRASHED || report.is_unconfirmed() || fleet_.IsLost(*one))
@@ -193,19 +201,57 @@ void ServiceJudge::CollectOnTrial() {
 void ServiceJudge::JudgeOnTrial(const MirrorFilter& may_be_chosen) {
   verdict.has_begun = !chosen_.empty();
   verdict.replaces_processes = !exits.empty() || !retired.empty();
-  if (JudgeDropouts() || JudgeServedTime() || AwaitChosen()) return;
+  verdict.is_job = IsJob();
   const Group eligible = Only(mirrors_, [&](const Mirror* one) { return may_be_chosen(*one); });
-  bool has_bystander = false;
+  if (JudgeDropouts() || (verdict.is_job && JudgeJob(eligible)) || JudgeServedTime() ||
+      AwaitChosen())
+    return;
+  bool expects_candidate = false;
   for (const Mirror* const one : eligible) {
+    if (fleet_.IsChosen(*one) || !fleet_.CanTry(*one)) continue;
     // A process that has only just started may end before the offer could reach it.
-    if (fleet_.IsChosen(*one) || !fleet_.CanTry(*one) ||
-        (one->report.is_new() && AgeOf(one) + fleet_.TimeSinceReport(*one) < kSuddenWithin / 2))
-      continue;
-    has_bystander |= fleet_.IsBystander(*one);
-    if (!fleet_.IsBystander(*one)) verdict.candidates.push_back(one);
+    const bool is_young =
+        one->report.is_new() && AgeOf(one) + fleet_.TimeSinceReport(*one) < kSuddenWithin / 2;
+    expects_candidate |= !is_young || !dropouts_.empty();
+    if (!is_young && !fleet_.IsBystander(*one)) verdict.candidates.push_back(one);
   }
-  if (verdict.candidates.empty() && !has_bystander) return JudgeWithoutCandidate(eligible);
+  if (!expects_candidate) return JudgeWithoutCandidate(eligible);
   WaitFor(verdict.candidates.empty() ? "a process that reads the data" : "");
+}
+
+bool ServiceJudge::IsJob() const {
+  const Group runs =
+      Only(usual_exits_, [](const Mirror* one) { return one->report.has_is_starting(); });
+  if (runs.empty()) return false;
+  const absl::Duration longest = 2 * AgeOf(std::ranges::max(runs, {}, AgeOf)) + 2 * kSuddenWithin;
+  return std::ranges::none_of(
+      mirrors_, [&](const Mirror* one) { return IsSteady(one) || AgeOf(one) > longest; });
+}
+
+// A job reads its data at its start, so one whole run with the change is its trial (Rollout G9).
+bool ServiceJudge::JudgeJob(const Group& eligible) {
+  const Group runs =
+      Only(retired, [](const Mirror* one) { return one->report.started_with_change(); });
+  if (!runs.empty()) {
+    // Workers that follow each other without a pause also have to serve the step time.
+    const auto is_alive = [this](const Mirror* one) { return fleet_.IsAlive(*one); };
+    if (TimeSinceLatest(dropouts_) < TimeSinceLatest(runs) ||
+        (TimeSinceLatest(runs) < step_time_ && std::ranges::any_of(mirrors_, is_alive)))
+      return false;
+    return std::ranges::any_of(retired, HasRead)
+               ? Conclude(Outcome::kPassed, "")
+               : Conclude(Outcome::kUnknown, "it has not read the change");
+  }
+  if (AwaitChosen()) return true;
+  if (TimeSinceLatest(eligible) > std::max(step_time_, kMirrorLostAfter) + kAliveWithin ||
+      (dropouts_.empty() && fleet_.TimeInPhase() > 3 * std::max(step_time_, kMirrorLostAfter)))
+    return false;
+  verdict.awaits_run = true;
+  verdict.candidates = Only(eligible, [this](const Mirror* one) {
+    return one->report.is_starting() && fleet_.CanTry(*one) && !fleet_.IsChosen(*one) &&
+           fleet_.TimeSinceReport(*one) < kSuddenWithin / 2;
+  });
+  return WaitFor("the next run of " + verdict.name);
 }
 
 bool ServiceJudge::JudgeDropouts() {
@@ -220,6 +266,8 @@ bool ServiceJudge::JudgeDropouts() {
       kRestartWithin + (has_lost_many ? absl::ZeroDuration() : step_time_);
   if (!has_control && TimeSinceLatest(dropouts_) < control_time)
     return WaitFor(fmt::format("{} to run without the change, for comparison", verdict.name));
+  if (!has_control && !usual_losses_.empty() && std::ranges::none_of(mirrors_, IsSteady))
+    return Conclude(Outcome::kUnknown, "it also fails without the change");
   if (has_lost_many) {
     has_control = true;
     return Conclude(Outcome::kFailed, FailureText(losses));
@@ -295,12 +343,6 @@ void ServiceJudge::JudgeWithoutCandidate(const Group& eligible) {
   });
   const Group recycled =
       Only(eligible, [](const Mirror* one) { return HasLeft(one) && AgeOf(one) >= kSuddenWithin; });
-  if (TimeSinceLatest(may_restart) <
-          std::min(kRestartWithin, absl::Milliseconds(rollout_.rule().give_up_ms())) ||
-      TimeSinceLatest(recycled) < kAliveWithin) {
-    WaitFor(fmt::format("a process of {} to restart", verdict.name));
-    return;
-  }
   // No other process can show that these were accidents.
   const Group harmed = Only(dropouts_, [&](const Mirror* one) {
     if (HasLeft(one)) return IsSteady(one) && EndedSuddenly(one);
@@ -309,7 +351,17 @@ void ServiceJudge::JudgeWithoutCandidate(const Group& eligible) {
                             absl::Milliseconds(one->report.served_ms()) >= kSuddenWithin;
     return !ignored_it && (has_control || !one->report.is_new() || !usual_exits_.empty());
   });
-  if (std::ssize(harmed) > tolerated_) {
+  const absl::Duration give_up_after = absl::Milliseconds(rollout_.rule().give_up_ms());
+  const Group silent =
+      Only(harmed, [](const Mirror* one) { return FleetStatus::IsRunning(*one) && IsSteady(one); });
+  const Group hanging = Only(eligible, [](const Mirror* one) { return one->report.hangs(); });
+  if (TimeSinceLatest(may_restart) < std::min(kRestartWithin, give_up_after) ||
+      (unable.empty() &&
+       TimeSinceLatest(silent) < std::min(kRebootWithin, give_up_after + kAccidentDelayMax)) ||
+      (!hanging.empty() && fleet_.TimeInPhase() < kAccidentDelayMax) ||
+      TimeSinceLatest(recycled) < kAliveWithin) {
+    WaitFor(fmt::format("a process of {} to restart", verdict.name));
+  } else if (std::ssize(harmed) > tolerated_) {
     Conclude(Outcome::kFailed, FailureText(harmed));
   } else if (is_unreliable_) {
     Conclude(Outcome::kUnknown, "it also fails without the change");
@@ -328,10 +380,15 @@ void ServiceJudge::CollectAfterCommit() {
   has_control = std::ranges::any_of(exposed, is_established) ||
                 (usual_losses_.empty() && usual_exits_.size() > 1);
   // A young process may be a job that fails by itself, so it counts only if none works.
-  const bool one_works = std::ranges::any_of(exposed, [&](const Mirror* one) {
-    if (HasLeft(one)) return one->last_seen_at - AgeOf(one) > fleet_.memory().phase_since;
-    return is_established(one) && fleet_.IsAlive(*one) && !fleet_.IsBystander(*one);
-  });
+  const bool one_works =
+      std::ranges::any_of(exposed,
+                          [&](const Mirror* one) {
+                            if (HasLeft(one))
+                              return one->last_seen_at - AgeOf(one) > fleet_.memory().phase_since;
+                            return is_established(one) && fleet_.IsAlive(*one) &&
+                                   (!one->report.is_idle() || HasRead(one));
+                          }) ||
+      std::ranges::any_of(mirrors_, HasRunWithChange);
   for (const Mirror* const one : exposed) {
     if (one->report.is_unconfirmed() &&
         one->last_seen_at >= fleet_.memory().phase_since - kSuddenWithin)
@@ -350,18 +407,23 @@ void ServiceJudge::CollectAfterCommit() {
 }
 
 void ServiceJudge::JudgeAfterCommit() {
-  const Group failed_reloads =
-      Only(losses, [](const Mirror* one) { return one->report.is_unconfirmed(); });
+  // If the trial was cut short, the commit has taken its place.
+  const Group harmed = Only(losses, [this](const Mirror* one) {
+    return one->report.is_unconfirmed() ||
+           (rollout_.hurried() && IsSteady(one) && !one->report.is_idle() &&
+            one->last_seen_at < fleet_.memory().phase_since + kAliveWithin);
+  });
   const auto works = [this](const Mirror* one) {
     return fleet_.IsAlive(*one) && !one->report.is_broken();
   };
   absl::Duration used;
   for (const Mirror* const one : mirrors_) used += absl::Milliseconds(one->report.used_ms());
-  if (std::ranges::none_of(fleet_.services().at(kind_), works)) {
-    std::ssize(failed_reloads) > tolerated_
-        ? Conclude(Outcome::kFailed, FailureText(failed_reloads))
+  const bool has_run = std::ranges::any_of(mirrors_, HasRunWithChange);
+  if (!has_run && std::ranges::none_of(fleet_.services().at(kind_), works)) {
+    std::ssize(harmed) > tolerated_
+        ? Conclude(Outcome::kFailed, FailureText(harmed))
         : Conclude(Outcome::kUnknown, "none of its processes is running or healthy");
-  } else if (used >= step_time_ / 2) {
+  } else if (has_run || used >= step_time_ / 2) {
     Conclude(Outcome::kPassed, "");
   } else {
     Conclude(Outcome::kUnknown, "it is not known to have read the change");
@@ -441,6 +503,7 @@ FleetVerdict JudgeFleet(const FleetStatus& fleet, const MirrorFilter& may_be_cho
   for (const auto& entry : fleet.services()) {
     ServiceJudge judge(fleet, entry.first);
     judge.verdict.name = ServiceName(fleet, entry.first);
+    judge.verdict.kind = entry.first;
     judge.Judge(may_be_chosen);
     if (judge.verdict.result == Outcome::kFailed) {
       all.failure = judge.verdict.why;

@@ -14,6 +14,7 @@ struct ServiceVerdict {
   enum class Result { kFailed, kUnknown, kPassed };
 
   std::string name;
+  uint32_t kind = 0;  // As in the reports of its mirrors.
   Result result = Result::kUnknown;
   std::string why = {};
 
@@ -25,6 +26,8 @@ struct ServiceVerdict {
   absl::Duration time_left = absl::ZeroDuration();
   FleetStatus::Group candidates = {};  // If there are any, one of them has to be chosen.
   bool replaces_processes = false;     // So its youngest process is the one that will run longest.
+  bool is_job = false;                 // Its processes run for a few seconds at most.
+  bool awaits_run = false;             // The next of them is to start with the change.
 };
 
 struct FleetVerdict {

@@ -19,9 +19,9 @@ constexpr absl::Duration kObservationTime = absl::Seconds(15);
 constexpr size_t kHarmedPerServiceMax = 2;
 constexpr absl::Duration kRolloutTimeMax = absl::Minutes(3);
 
-// A job that ends within a second also reads only at its start.
+// A process that keeps running never reads the key again.
 bool ReadsOnlyAtStart(const FleetService& service) {
-  return service.reads == "at-start" || service.lifetime < absl::Seconds(1);
+  return service.reads == "at-start" && service.lifetime == kNever;
 }
 
 class FleetChange {
@@ -39,7 +39,7 @@ class FleetChange {
                      .Unless(accidents > 1, "there was more than one accident")
                      .Unless(rollout.committed_revision == 0 && world_.MayLackSpace(began_, Now()),
                              kOutOfSpace))
-        .When(!AnyReader([](const FleetService& service) { return !ReadsOnlyAtStart(service); }),
+        .When(!AnyReader([](const FleetService& service) { return !service.machines.empty(); }),
               "no-reader")
         .When(accidents == 1,
               rollout.committed_revision != 0 ? "machine-lost-in-watch" : "machine-lost-in-trial")

@@ -248,10 +248,11 @@ class RolloutChecker {
                      .Unless(is_pushed || (stays && IsEndedByCommand(rollout)), kOperatorDecides)
                      .Unless(!HasService(rollout, Service::Kind::kApplication),
                              "the run has no service that it harms"))
+        .When(world_.compactions.Overlap(rollout.proposed_at, rollout.ended_at), "after-compaction")
         .When(is_held, "mirror-holds-updates")
         .When(afterwards == 0 || (FailsSilently() && (is_hurried || IsTakenForFix(rollout))),
               "few-failures")
-        .When(world_.compactions.Overlap(rollout.proposed_at, rollout.ended_at), "after-compaction")
+
         .When(MeetsFault(rollout), "during-fault")
         .Expect(!stays, "{}", what);
   }

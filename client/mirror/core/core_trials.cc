@@ -60,7 +60,8 @@ void MirrorCore::FillCheckIn(v1::MirrorCheckIn* out) const {
   if (hold.reason == RejectionCause::Reason::kQuarantine) rejection->set_kind(Kind::QUARANTINE);
 }
 
-void MirrorCore::OnCheckInResponse(const v1::CheckInResponse& response, absl::Duration sent_at) {
+void MirrorCore::OnCheckInResponse(const v1::CheckInResponse& response, absl::Duration sent_at,
+                                   bool is_starting) {
   if (response.valid_ms() == 0 || response.incarnation() != head().store.incarnation ||
       !rollouts_.AdvanceRevision(response.revision())) {
     return;
@@ -73,6 +74,7 @@ void MirrorCore::OnCheckInResponse(const v1::CheckInResponse& response, absl::Du
   const bool is_offered = offer != response.offers().end();
   CurrentTrial* const trial = rollouts_.trial();
   if (trial == nullptr) {
+    if (is_offered && is_starting && CanTryAtStart()) EndGracePeriod();
     // The parsers must see the change. The end of the grace period causes another check-in.
     if (is_offered && !startup_.is_in_grace) BeginTrial(*offer, until);
   } else if (is_offered && offer->rollout() == trial->change->rollout) {
@@ -87,6 +89,10 @@ void MirrorCore::OnCheckInResponse(const v1::CheckInResponse& response, absl::Du
 
 void MirrorCore::BeginTrial(const v1::CheckInResponse::Offer& offer, absl::Duration until) {
   if (!WhyNoTrial().empty() || served().trial != nullptr || rollouts_.HasFailed(offer.rollout()))
+    return;
+  // The marks of withdrawn data have to end first, or they would hide the harm of this change.
+  if (health_.IsBroken(env_.now) && !health_.IsFailing() &&
+      env_.now < probation_.withdrawn_at() + kRecoveryTime)
     return;
   Build();
   const std::shared_ptr<const ProposedChange> change = ChangeOf(offer, options_.prefix, head());
@@ -251,6 +257,15 @@ bool MirrorCore::FailTrial(std::string_view why) {
   if (env_.now < rollouts_.trial()->recover_by && rollouts_.trial()->WasBroken()) return true;
   rollouts_.NoteFailure(RolloutParticipant::Report::BAD, why);
   EndTrial(absl::FailedPreconditionError(fmt::format("marked as bad: {}", why)));
+  return true;
+}
+
+bool MirrorCore::RejectTrial(std::string_view key, const absl::Status& why) {
+  if (!ServesCurrentTrial() || !head().trial->keys.Names(key)) return false;
+  if (head().trial->accept && !served().records.Find(key).has_value()) return false;
+  rollouts_.NoteFailure(RolloutParticipant::Report::REJECTED, base::Message(why));
+  EndTrial(why);
+  Review();
   return true;
 }
 

@@ -158,6 +158,8 @@ class MirrorCore {
   // is served or rejected.
   void NoteCaughtUp();
   bool HasStarted() const;
+  // Returns false while the service's parsers may still need the cached data.
+  bool CanTryAtStart() const { return !startup_.cached.has_value() && WhyNoTrial().empty(); }
   // Returns another record for a key whose served one is missing or invalid: that of the cached
   // data, or of an update that a guard or a quarantine holds. There is none after the grace period.
   struct Alternative {
@@ -194,7 +196,9 @@ class MirrorCore {
   // Receives the changes that an operator has approved, which the guards then let pass.
   void OnApprovals(const v1::ReportResponse& response);
   // Begins, renews or ends a trial. `sent_at` is when the check-in was sent, by Environment::now.
-  void OnCheckInResponse(const v1::CheckInResponse& response, absl::Duration sent_at);
+  // `is_starting` says that Client::Open is waiting for the response.
+  void OnCheckInResponse(const v1::CheckInResponse& response, absl::Duration sent_at,
+                         bool is_starting = false);
   // Deletes the data, for Policy::ForgetWhenDenied. Call it again at each further denial, because
   // it does nothing during a validation, and removing the files may fail.
   void Forget();
@@ -220,6 +224,9 @@ class MirrorCore {
   // Reports whether the service works. A failure fails a trial, but never goes back to the last
   // good version.
   void ReportHealth(const absl::Status& health);
+  // Reports that a live value cannot be opened with the trial's change of `key`. Returns true if
+  // that has ended the trial.
+  bool RejectTrial(std::string_view key, const absl::Status& why);
   // Reports how many keys of the trial's change the service has not used yet.
   void NoteTrialUse(size_t unused_keys);
   // With `keeps_files`, reports that the reload of the served trial has ended.

@@ -79,7 +79,7 @@ TEST(RolloutController, RestartedProcessesReportCrashesBeforeAnyTimeout) {
 TEST(RolloutController, TheOnlyMirrorDyingHaltsIt) {
   FleetWorld world(1, "");
   world.Add(1, {.reaction = ProcessReaction::kDies});
-  EXPECT_LT(world.RunWhile(Rollout::TRYING), absl::Seconds(65));
+  EXPECT_LT(world.RunWhile(Rollout::TRYING), absl::Seconds(185));
   EXPECT_THAT(world.rollout().outcome(), HasSubstr("1 mirror went silent"));
   EXPECT_EQ(world.fault, ChangeFault::kSuspected) << "it may have been an accident";
 }
@@ -105,12 +105,12 @@ TEST(RolloutController, AShortJobIsNotChosenInAFleetThatHasJustStarted) {
   EXPECT_EQ(world.state(), Rollout::WATCHING) << world.rollout().outcome();
 }
 
-TEST(RolloutController, TheOnlyMirrorDyingIsToleratedIfReplacedWithinAMinute) {
+TEST(RolloutController, TheOnlyMirrorDyingIsToleratedIfItsMachineReboots) {
   FleetWorld world(1, "");
   world.Add(1);
   world.AdvanceTime(absl::Seconds(30));
   world.FirstExposed().alive = false;
-  world.AdvanceTime(absl::Seconds(40));
+  world.AdvanceTime(absl::Seconds(160));
   world.Add(1);
   world.RunWhile(Rollout::TRYING);
   EXPECT_EQ(world.state(), Rollout::WATCHING) << world.rollout().outcome();

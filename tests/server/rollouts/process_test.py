@@ -7,15 +7,23 @@ process_test.py BUILD_DIR SOURCE_DIR [TEST...]
 
 import os
 import signal
+import sys
 
 from agent.agents import await_result, main, prefix
 from agent.calls import Refusal, base64_of, fetch
 from harness.members import ENTRIES_KEPT
 from harness.programs import BEFORE_0_13, NEW, RELEASE_0_12, needs_old_releases, old_program
 from harness.waiting import PATIENCE, eventually
-from server.rollouts.staged import Staged, holdfast
+from server.rollouts.staged import PYTHON_CLIENT, Staged, holdfast
 
 REFUSED, NOT_FOUND, USAGE = 5, 1, 2
+JOB = """
+import holdfast, sys
+client = holdfast.Client(endpoints=sys.argv[1:], name="job", disk_dir="job",
+                         prefixes=[{"prefix": "/config/", "policy": "latest"}])
+value = client.live("/config/a", lambda text: {b"old": 0, b"new": 0, b"fatal": 3}[text]).value
+sys.exit(value)
+"""
 
 
 class Commands(Staged):
@@ -358,8 +366,24 @@ class Evidence(Staged):
         self.await_state("halted")
         self.assertIn("the same change has failed", self.ctl(
             "txn", "--staged", given="\nput /config/a new\nput /config/b 1\n", code=REFUSED))
-        self.ctl("put", "--staged", "--no-wait", "--retry", "/config/a", "new")
-        self.await_state("trying")
+        self.ctl("rule", "set", "/config/", "--staged", "--step-time=200ms", "--services=web")
+        self.mirror(name="web")
+        self.ctl("put", "--staged", "--retry", "/config/a", "new")
+        self.assertEqual(self.stored(), "new")
+
+    def test_a_job_tries_a_change_from_its_start(self):
+        def run_job():
+            job = self.run_program([sys.executable, "-c", JOB, self.member.client], PYTHON_CLIENT)
+            codes.append(job.wait(PATIENCE))
+            return self.rollout()["state"] not in ("waiting", "trying")
+
+        self.stage()
+        for value, state, failures in (("invalid", "halted", 0), ("fatal", "halted", 2),
+                                       ("new", "watching", 0)):
+            codes = []
+            self.propose(value)
+            eventually(run_job)
+            self.assertEqual((self.rollout()["state"], sum(map(bool, codes))), (state, failures))
 
     def test_apply_keeps_the_halt_of_a_trial_and_of_a_waiting_proposal(self):
         self.stage()
