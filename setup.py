@@ -5,8 +5,10 @@ build tools are missing, the module is installed alone, and needs the package li
 """
 
 import os
+import platform
 import re
 import shutil
+import struct
 import subprocess
 import sys
 import sysconfig
@@ -19,9 +21,10 @@ from setuptools.command.build_py import build_py  # type: ignore[import]
 
 SOURCE = Path(__file__).resolve().parent
 SONAME = "libholdfast.so.0.5"
-# These are not bundled. Every system with Python has them, and OpenSSL should get that system's
-# security updates.
-SYSTEM_LIBRARIES = re.compile(r"lib(c|m|dl|rt|pthread|gcc_s|stdc\+\+|z|crypt|ssl|crypto)\.so")
+# These are not bundled, because the manylinux standard requires them of every system.
+SYSTEM_LIBRARIES = re.compile(r"lib(c|m|dl|rt|pthread|gcc_s|stdc\+\+|z)\.so")
+# The first manylinux_2_N that requires the symbols GLIBCXX_3.4.M, by M.
+MANYLINUX_BY_LIBSTDCXX = {29: 34, 30: 35}
 # Builds Holdfast as a subproject, so that it needs only the client's dependencies.
 CLIENT_PROJECT = """cmake_minimum_required(VERSION 3.25)
 project(holdfast_wheel C CXX)
@@ -52,7 +55,35 @@ def copy_license(library: Path, directory: Path) -> None:
         shutil.copyfile(text, directory / f"{package}.copyright")
 
 
-def bundle(library: Path, directory: Path) -> None:
+def make_symbols_private(library: Path) -> None:
+    """Turns GNU_UNIQUE symbols into weak ones. The loader would share them with every other copy of
+    the library in the process. Neither binutils nor patchelf can do that to a shared library."""
+    dynamic_symbols, unique, weak, symbol_size = 11, 10, 2, 24
+    data = bytearray(library.read_bytes())
+    if data[:6] != b"\x7fELF\2\1":
+        raise SystemExit(f"{library} is not a 64-bit little-endian ELF file")
+    table, header_size, headers = struct.unpack_from("<40xQ10xHH", data)
+    for header in range(table, table + headers * header_size, header_size):
+        kind, start, size = struct.unpack_from("<4xI16xQQ", data, header)
+        for info in range(start + 4, start + size, symbol_size) if kind == dynamic_symbols else ():
+            if data[info] >> 4 == unique:
+                data[info] = weak << 4 | data[info] & 15
+    library.write_bytes(data)
+
+
+def manylinux_tag(libraries: list[Path]) -> Optional[str]:
+    system, version = platform.libc_ver()
+    if system != "glibc":
+        return None
+    needs = subprocess.check_output(["objdump", "-p", *libraries], text=True)
+    glibc, libstdcxx = (max(map(int, re.findall(name + r"\.(\d+)", needs)))
+                        for name in ("GLIBC_2", "GLIBCXX_3.4"))
+    oldest = max(glibc, MANYLINUX_BY_LIBSTDCXX.get(libstdcxx, int(version.split(".")[1])))
+    return f"manylinux_2_{oldest}_{platform.machine()}"
+
+
+def bundle(library: Path, directory: Path) -> Optional[str]:
+    """Copies the library and its dependencies. Returns the manylinux tag that they satisfy."""
     directory.mkdir(parents=True, exist_ok=True)
     own = directory / SONAME
     shutil.copyfile(library, own)
@@ -60,14 +91,21 @@ def bundle(library: Path, directory: Path) -> None:
         subprocess.run(["strip", "--strip-unneeded", own], check=True)
     if shutil.which("patchelf") is None:
         print("warning: without patchelf, the wheel needs this machine's gRPC", file=sys.stderr)
-        return
+        return None
     listing = subprocess.run(["ldd", library], capture_output=True, text=True, check=True).stdout
+    copies, renames = [own], []
     for name, path in re.findall(r"(\S+) => (/.*) \(0x", listing):
         if not SYSTEM_LIBRARIES.match(name):
-            shutil.copyfile(path, directory / name)
+            # A process has only one library of each name.
+            copies.append(directory / f"libholdfast-{name.removeprefix('lib')}")
+            renames += ["--replace-needed", name, copies[-1].name]
+            shutil.copyfile(path, copies[-1])
             copy_license(Path(path), directory)
-    # Unlike a RUNPATH, an RPATH also applies to the libraries that this one loads.
-    subprocess.run(["patchelf", "--force-rpath", "--set-rpath", "$ORIGIN", own], check=True)
+    for copy in copies:
+        make_symbols_private(copy)
+        for change in (renames, ["--set-soname", copy.name], ["--set-rpath", "$ORIGIN"]):
+            subprocess.run(["patchelf", *change, copy], check=True)
+    return manylinux_tag(copies)
 
 
 class BuildWithLibrary(build_py):  # type: ignore[misc]
@@ -81,8 +119,9 @@ class BuildWithLibrary(build_py):  # type: ignore[misc]
             if library is None:
                 print("warning: the C library cannot be built here, so the module will need the "
                       "package libholdfast0.5", file=sys.stderr)
-            else:
-                bundle(library, Path(self.build_lib, "holdfast", "lib"))
+            elif tag := bundle(library, Path(self.build_lib, "holdfast", "lib")):
+                if wheel := self.distribution.get_command_obj("bdist_wheel", create=False):
+                    wheel.plat_name = tag
 
 
 # Builds in a temporary directory, because the checkout's build/ belongs to CMake.

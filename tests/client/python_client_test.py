@@ -302,6 +302,10 @@ class Installing(Cluster):
                                  PYTHONPATH="site", HOLDFAST_LIBRARY="").stdout
             self.assertEqual({Path(line.split()[-1]).parent.name for line in loaded.splitlines()
                               if re.search("libgrpc|libabsl|libprotobuf|libholdfast", line)}, {"lib"})
+            self.assertRegex(next(self.folder.glob("site/*/WHEEL")).read_text(), "manylinux_2_")
+            libraries = list(self.folder.glob("site/holdfast/lib/*.so*"))
+            self.assertEqual({one.name[:11] for one in libraries}, {"libholdfast"})
+            self.assertNotIn(b" u ", subprocess.check_output(["nm", "-D", *libraries]))
 
     @unittest.skipUnless(shutil.which("mypy"), "mypy is not installed")
     def test_the_examples_of_the_manual_pass_mypy(self):
