@@ -144,8 +144,13 @@ bool FileDirectory::Matches(const Files& files) const {
            (info.st_mode & ACCESSPERMS) == key_files::DirectoryModeFor(access_);
   };
   if (!has_its_mode(PathOf(version)) || !std::ranges::all_of(files, is_there)) return false;
-  size_t count = 0;
+  // Python writes these next to any module that it imports.
+  const auto is_bytecode = [](std::string_view path) {
+    return path.find("/__pycache__") != std::string_view::npos;
+  };
+  size_t count = std::ranges::count_if(files, is_bytecode, &key_files::KeyFile::key);
   for (const std::filesystem::directory_entry& entry : EntriesBelow(PathOf(version))) {
+    if (is_bytecode(entry.path().native())) continue;
     std::error_code error;
     if (!entry.is_directory(error)) {
       ++count;

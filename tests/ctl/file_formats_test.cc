@@ -16,6 +16,7 @@
 #include "client/ctl/files/apply_plan.h"
 #include "client/ctl/files/directory_tree.h"
 #include "client/ctl/files/formats.h"
+#include "client/ctl/files/source_tree.h"
 
 namespace holdfast::ctl {
 namespace {
@@ -72,6 +73,13 @@ TEST(FileFormats, PropertiesAreReadAsJavaReadsThem) {
   EXPECT_THAT(DecodeErrorOf(kProperties, "a=\\ud83d"), HasSubstr("line 1: \\u is not"));
   EXPECT_THAT(DecodeErrorOf(kProperties, "a=1\na=2"), HasSubstr("given twice"));
   EXPECT_THAT(DecodeErrorOf(kProperties, "a\u00a0= 1"), HasSubstr("no-break space"));
+}
+
+TEST(FileFormats, NeitherCarriageReturnsNorARulerHideKeys) {
+  const FileValues both = {{"a", "1"}, {"b", "2"}};
+  EXPECT_EQ(DecodeFile(FileFormat::kEnv, "# note\ra=1\rb=2\r").value_or(FileValues()), both);
+  EXPECT_EQ(DecodeFile(kProperties, "a=1\n#---\nb=2", DocumentChoice::kAll).value_or(FileValues()),
+            both);
 }
 
 TEST(FileFormats, OneOfSeveralDocumentsCanBeChosen) {

@@ -7,6 +7,10 @@ holdfast_test(wire_test server
   LIBS holdfast_stepped_port OpenSSL::SSL)
 
 # Built by ./dev fuzz, with clang.
-add_executable(holdfast-fuzz EXCLUDE_FROM_ALL fuzz/targets.cc)
-target_link_libraries(holdfast-fuzz PRIVATE holdfast_stepped_link holdfast_stepped_port)
+add_executable(holdfast-fuzz EXCLUDE_FROM_ALL fuzz/targets.cc fuzz/formats.cc)
+foreach(parser env_file lookalikes properties_file source_tree)
+  target_sources(holdfast-fuzz PRIVATE ${PROJECT_SOURCE_DIR}/client/ctl/files/${parser}.cc)
+endforeach()
+target_link_libraries(holdfast-fuzz PRIVATE holdfast_stepped_link holdfast_stepped_port
+  holdfast_workers_kv)
 target_link_options(holdfast-fuzz PRIVATE -fsanitize=fuzzer)

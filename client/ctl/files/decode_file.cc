@@ -57,6 +57,8 @@ absl::StatusOr<FileValues> ValuesOfConsulExport(const SourceNode& list) {
 
 absl::StatusOr<FileValues> ParseFileText(FileFormat format, std::string_view text, int document) {
   if (format == FileFormat::kProperties) return ParsePropertiesFile(text, document);
+  if (document == DocumentChoice::kAll)
+    return absl::InvalidArgumentError("--document all applies only to a .properties file");
   if (document > 1 && format != FileFormat::kYaml) {
     return absl::InvalidArgumentError("only YAML and .properties files have several documents");
   }

@@ -112,7 +112,10 @@ class EnvReader {
 
 }  // namespace
 
-absl::StatusOr<FileValues> ParseEnvFile(std::string_view text) { return EnvReader(text).Read(); }
+absl::StatusOr<FileValues> ParseEnvFile(std::string_view text) {
+  if (text.find('\n') != std::string_view::npos) return EnvReader(text).Read();
+  return EnvReader(absl::StrReplaceAll(base::ToAbsl(text), {{"\r", "\n"}})).Read();
+}
 
 std::string EnvLine(std::string_view name, std::string_view value) {
   if (value.find_first_of("'\r") == std::string_view::npos) {

@@ -4,7 +4,9 @@
 #include <string>
 
 #include "base/strings.h"
+#include "base/user_text.h"
 #include "client/ctl/changes/changes_options.h"
+#include "client/ctl/files/source_tree.h"
 #include "client/ctl/rollouts/rollout_options.h"
 
 namespace holdfast::ctl {
@@ -52,7 +54,11 @@ void AddApply(CLI::App& app, CommandLine& line) {
   apply
       .add_option("--document", args.document,
                   "Read this document of a YAML or .properties file; the first one is 1")
-      ->check(CLI::PositiveNumber);
+      ->transform([](const std::string& text) {
+        if (text == "all") return std::to_string(DocumentChoice::kAll);
+        if (base::ParseInteger<int64_t>(text, 1, INT32_MAX).ok()) return text;
+        throw CLI::ValidationError("give one number, counting from 1, or all");
+      });
   apply.add_flag("--allow-empty", args.allow_empty, "Accept a source that has no keys");
   apply.add_flag("--in-batches", args.in_batches,
                  "Commit at most 1 MiB and 10,000 keys in each revision; readers can then see the "

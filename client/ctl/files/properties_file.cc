@@ -101,7 +101,9 @@ class PropertiesReader {
     text += piece;
     has_keys_ |= !text.empty();
     if (text.empty() || !documents_.IsWanted()) return absl::OkStatus();
-    if (absl::Status status = documents_.CheckChosen(first_line); !status.ok()) return status;
+    if (absl::Status status = documents_.CheckChosen(first_line); !status.ok())
+      return {status.code(), fmt::format("{}, or --document all if #--- is only a comment",
+                                         base::Message(status))};
     return Add(text, first_line);
   }
 

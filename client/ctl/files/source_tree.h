@@ -74,11 +74,13 @@ class SourceTreeBuilder {
 // the file must have only one document.
 class DocumentChoice {
  public:
+  static constexpr int kAll = -1;
+
   explicit DocumentChoice(int wanted) : wanted_(wanted) {}
 
   // Call this at the start of each document. IsWanted then refers to that document.
   void Begin() { ++count_; }
-  bool IsWanted() const { return wanted_ == 0 || wanted_ == count_; }
+  bool IsWanted() const { return wanted_ <= 0 || wanted_ == count_; }
   // Call this for each setting that is read. It fails after the first document if the user has not
   // chosen one.
   absl::Status CheckChosen(size_t line) const;

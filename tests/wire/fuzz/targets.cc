@@ -18,6 +18,7 @@
 #include "base/strings.h"
 #include "bench/cluster/certificates.h"
 #include "tests/link/stepped_peer_connection.h"
+#include "tests/wire/fuzz/formats.h"
 #include "tests/wire/stepped_port.h"
 #include "wire/grpc/framing.h"
 #include "wire/http_request_parser.h"
@@ -202,6 +203,10 @@ using Target = void (*)(std::string_view);
 Target ChosenTarget() {
   const std::map<std::string, Target> targets = {
       {"addresses", ReadAddresses},
+      {"env", FuzzEnvFile},
+      {"form", FuzzForm},
+      {"json", FuzzJson},
+      {"properties", FuzzProperties},
       {"greeting", FuzzHandshake},
       {"http1", FuzzHttp1},
       {"http2", [](std::string_view input) { FuzzClientConnection(Protocol::kHttp2, input); }},
