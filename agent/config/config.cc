@@ -97,7 +97,7 @@ void ParseAddress(ConfigFields& fields, ListenerConfig& listener) {
         fields.Fail("address", R"(must look like "127.0.0.1:2379" or "unix:/run/agent.sock")"));
   }
   listener.url = *url;
-  if (!url->IsLoopback() && !listener.health_only) {
+  if (!url->IsLoopback() && (!listener.health_only || !listener.accounts.empty())) {
     fields.Fail("address",
                 R"(is not a loopback address, so other machines could read the mirrors: use )"
                 R"(127.0.0.1 or unix:, or "serves": "health" for probes)");
@@ -154,10 +154,29 @@ void ParseAccess(ConfigFields& fields, ListenerConfig& listener) {
 }
 
 absl::StatusOr<ListenerConfig> ParseListener(const json& object, size_t index,
+                                             const std::vector<PrefixOptions>& prefixes,
                                              const std::vector<ListenerConfig>& before) {
   ConfigFields fields(object, fmt::format("listen[{}].", index));
   ListenerConfig listener;
-  listener.health_only = ParseEitherOr(fields, "serves", "all", "health");
+  std::string serves = "all";
+  fields.Text("serves", &serves);
+  if (serves != "all" && serves != "health" && serves != "logins")
+    fields.Fail("serves", R"(must be "all" or "health" or "logins")");
+  listener.health_only = serves != "all";
+  if (serves != "logins") {
+    RejectField(fields, "accounts", R"(applies only to a listener with "serves": "logins")");
+  } else {
+    listener.accounts = "/accounts/";
+    fields.Text("accounts", &listener.accounts);
+    const auto holds_them = [&](const PrefixOptions& one) {
+      return one.prefix == listener.accounts && one.prefix.ends_with('/') &&
+             one.policy.rule() == Policy::Rule::kFailClosed;
+    };
+    if (std::ranges::none_of(prefixes, holds_them))
+      fields.Fail("accounts",
+                  R"((by default "/accounts/") must be one of "prefixes", end with a slash, )"
+                  R"(and have the policy "fail-closed")");
+  }
   ParseAddress(fields, listener);
   ParseListenerTls(fields, listener);
   ParseAccess(fields, listener);
@@ -176,13 +195,14 @@ absl::StatusOr<ListenerConfig> ParseListener(const json& object, size_t index,
   return listener;
 }
 
-absl::Status ParseListeners(const json* list, std::vector<ListenerConfig>* listeners) {
+absl::Status ParseListeners(const json* list, const std::vector<PrefixOptions>& prefixes,
+                            std::vector<ListenerConfig>* listeners) {
   if (list == nullptr) {
     listeners->emplace_back().url = {.host = "127.0.0.1", .port = kEtcdPort};
     return absl::OkStatus();
   }
   for (size_t i = 0; i < list->size(); ++i) {
-    absl::StatusOr<ListenerConfig> listener = ParseListener((*list)[i], i, *listeners);
+    absl::StatusOr<ListenerConfig> listener = ParseListener((*list)[i], i, prefixes, *listeners);
     if (!listener.ok()) return listener.status();
     listeners->push_back(*std::move(listener));
   }
@@ -200,6 +220,11 @@ PrefixConfig ParsePrefixConfig(ConfigFields& fields, const PrefixOptions& prefix
   settings.keep_leased = ParseEitherOr(fields, "leased", "fresh", "keep");
   settings.workers_kv = IsWorkersKvPrefix(prefix.prefix);
   fields.Bool("workers_kv", &settings.workers_kv);
+  settings.trials_cancel_watches = prefix.policy.quarantines();  // False only for "latest".
+  fields.Bool("trials_cancel_watches", &settings.trials_cancel_watches);
+  fields.Bool("max_age_cancels_watches", &settings.max_age_cancels_watches);
+  if (settings.max_age_cancels_watches && prefix.policy.rule() != Policy::Rule::kFailClosed)
+    fields.Fail("max_age_cancels_watches", R"(needs the policy "fail-closed")");
   std::vector<std::string> directories;
   for (const PrefixConfig& other : before) {
     if (other.files.has_value()) directories.push_back(other.files->directory);
@@ -253,6 +278,8 @@ std::string DescribeListener(const ListenerConfig& listener) {
   if (listener.allow_users.has_value()) {
     text += fmt::format(", users {}", fmt::join(*listener.allow_users, " "));
   }
+  if (!listener.accounts.empty())
+    return text + ", serves logins of " + base::EscapeForMessage(listener.accounts) + "\n";
   if (listener.health_only) return text + ", serves health\n";
   return text + fmt::format(", readers {}, identity {}\n",
                             listener.by_token ? "by-token" : "anybody",
@@ -340,7 +367,7 @@ absl::StatusOr<Config> ParseConfig(std::string_view bytes, const std::string& na
   };
   auto client = internal::ParseClientConfigTree(file->root, {of_root, of_prefix});
   absl::Status status = client.status();
-  if (status.ok()) status = ParseListeners(listen, &config.listeners);
+  if (status.ok()) status = ParseListeners(listen, client->prefixes, &config.listeners);
   if (status.ok()) status = client->Validate();
   for (const ListenerConfig& listener : config.listeners) {
     if (status.ok()) status = CheckNotOwnEndpoint(client->endpoints, listener);
@@ -350,6 +377,12 @@ absl::StatusOr<Config> ParseConfig(std::string_view bytes, const std::string& na
   config.client = *std::move(client);
   config.client.handle_termination = false;
   if (config.client.disk_dir.empty()) config.client.disk_dir = internal::DefaultCacheDir();
+  for (size_t i = 0; i < config.prefix_configs.size(); ++i) {
+    config.prefix_configs[i].has_accounts =
+        std::ranges::any_of(config.listeners, [&](const ListenerConfig& one) {
+          return !one.accounts.empty() && one.accounts == config.client.prefixes[i].prefix;
+        });
+  }
   for (const size_t index : unbounded) {
     Policy& policy = config.client.prefixes[index].policy;
     policy.MaxBytes(std::min(policy.max_bytes(), memory.value_or(SIZE_MAX) / 2 / unbounded.size()));

@@ -43,9 +43,11 @@ struct ListenerConfig {
   Identity identity = Identity::kCaller;
   // If true, a caller may read only the mirrored keys that its auth token permits.
   bool by_token = false;
-  // If true, the listener serves only health checks and metrics. Only such a listener may use a TCP
-  // address other than loopback.
+  // If true, the listener does not serve the store. Only such a listener may use a TCP address
+  // other
+  // than loopback, and only without `accounts`.
   bool health_only = false;
+  std::string accounts;  // If not empty, it checks logins against this prefix.
 
   bool is_unix() const { return !path.empty(); }
   // The address as it is written in the configuration file, and as etcd clients expect it.
@@ -66,6 +68,9 @@ struct PrefixConfig {
   bool keep_leased = false;
   // The prefix holds keys of the Cloudflare Workers KV API, where a deletion may be a logout.
   bool workers_kv = false;
+  bool has_accounts = false;  // A listener checks logins against it.
+  bool trials_cancel_watches = true;
+  bool max_age_cancels_watches = false;
   // Set if the agent also keeps the keys as files in a directory.
   std::optional<FilesConfig> files;
 

@@ -98,7 +98,8 @@ AgentMirror::AgentMirror(base::Runtime* runtime, const PrefixOptions& options,
       engine_(*engine),
       scheduler_(*scheduler),
       hub_(*hub),
-      topic_(hub->AddTopic(/*checked=*/settings.validates())),
+      topic_(hub->AddTopic(/*checked=*/settings.validates(), kEventBufferBytes,
+                           settings.trials_cancel_watches)),
       writes_(on_disk() ? fmt::format("{}/{}.writes", disk_dir, internal::CacheStem(prefix()))
                         : ""),
       catch_up_(
@@ -115,6 +116,9 @@ AgentMirror::AgentMirror(base::Runtime* runtime, const PrefixOptions& options,
 
 void AgentMirror::Attach(internal::MirrorImpl* impl) {
   impl_ = impl;
+  if (settings_.has_accounts)
+    accounts_ =
+        internal::AccountsOn(impl, absl::UnimplementedError("the agent issues no sessions"));
   if (impl->follows_crashed_trial()) hub_.InvalidateEarlierReads(topic_);
 }
 

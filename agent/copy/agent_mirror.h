@@ -28,6 +28,7 @@
 #include "agent/store/token_authorizer.h"
 #include "base/runtime.h"
 #include "client/engine.h"
+#include "holdfast/accounts.h"
 
 namespace holdfast::agent {
 
@@ -58,6 +59,7 @@ class AgentMirror final : public internal::MirrorTap {
   // it), it drops the change and the rollout halts. A change that a rollout has just committed is
   // reverted.
   void MarkBad(std::string_view why) { impl_->MarkBad(why); }
+  const Accounts* accounts() const { return accounts_.get(); }  // Null without has_accounts.
   FileKeeper* files() const { return files_.get(); }  // Null if the prefix is not kept as files.
   // Lets a request wait until this mirror has caught up with the cluster.
   CatchUp& catch_up() { return catch_up_; }
@@ -139,6 +141,7 @@ class AgentMirror final : public internal::MirrorTap {
   WatchHub& hub_;
   WatchHub::Topic* const topic_;
   internal::MirrorImpl* impl_ = nullptr;
+  std::unique_ptr<Accounts> accounts_;
   PendingWrites writes_;
   CatchUp catch_up_;
   std::unique_ptr<FileKeeper> files_;

@@ -163,27 +163,29 @@ bool EventBuffer::RecordInvalidations(const internal::VersionInfo& info, bool co
                                       int64_t revision) {
   const size_t before = invalidations_.size();
   if (revision > last_) {
-    for (auto& keys : std::exchange(invalidate_again_, {}))
-      invalidations_.push_back({std::move(keys), revision});
+    for (Invalidation& one : std::exchange(invalidate_again_, {}))
+      invalidations_.push_back({std::move(one.keys), revision, one.after});
   }
   if (info.trial == trial_ || commits) return invalidations_.size() > before;
-  for (const auto& trial : {trial_, info.trial}) {
+  const int64_t after = trials_cancel_all_ ? -1 : std::exchange(trial_began_at_, revision);
+  for (const auto& trial : {trial_, trials_cancel_all_ ? info.trial : nullptr}) {
     if (trial == nullptr) continue;
     auto keys = std::make_shared<std::vector<std::string>>(trial->keys.deleted);
     for (const Entry& entry : trial->keys.put) keys->push_back(entry.key);
     std::ranges::sort(*keys);
     // A client may have read the trial's values at this revision, and watch from the next one.
     if (trial == trial_ && revision <= last_ && invalidate_again_.size() < kInvalidationsMax)
-      invalidate_again_.push_back(keys);
-    invalidations_.push_back({std::move(keys), revision});
+      invalidate_again_.push_back({keys, revision, after});
+    invalidations_.push_back({std::move(keys), revision, after});
   }
-  return true;
+  return invalidations_.size() > before;
 }
 
-int64_t EventBuffer::InvalidatedThrough(const KeySpan& keys) const {
+int64_t EventBuffer::InvalidatedThrough(const KeySpan& keys, int64_t start) const {
   for (auto one = invalidations_.rbegin(); one != invalidations_.rend(); ++one) {
     const auto first = std::ranges::lower_bound(*one->keys, keys.begin);
-    if (first != one->keys->end() && keys.Contains(*first)) return one->through;
+    if (start > one->after && first != one->keys->end() && keys.Contains(*first))
+      return one->through;
   }
   return 0;
 }
@@ -224,7 +226,8 @@ void EventBuffer::SaveForReload(v1::AgentEstate::Ring* out) const {
   out->set_incarnation(origin_.store.incarnation);
   // The next process does not learn which keys the trials had, so omit all events up to the last
   // trial.
-  const int64_t invalidated_through = invalidations_.empty() ? 0 : invalidations_.back().through;
+  const int64_t invalidated_through =
+      invalidations_.empty() || !trials_cancel_all_ ? 0 : invalidations_.back().through;
   const int64_t first = std::max(first_, invalidated_through + 1);
   out->set_first(first);
   out->set_last(last_);

@@ -60,8 +60,12 @@ class EventBuffer {
   // can be kept as files. `bytes_max` limits the buffer and the pending events, each separately.
   // Beyond it, Trim drops old revisions from the buffer, and pending events are all discarded,
   // which causes a gap. A single revision may exceed the limit.
-  explicit EventBuffer(bool checked, size_t bytes_max = kEventBufferBytes)
-      : checked_(checked), bytes_max_(bytes_max) {}
+  // Without `trials_cancel_all`, a trial invalidates only watches that start within it, and only if
+  // it
+  // ends without a commit, because their clients may have listed its values.
+  explicit EventBuffer(bool checked, size_t bytes_max = kEventBufferBytes,
+                       bool trials_cancel_all = true)
+      : checked_(checked), trials_cancel_all_(trials_cancel_all), bytes_max_(bytes_max) {}
 
   // These receive the mirror's input. OnLoaded reports that the mirror jumped to `head` without
   // events. OnEvents adds whole revisions that are not validated yet. OnBaseEvents supplies the
@@ -115,8 +119,8 @@ class EventBuffer {
   Events::const_iterator From(int64_t revision) const;
 
   // A trial cannot be expressed as events. Returns the revision after which a watch of `keys` has
-  // to start, or 0 if no trial has affected them.
-  int64_t InvalidatedThrough(const KeySpan& keys) const;
+  // to start, or 0 if no trial has affected a watch of them from the revision `start`.
+  int64_t InvalidatedThrough(const KeySpan& keys, int64_t start) const;
 
   // Call this if clients may hold values from a trial in an earlier agent process. The next two
   // published revisions then invalidate all earlier reads. It takes two, because the first may be
@@ -136,6 +140,7 @@ class EventBuffer {
   struct Invalidation {
     std::shared_ptr<const std::vector<std::string>> keys;  // Sorted.
     int64_t through = 0;
+    int64_t after = -1;  // It does not affect a watch that starts at this revision or earlier.
   };
 
   // Records the keys that a trial invalidates. Returns false unless a trial begins, ends without a
@@ -148,6 +153,7 @@ class EventBuffer {
   void ResetAt(int64_t revision);
 
   const bool checked_;
+  const bool trials_cancel_all_;
   const size_t bytes_max_;
 
   Events pending_;
@@ -177,7 +183,8 @@ class EventBuffer {
   int revisions_to_invalidate_ = 0;
   std::deque<Invalidation> invalidations_;  // Ordered by revision.
   // The keys of trials that have ended at the newest revision.
-  std::vector<std::shared_ptr<const std::vector<std::string>>> invalidate_again_;
+  std::vector<Invalidation> invalidate_again_;
+  int64_t trial_began_at_ = 0;
 };
 
 }  // namespace holdfast::agent

@@ -49,9 +49,9 @@ void Fragment(std::deque<WatchResponse>& queue) {
 
 }  // namespace
 
-WatchHub::Topic* WatchHub::AddTopic(bool checked, size_t buffer_bytes) {
+WatchHub::Topic* WatchHub::AddTopic(bool checked, size_t buffer_bytes, bool trials_cancel_all) {
   const std::lock_guard lock(mutex_);
-  return &topics_.emplace_back(checked, buffer_bytes);
+  return &topics_.emplace_back(checked, buffer_bytes, trials_cancel_all);
 }
 
 void WatchHub::OnLoaded(Topic* topic, const Position& head) {
@@ -87,7 +87,7 @@ void WatchHub::OnPublished(Topic* topic, const MirrorSnapshot& records,
             change.kind == EventBuffer::Change::kReset ||
             (change.kind == EventBuffer::Change::kGap && watch->next <= buffer.last()) ||
             (change.invalidates_trial_keys &&
-             buffer.InvalidatedThrough(watch->span) >= buffer.last());
+             buffer.InvalidatedThrough(watch->span, watch->start) >= buffer.last());
         if (watch->invalidated) alert(watch);
       }
     }
@@ -198,16 +198,29 @@ absl::Status WatchHub::Stream::Create(Topic* topic, int64_t id, const WatchCreat
   (span.is_single_key() ? topic->by_key_[span.begin] : topic->by_span_[span]).insert(watch.get());
   // A watch without a start revision begins after the mirror's revision (Agent W2).
   const int64_t now = topic->buffer_.last();
-  watch->next = request.start_revision() == 0 ? now + 1 : request.start_revision();
+  watch->start = watch->next = request.start_revision() == 0 ? now + 1 : request.start_revision();
   // The Node.js client resumes after the revision in this header, so it must not be too low. After
   // a crash, the mirror may be older than the watch's start.
   if (!moved) Queue(*watch, std::max(now, watch->next - 1)).set_created(true);
-  watch->invalidated = watch->next <= topic->buffer_.InvalidatedThrough(span);
+  watch->invalidated = watch->next <= topic->buffer_.InvalidatedThrough(span, watch->start);
   if (!watch->invalidated && watch->next == topic->buffer_.first() - 1) QueueBaseEvents(*watch);
   watch->behind = watch->next <= now;
   if (watch->behind) MakeReady(*watch);
   watches_[id] = std::move(watch);
   return absl::OkStatus();
+}
+
+void WatchHub::Stream::CancelAll(const Topic* topic, const std::string& why) {
+  const std::lock_guard lock(hub_.mutex_);
+  for (auto next = watches_.begin(); next != watches_.end();) {
+    Watch& watch = *(next++)->second;
+    if (watch.topic != topic) continue;
+    WatchResponse& end = Queue(watch, topic->buffer_.last());
+    end.set_canceled(true);
+    end.set_compact_revision(topic->buffer_.last() + 1);
+    end.set_cancel_reason(why);
+    Remove(watch);
+  }
 }
 
 void WatchHub::Stream::Cancel(int64_t id) {
@@ -292,7 +305,8 @@ void WatchHub::Stream::ServeNext() {
                                              !INVARIANT(watch.next <= buffer.last() + 1)))) {
     WatchResponse& end = Queue(watch, buffer.last());
     end.set_canceled(true);
-    end.set_compact_revision(std::max(buffer.first(), buffer.InvalidatedThrough(watch.span) + 1));
+    end.set_compact_revision(
+        std::max(buffer.first(), buffer.InvalidatedThrough(watch.span, watch.start) + 1));
     end.set_cancel_reason(std::string(base::Message(server::ErrCompacted())));
     return Remove(watch);
   }

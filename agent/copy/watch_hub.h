@@ -51,7 +51,8 @@ class WatchHub {
   // The event buffer and the watches of one prefix. A topic lives as long as the hub.
   class Topic {
    public:
-    Topic(bool checked, size_t buffer_bytes) : buffer_(checked, buffer_bytes) {}
+    Topic(bool checked, size_t buffer_bytes, bool trials_cancel_all)
+        : buffer_(checked, buffer_bytes, trials_cancel_all) {}
     std::atomic<uint64_t> report_revision = 0;  // Passed on in each BookmarkExtension.
 
    private:
@@ -66,7 +67,8 @@ class WatchHub {
   // Adds the topic for one mirror, and returns it for use in the other methods. The hub owns it.
   // `checked` is true if a validator, such as a check program, has to accept its updates.
   // `buffer_bytes` limits the size of its recent events.
-  Topic* AddTopic(bool checked, size_t buffer_bytes = kEventBufferBytes);
+  Topic* AddTopic(bool checked, size_t buffer_bytes = kEventBufferBytes,
+                  bool trials_cancel_all = true);
 
   // Reports that the mirror jumped to `head` without events.
   void OnLoaded(Topic* topic, const Position& head);
@@ -125,6 +127,8 @@ class WatchHub {
                         bool moved = false);
     // Cancels a watch, and queues its `canceled` response. An unknown id is ignored.
     void Cancel(int64_t id);
+    // Cancels the watches of `topic` as compacted, which makes etcd clients read again.
+    void CancelAll(const Topic* topic, const std::string& why);
     // Handles a freshness probe, with which a client library asks how stale a watch is. The watch
     // responds with a bookmark, which carries its revision and the mirror's age (an upper bound on
     // its staleness).
@@ -192,6 +196,7 @@ struct WatchHub::Watch {
   bool fragment = false;
   bool progress_notify = false;
 
+  int64_t start = 0;         // The first value of `next`.
   int64_t next = 0;          // The lowest revision that it still needs.
   bool behind = false;       // The buffer may have events for it, from `next` on.
   bool invalidated = false;  // It must be cancelled as compacted, whatever its revision.

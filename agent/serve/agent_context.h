@@ -27,6 +27,13 @@ struct ReadCounts {
   std::atomic<uint64_t> held = 0;
 };
 
+struct LoginCounts {
+  std::atomic<uint64_t> allowed = 0;
+  std::atomic<uint64_t> denied = 0;
+  std::atomic<uint64_t> limited = 0;
+  std::atomic<uint64_t> unavailable = 0;
+};
+
 // All of these live as long as the process.
 struct AgentContext {
   base::Runtime& runtime;
@@ -42,6 +49,7 @@ struct AgentContext {
   // The streams, such as watches, that the agent has to end when it stops.
   EndlessStreams& endless_streams;
   ReadCounts& reads;
+  LoginCounts& logins;
   // The cluster's time, by which the Cloudflare Workers KV API hides expired keys.
   TimeKeeper& time;
   // Limits the memory of large Workers KV requests and responses, across all listeners.

@@ -11,6 +11,7 @@
 
 #include "absl/strings/match.h"
 #include "agent/messages.h"
+#include "agent/serve/login_checks.h"
 #include "agent/serve/routes.h"
 #include "agent/serve/workers_kv_backend.h"
 #include "base/log.h"
@@ -100,6 +101,8 @@ class Listener::Servers {
 
   absl::Status Start(server::Rejections* rejections) {
     if (serves_store()) StartGateway();
+    if (allowed_ && !options_.config.accounts.empty())
+      logins_ = std::make_unique<LoginChecks>(options_.agent, options_.config.accounts);
     server::HttpServer::Options http;
     http.handler = std::bind_front(&Servers::Handle, this);
     http.screen = [this](const HttpRequest& request, server::HttpHeaders*) {
@@ -136,6 +139,10 @@ class Listener::Servers {
  private:
   bool serves_store() const { return allowed_ && !options_.config.health_only; }
 
+  bool ChecksLogin(const HttpRequest& request) const {
+    return logins_ != nullptr && request.path == LoginChecks::kPath;
+  }
+
   void StartGateway() {
     std::set<std::string_view> names;
     for (const server::GatewayRoute& route : server::GatewayRoutes()) names.insert(route.method);
@@ -165,6 +172,8 @@ class Listener::Servers {
 
   std::optional<HttpResponse> RejectionFor(const HttpRequest& request) const {
     if (!allowed_) return server::ErrorResponse(server::ToGrpc(server::ErrPermissionDenied()));
+    // A proxy passes on the headers of a browser.
+    if (ChecksLogin(request)) return std::nullopt;
     if (auto refusal = workers_kv::RejectWithoutNamespace(request)) return refusal;
     if (!IsFromWebPage(request, options_.config)) return std::nullopt;
     return server::PlainError(kForbidden,
@@ -173,6 +182,8 @@ class Listener::Servers {
   }
 
   void Handle(HttpRequest request, const std::shared_ptr<server::HttpExchange>& exchange) {
+    if (ChecksLogin(request))
+      return logins_->Handle(request, std::bind_front(&server::HttpExchange::Send, exchange));
     if (workers_kv_ != nullptr && workers_kv::Handler::Serves(request)) {
       return workers_kv_->Handle(std::move(request),
                                  std::bind_front(&server::HttpExchange::Send, exchange));
@@ -200,6 +211,7 @@ class Listener::Servers {
   std::shared_ptr<server::LocalChannel> local_;
   std::unique_ptr<server::Gateway> gateway_;
   std::unique_ptr<workers_kv::Handler> workers_kv_;
+  std::unique_ptr<LoginChecks> logins_;
   std::unique_ptr<server::HttpServer> http1_;
   std::unique_ptr<server::Http2Server> http2_;
 };

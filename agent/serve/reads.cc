@@ -242,6 +242,11 @@ void ReadCall::ServeUnconfirmed(const absl::Status& if_strict) {
 void ReadCall::ForwardToMember(bool or_mirror) {
   Envelope envelope = call_->ToEnvelope(agent_.runtime);
   OnReply then = [self = shared_from_this(), or_mirror](const Reply& reply) {
+    // `etcdctl endpoint health` reads this key, and takes no other denial as a sign of health.
+    if (const auto* const range = std::get_if<RangeRequest>(&self->request_);
+        range != nullptr && range->key() == "health" &&
+        reply.status.error_message() == server::ErrUserEmpty().message())
+      return self->call_->Reject(server::ErrPermissionDenied());
     if (reply.status.ok() || !or_mirror || self->call_->cancelled())
       return Relay(*self->call_, reply);
     const bool has_data = !absl::IsDataLoss(self->Snapshot().status());

@@ -142,6 +142,11 @@ std::string MetricsText(const AgentContext& agent, uint32_t callers) {
   sample(R"(reads_total{consistency="linearizable"})", agent.reads.linearizable);
   sample(R"(reads_total{consistency="stale"})", agent.reads.stale);
   sample(R"(reads_total{consistency="held"})", agent.reads.held);
+  family("logins_total", "counter", "Checks of a password, an API key or a login session.");
+  sample(R"(logins_total{result="allowed"})", agent.logins.allowed);
+  sample(R"(logins_total{result="denied"})", agent.logins.denied);
+  sample(R"(logins_total{result="limited"})", agent.logins.limited);
+  sample(R"(logins_total{result="unavailable"})", agent.logins.unavailable);
   family("passed_on_total", "counter", "Requests that had to be forwarded to a member.");
   sample("passed_on_total", agent.members.forwarded_calls());
   family("watches", "gauge", "Watches served from mirrors.");

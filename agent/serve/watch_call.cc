@@ -132,6 +132,7 @@ class WatchCall : public OnStrand<WatchCall> {
   bool reading_ = false;  // Also stays true once the caller has finished sending.
   bool writing_ = false;
   bool notifying_ = false;
+  bool knows_age_ = false;  // The caller is a library, which applies its own policy.
 };
 
 void WatchCall::Start() {
@@ -139,7 +140,9 @@ void WatchCall::Start() {
   endless_ = agent_.endless_streams.Add(WeakStep(&WatchCall::End));
   call_->SetCancelCallback(
       Step(&WatchCall::OnCallerCancelled));  // This keeps the object alive as long as the call.
-  if (wants_leader_ || call_->listener().by_token) OnRechecked(absl::OkStatus());
+  if (wants_leader_ || call_->listener().by_token ||
+      std::ranges::any_of(agent_.config.prefix_configs, &PrefixConfig::max_age_cancels_watches))
+    OnRechecked(absl::OkStatus());
   Pump();
 }
 
@@ -183,6 +186,7 @@ void WatchCall::OnRequest(const std::optional<grpc::ByteBuffer>& bytes) {
   } else if (request.has_cancel_request()) {
     Cancel(request.cancel_request().watch_id());
   } else if (request.has_holdfast_mark()) {
+    knows_age_ = true;
     local_->RequestBookmark(request.holdfast_mark());
     if (const auto it = upstream_.members_id.find(request.holdfast_mark().watch_id());
         it != upstream_.members_id.end()) {
@@ -507,6 +511,11 @@ void WatchCall::Recheck() {
   if (wants_leader_ && std::ranges::any_of(mirrors_, has_no_leader)) {
     return End(server::ToGrpc(server::ErrNoLeader()));
   }
+  for (const AgentMirror* const mirror : mirrors_) {
+    if (!knows_age_ && mirror->settings().max_age_cancels_watches && mirror->impl().expired())
+      local_->CancelAll(mirror->topic(), "holdfast: the data is older than its max_age");
+  }
+  Pump();
   if (!call_->listener().by_token || local_->empty()) return OnRechecked(absl::OkStatus());
   std::vector<KeyAccess> access;
   for (const KeySpan& span : local_->Spans())

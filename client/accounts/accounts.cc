@@ -171,11 +171,16 @@ absl::StatusOr<std::unique_ptr<Accounts>> Accounts::Open(Client* client, std::st
   if (!mirror.ok()) return mirror.status();
   const absl::StatusOr<MirrorImpl*> signing = OwnMirrorOf(*client, signing_prefix);
   if (named && !signing.ok()) return signing.status();
-  (*mirror)->Adopt(std::bind_front(internal::CheckAccountLosses, std::string(prefix),
-                                   (*mirror)->policy().hold_if_deletes()),
-                   std::bind_front(internal::IsDeliberateChange, std::string(prefix)));
-  if (signing.ok()) (*signing)->Adopt(internal::CheckSigningLosses);
-  return std::unique_ptr<Accounts>(new Accounts(std::make_unique<Impl>(*mirror, signing)));
+  return internal::AccountsOn(*mirror, signing);
+}
+
+std::unique_ptr<Accounts> internal::AccountsOn(MirrorImpl* mirror,
+                                               const absl::StatusOr<MirrorImpl*>& signing) {
+  mirror->Adopt(
+      std::bind_front(CheckAccountLosses, mirror->prefix(), mirror->policy().hold_if_deletes()),
+      std::bind_front(IsDeliberateChange, mirror->prefix()));
+  if (signing.ok()) (*signing)->Adopt(CheckSigningLosses);
+  return std::unique_ptr<Accounts>(new Accounts(std::make_unique<Accounts::Impl>(mirror, signing)));
 }
 
 absl::StatusOr<Identity> Accounts::CheckPassword(std::string_view name,

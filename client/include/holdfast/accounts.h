@@ -34,9 +34,13 @@
 
 namespace holdfast {
 
+class Accounts;
 class Client;
 namespace internal {
 struct AccountGrant;
+class MirrorImpl;
+std::unique_ptr<Accounts> AccountsOn(MirrorImpl* mirror,
+                                     const absl::StatusOr<MirrorImpl*>& signing);
 }  // namespace internal
 
 // A user who has passed a check, with the scopes as of that check. Keep it for only one request. A
@@ -109,6 +113,8 @@ class Accounts {
   absl::StatusOr<std::string> IssueSession(const Identity& who, absl::Duration life) const;
 
  private:
+  friend std::unique_ptr<Accounts> internal::AccountsOn(
+      internal::MirrorImpl* mirror, const absl::StatusOr<internal::MirrorImpl*>& signing);
   class Impl;
   explicit Accounts(std::unique_ptr<Impl> impl);
   std::unique_ptr<Impl> impl_;

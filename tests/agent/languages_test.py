@@ -1,0 +1,189 @@
+#!/usr/bin/env python3
+"""Tests logins and watches through the agent, and the examples in docs/use/languages.md.
+
+languages_test.py BUILD_DIR SOURCE_DIR [TEST...]
+(built: holdfastd, holdfastctl, holdfast-agent, holdfast_c)
+"""
+
+import json
+import re
+import shutil
+import subprocess
+from urllib.parse import unquote
+
+from agent.agents import SOURCE, main, prefix
+from agent.calls import base64_of, fetch
+from harness.waiting import eventually
+from server.rollouts.staged import Staged, holdfast
+
+PAGE = (SOURCE / "docs/use/languages.md").read_text()
+PASSWORD = "correct: horse"
+
+
+def block(language):
+    return re.search(f"(?s)```{language}\n(.*?)```", PAGE)[1]
+
+
+def basic(name, password):
+    return "Basic " + base64_of(f"{name}:{password}")
+
+
+class Logins(Staged):
+    def setUp(self):
+        super().setUp()
+        self.start_store()
+        self.store.put("/config/limits", "200")
+        self.ctl("accounts", "signer")
+        self.key = self.add_user("ann")
+        self.subject = self.new_agent(*json.loads(block("json"))["prefixes"])
+        self.logins = self.subject.listen(serves="logins")
+        self.subject.start().await_store()
+
+    def add_user(self, name):
+        self.ctl("accounts", "add", name, "--scopes=read", given=PASSWORD)
+        printed = self.ctl("accounts", "key", name, "--scopes=read")
+        return re.search(r"(?m)^\S+\.\S{22,}$", printed)[0]
+
+    def check(self, credential, query="", **headers):
+        return fetch(self.logins, "/login/check" + query, Authorization=credential, **headers)
+
+    def example(self, language):
+        return block(language).replace("127.0.0.1:2479", self.subject.address).replace(
+            "127.0.0.1:2480", self.logins)
+
+    def test_each_credential_gives_the_user_the_scopes_and_the_age(self):
+        prefixes = [prefix(name, memory_only=True) for name in ("/accounts/", "/accounts-signing/")]
+        with holdfast.Client(endpoints=[self.member.client], prefixes=prefixes) as client:
+            accounts = holdfast.Accounts(client, "/accounts/")
+            session = accounts.issue_session(accounts.check_api_key(self.key), 3600)
+        for credential in (basic("ann", PASSWORD), "Bearer " + self.key, "bearer " + session, ""):
+            headers = {"Cookie": f"sid2=x; sid={session}", "Origin": "https://app.example"}
+            who = json.loads(self.check(credential, "?scope=read&cookie=sid", **headers).text)
+            self.assertEqual((who["user"], who["scopes"], type(who["age_ms"])),
+                             ("ann", ["read"], int))
+        for query, status in ("?scope=read&scope=admin", 403), ("?scope=", 400), ("?scop=a", 400):
+            self.assertEqual(self.check("Bearer " + self.key, query).status, status)
+        self.assertEqual(fetch(self.logins, "/v3/kv/range", {"key": "YQ=="}).status, 404)
+        self.assertEqual(fetch(self.subject.address, "/login/check").status, 404)
+
+    def test_a_name_stays_text(self):
+        name = 'zoë+%0d;"x",y'
+        credential = "Bearer " + self.add_user(name)
+        eventually(lambda: self.check(credential).status == 200)
+        header = self.check(credential).headers["Holdfast-User"]
+        self.assertRegex(header, r"(?a)^[\w%]+$")
+        self.assertEqual(unquote(header), name)
+
+    def test_guesses_are_limited_and_reveal_no_name(self):
+        self.kill_store()
+        known, unknown = ([(one.status, one.text) for one in (
+            self.check(basic(name, f"guess {number}")) for number in range(11))]
+            for name in ("ann", "absent"))
+        self.assertEqual(known, unknown)
+        self.assertEqual([status for status, _ in known], [401] * 10 + [429])
+        right = basic("ann", PASSWORD)
+        self.assertEqual(self.check(right).status, 429)
+        self.assertEqual(self.check(right, **{"X-Forwarded-For": "192.0.2.1"}).status, 200)
+        self.assertNotRegex(self.subject.log, "guess|horse|absent")
+
+    def test_old_accounts_admit_no_user(self):
+        self.subject.settings["prefixes"][1]["max_age"] = "3s"
+        self.subject.write()
+        self.subject.reload()
+        self.kill_store()
+        eventually(lambda: self.check("Bearer " + self.key).status == 503)
+
+    def test_nginx_keeps_a_revocation_through_an_outage_and_a_restart(self):
+        if not (nginx := shutil.which("nginx", path="/usr/sbin:/usr/bin")):
+            self.skipTest("nginx is not installed")
+        front, back = f"unix:{self.folder}/front", self.address()
+        paths = "".join(f"{kind}_temp_path temp;"
+                        for kind in ("client_body", "proxy", "fastcgi", "uwsgi", "scgi"))
+        (self.folder / "nginx.conf").write_text(f"""
+            daemon off; master_process off; pid nginx.pid; error_log stderr; events {{}}
+            http {{ access_log off; {paths}
+              server {{ listen {front}; {self.example("nginx").replace("127.0.0.1:8080", back)} }}
+              server {{ listen {back}; return 200 $http_holdfast_user; }} }}""")
+        self.run_program([nginx, "-p", self.folder, "-c", "nginx.conf", "-e", "stderr"], {})
+        eventually((self.folder / "nginx.pid").exists)
+
+        def visit(key):
+            page = fetch(front, "/?a=1", Authorization="Bearer " + key, **{"Holdfast-User": "root"})
+            return page.text if page.status == 200 else page.status
+
+        other = self.add_user("bob")
+        eventually(lambda: visit(other) == "bob")
+        self.subject.await_disk(1, "/accounts/")
+        self.ctl("accounts", "disable", "bob")
+        eventually(lambda: visit(other) == 401)
+        self.kill_store()
+        self.subject.kill()
+        self.subject.start()
+        self.assertEqual([visit(self.key), visit(other)], ["ann", 401])
+
+    def run_example(self, language, file, *command, build=()):
+        if not shutil.which((build or command)[0]):
+            self.skipTest(f"{(build or command)[0]} is not installed")
+        (self.folder / file).write_text(self.example(language))
+        if build:
+            subprocess.run([*build, file], cwd=self.folder, check=True)
+        lines = self.run_program(command, {"API_KEY": self.key}).stdout
+        self.assertEqual(lines.readline(), "user ann\n")
+        self.assertRegex(lines.readline(), r"^200 age_ms=\d+")
+        self.store.put("/config/limits", "300")
+        self.assertRegex(lines.readline(), r"^300 age_ms=\d+")
+        self.kill_store()
+        self.subject.stop()
+        self.subject.start()
+        self.assertRegex(lines.readline(), r"^300 age_ms=\d+")
+
+    def test_go(self):
+        self.run_example("go", "service.go", "./service", build=("go", "build"))
+
+    def test_node(self):
+        self.run_example("js", "service.mjs", "node", "service.mjs")
+
+    def test_java(self):
+        self.run_example("java", "Service.java", "java", "Service", build=("javac",))
+
+
+class Watches(Staged):
+    def test_a_watch_survives_trials_and_gets_only_the_commit(self):
+        self.stage("--step-time=1h")
+        agent = self.agent(prefix(policy="latest"))
+        client = self.client(agent.address)
+        watch = client.watch("/config/")
+        self.propose("dropped")
+        eventually(lambda: client.get("/config/a").value == "dropped")
+        late = client.watch("/config/")
+        self.ctl("rollout", "halt", "/config/")
+        self.assertGreater(late.canceled().compact_revision, 0)
+        self.propose("new")
+        eventually(lambda: client.get("/config/a").value == "new")
+        late = client.watch("/config/")
+        self.ctl("rollout", "push", "/config/", "--why=test")
+        revision = int(self.rollout()["committed_revision"])
+        for one in (watch, late):
+            self.assertEqual(one.events(revision), [(revision, "/config/a", "new")])
+
+    def test_a_watcher_learns_of_the_age_limit(self):
+        self.start_store()
+        agent = self.agent(prefix(policy="fail-closed", max_age="3s", max_age_cancels_watches=True))
+        client = self.client(agent.address)
+        watch = client.watch("/config/")
+        self.kill_store()
+        self.assertIn("older than its max_age", watch.canceled().cancel_reason)
+        with self.refused("FAILED_PRECONDITION"):
+            client.get("/config/a")
+
+    def test_etcdctl_finds_a_secured_agent_healthy(self):
+        self.start_store()
+        agent = self.agent()
+        for words in ("user add root:secret", "user grant-role root root", "auth enable"):
+            subprocess.run(["etcdctl", "--endpoints", self.member.client, *words.split()],
+                           check=True, capture_output=True)
+        subprocess.run(["etcdctl", "--endpoints", agent.address, "endpoint", "health"], check=True)
+
+
+if __name__ == "__main__":
+    main()
