@@ -30,7 +30,7 @@ add_library(holdfast_client STATIC
   common/descriptor.cc config/login_secret.cc config/named_file.cc config/policy.cc common/process.cc config/tls_files.cc
   call/call.cc call/call_failover.cc call/call_errors.cc call/call_stats.cc call/connections.cc call/credentials.cc
   call/dispatcher.cc call/endpoint_set.cc call/event_loop.cc call/exchange_link.cc
-  call/exchange_wire.cc call/fresh_gate.cc call/grpc_poller.cc call/grpc_use.cc
+  call/exchange_wire.cc call/fresh_gate.cc call/grpc_internals.cc call/grpc_use.cc
   call/handshake_errors.cc call/hedge.cc
   call/hedge_queue.cc call/logins.cc call/outcome.cc call/retry_budget.cc
   call/rollout_calls.cc call/router.cc call/rpc.cc
@@ -51,7 +51,7 @@ add_library(holdfast_client STATIC
   mirror/core/track_rejected.cc mirror/core/mirror_core.cc mirror/core/overrides.cc
   mirror/core/versions.cc mirror/core/withdrawal.cc
   disk/decision_file.cc disk/orderly_exit.cc mirror/core/core_start.cc mirror/mirror_open.cc
-  status/cache_listing.cc status/mirror_log.cc mirror/mirror_metrics.cc
+  status/cache_listing.cc status/mirror_log.cc mirror/mirror_metrics.cc mirror/mirror_fork.cc
   versions/store_records.cc
   versions/key_tree.cc versions/pins.cc versions/shard_table.cc versions/snapshot.cc
   versions/version_store.cc c/c_bridge.cc c/c_txn.cc c/c_watch.cc

@@ -229,6 +229,7 @@ class Client::Impl {
   const internal::EventLoop& loop() { return dispatcher_.loop(); }
   bool InOwnProcess() const { return dispatcher_.InOwnProcess(); }
   internal::Dispatcher& dispatcher() { return dispatcher_; }
+  internal::Engine& engine() { return engine_; }
   void Close() { engine_.Close(); }
 
   void Range(CallName what, const RangeQuery& query, const ReadOptions& options,
@@ -530,6 +531,8 @@ absl::StatusOr<std::unique_ptr<Client>> Client::Open(Options options) {
   if (const absl::Status status = client->impl_->OpenMirrors(options); !status.ok()) return status;
   return client;
 }
+
+internal::Engine& internal::EngineOf(Client& client) { return client.impl_->engine(); }
 
 Client::Client(std::unique_ptr<Impl> impl) : impl_(std::move(impl)) {}
 // Before any member goes: the callbacks that run now may still call this client.

@@ -45,7 +45,23 @@ absl::Status Engine::OpenMirrors(const ClientOptions& options, MirrorHosting hos
   return mirrors_->Open();
 }
 
+void Engine::Disconnect() {
+  if (!grpc_.has_value()) return;
+  if (mirrors_ != nullptr) mirrors_->SuspendConnection();
+  sessions_.CancelTimer();
+  dispatcher_.Disconnect();
+  grpc_.reset();
+}
+
+void Engine::Reconnect() {
+  if (grpc_.has_value()) return;
+  grpc_.emplace();
+  dispatcher_.Reconnect();
+  if (mirrors_ != nullptr) mirrors_->ResumeConnection(&dispatcher_.monitor());
+}
+
 void Engine::Close() {
+  Reconnect();  // The cluster has to learn that this is an orderly exit.
   sessions_.Close();
   if (mirrors_ != nullptr) mirrors_->Close();
   if (scheduler_ != nullptr) scheduler_->Stop();

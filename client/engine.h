@@ -4,6 +4,7 @@
 #pragma once
 
 #include <memory>
+#include <optional>
 
 #include "absl/status/status.h"
 #include "client/call/dispatcher.h"
@@ -30,6 +31,10 @@ class Engine {
   absl::Status OpenMirrors(const ClientOptions& options, MirrorHosting hosting = {});
   // Stops everything. It must be called before the destructor.
   void Close();
+  // These end and resume all use of gRPC, which does not survive a fork. The mirrors keep their
+  // state. REQUIRES: no call is in flight, and none begins in between.
+  void Disconnect();
+  void Reconnect();
 
   Dispatcher& dispatcher() { return dispatcher_; }
   WriteSessions& sessions() { return sessions_; }
@@ -38,7 +43,7 @@ class Engine {
   MirrorSet* mirrors() const { return mirrors_.get(); }
 
  private:
-  const GrpcUse grpc_;  // Declared first, so that it is destroyed last.
+  std::optional<GrpcUse> grpc_{std::in_place};  // Declared first, so that it is destroyed last.
   Dispatcher dispatcher_;
   WriteSessions sessions_;
   std::shared_ptr<ThreadScheduler> scheduler_;  // Null without mirrors.

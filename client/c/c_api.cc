@@ -20,6 +20,7 @@
 #include "client/common/process.h"
 #include "client/config/config_json.h"
 #include "client/disk/orderly_exit.h"
+#include "client/engine.h"
 #include "client/mirror/mirror_impl.h"
 #include "client/mirror/predecessors.h"
 #include "client/status/mirror_log.h"
@@ -335,6 +336,16 @@ hf_code hf_reopen(const hf_client* retired, const char* config_json, const hf_op
                   hf_client** out, hf_error** error) {
   const hf::internal::Predecessors predecessors(&retired->mirrors);
   return hf_open(config_json, options, out, error);
+}
+
+void hf_set_connected(hf_client* client, int is_connected) {
+  hf::internal::Engine& engine = hf::internal::EngineOf(*client->client);
+  is_connected != 0 ? engine.Reconnect() : engine.Disconnect();
+}
+
+void hf_set_paused(hf_client* client, int is_paused) {
+  if (hf::internal::MirrorSet* const mirrors = hf::internal::EngineOf(*client->client).mirrors())
+    is_paused != 0 ? mirrors->PauseThreads() : mirrors->ResumeThreads();
 }
 
 void hf_end_startup(hf_client* client) {

@@ -76,6 +76,16 @@ std::string AddressDirOf(const ClientOptions& options) {
   return "";
 }
 
+ClientOptions NetworkOptionsOf(const ClientOptions& options) {
+  ClientOptions kept;
+  kept.hedge = options.hedge;
+  kept.seed = options.seed;
+  kept.endpoint_choice = options.endpoint_choice;
+  kept.batch_stream = options.batch_stream;
+  kept.disk_dir = AddressDirOf(options);
+  return kept;
+}
+
 std::string ProbeDump(const EndpointMonitor& monitor, const Endpoint& endpoint, size_t index) {
   std::string out;
   if (monitor.IsUnresponsive(index)) out += ", no response to probes";
@@ -138,33 +148,37 @@ std::string TlsMetrics(const TlsFiles::State& files) {
 
 }  // namespace
 
+Dispatcher::Network::Network(const Dispatcher& owner, const ClientOptions& options)
+    : connections(owner.endpoints_, owner.clock_),
+      router(owner.endpoints_.size(), owner.policy_, options.hedge, owner.clock_, SeedOf(options)),
+      monitor({.endpoints = owner.endpoints_,
+               .loop = &loop,
+               .router = &router,
+               .connections = &connections,
+               .clock = owner.clock_,
+               .seed = SeedOf(options),
+               .prefer_nearest = options.endpoint_choice == EndpointChoice::kNearest,
+               .address_dir = options.disk_dir}) {
+  for (size_t i = 0; options.batch_stream && i < owner.endpoints_.size(); ++i)
+    links.push_back(std::make_unique<ExchangeLink>(&loop));
+}
+
 Dispatcher::Dispatcher(const ClientOptions& options)
     : process_(ProcessGeneration()),
       policy_(options.retry),
       max_clock_slow_(options.max_clock_slow),
       clock_(ClockOf(options)),
       endpoints_(Shuffled(options)),
-      connections_(endpoints_, clock_),
       stores_(AddressDirOf(options), endpoints_.size()),
-      router_(endpoints_.size(), policy_, options.hedge, clock_, SeedOf(options)),
-      monitor_({.endpoints = endpoints_,
-                .loop = &loop_,
-                .router = &router_,
-                .connections = &connections_,
-                .clock = clock_,
-                .seed = SeedOf(options),
-                .prefer_nearest = options.endpoint_choice == EndpointChoice::kNearest,
-                .address_dir = AddressDirOf(options)}) {
-  for (size_t i = 0; options.batch_stream && i < endpoints_.size(); ++i) {
-    links_.push_back(std::make_unique<ExchangeLink>(&loop_));
-  }
+      network_options_(NetworkOptionsOf(options)),
+      network_(std::make_unique<Network>(*this, network_options_)) {
   if (options.credentials.given()) {
     logins_ = std::make_unique<Logins>(this, options.credentials, SeedOf(options));
   }
 }
 
 void Dispatcher::Close() {
-  CHECK_MSG(!loop_.OnLoopThread(),
+  CHECK_MSG(!network_->loop.OnLoopThread(),
             "a holdfast::Client was destroyed from one of its own callbacks");
   std::vector<std::shared_ptr<Call>> calls;
   {
@@ -179,10 +193,21 @@ void Dispatcher::Close() {
     absl::MutexLock lock(&mutex_);
     while (free_.size() < calls_.size()) empty_.Wait(&mutex_);
   }
-  hedges_.Close();
-  monitor_.Close();
-  for (const auto& link : links_) link->Close();
-  loop_.Stop();
+  network_->hedges.Close();
+  network_->monitor.Close();
+  for (const auto& link : network_->links) link->Close();
+  network_->loop.Stop();
+}
+
+void Dispatcher::Disconnect() {
+  Close();
+  network_.reset();
+}
+
+void Dispatcher::Reconnect() {
+  network_ = std::make_unique<Network>(*this, network_options_);
+  const absl::MutexLock lock(&mutex_);
+  closing_ = false;
 }
 
 bool Dispatcher::InOwnProcess() const { return ProcessGeneration() == process_; }
@@ -220,7 +245,7 @@ void Dispatcher::Start(CallSpec&& spec, Call::Done&& done) {
 }
 
 void Dispatcher::ArmSweep() {
-  if (sweep_ == nullptr) sweep_ = loop_.After(kSweepCallsEvery, [this] { Sweep(); });
+  if (sweep_ == nullptr) sweep_ = network_->loop.After(kSweepCallsEvery, [this] { Sweep(); });
 }
 
 void Dispatcher::Sweep() {
@@ -240,11 +265,11 @@ void Dispatcher::Sweep() {
 
 TryHandle Dispatcher::StartTry(size_t endpoint, const std::shared_ptr<grpc::Channel>& channel,
                                RpcRequest request, std::shared_ptr<TryOwner> owner, bool hedge) {
-  if (!links_.empty() && OnStream(request.method) && request.why.empty()) {
-    return links_[endpoint]->Start(channel, std::move(request), std::move(owner), hedge);
+  if (!network_->links.empty() && OnStream(request.method) && request.why.empty()) {
+    return network_->links[endpoint]->Start(channel, std::move(request), std::move(owner), hedge);
   }
   return TryHandle(Rpc::Start(
-      &loop_, channel, std::move(request),
+      &network_->loop, channel, std::move(request),
       [owner = std::move(owner), hedge](RpcReply reply) { owner->OnTryDone(hedge, reply); }));
 }
 
@@ -258,8 +283,8 @@ TlsFiles* Dispatcher::tls() const {
 void Dispatcher::DumpTo(std::string* out) {
   stats_.DumpTo(out);
   for (size_t i = 0; i < endpoints_.size(); ++i) {
-    const Router::EndpointView view = router_.View(i);
-    const std::optional<absl::Duration> left_out = connections_.OutFor(i);
+    const Router::EndpointView view = network_->router.View(i);
+    const std::optional<absl::Duration> left_out = network_->connections.OutFor(i);
     *out += fmt::format(
         "endpoint {}{}: {}{}{}{}\n", endpoints_[i].name, view.in_use ? " (in use)" : "",
         left_out.has_value() ? fmt::format("unreachable for {}", Rounded(*left_out))
@@ -268,8 +293,8 @@ void Dispatcher::DumpTo(std::string* out) {
         view.alone_for > absl::ZeroDuration()
             ? fmt::format(", asked this client to back off for {}", Rounded(view.alone_for))
             : "",
-        ProbeDump(monitor_, endpoints_[i], i));
-    if (const std::string cause = connections_.Cause(i); !cause.empty())
+        ProbeDump(network_->monitor, endpoints_[i], i));
+    if (const std::string cause = network_->connections.Cause(i); !cause.empty())
       *out += "  " + cause + "\n";
   }
   if (TlsFiles* const files = tls()) *out += TlsDump(files->Read());
@@ -281,16 +306,17 @@ void Dispatcher::MetricsTo(std::string* out) {
   *out +=
       "# HELP holdfast_client_redials_total Reconnection attempts for calls during a long outage.\n"
       "# TYPE holdfast_client_redials_total counter\n";
-  *out += fmt::format("holdfast_client_redials_total {}\n", connections_.redials());
+  *out += fmt::format("holdfast_client_redials_total {}\n", network_->connections.redials());
   *out +=
       "# HELP holdfast_client_endpoint_up 1 if the last attempt reached the endpoint.\n"
       "# TYPE holdfast_client_endpoint_up gauge\n";
   for (size_t i = 0; i < endpoints_.size(); ++i) {
-    const bool up = !connections_.OutFor(i).has_value() && router_.View(i).reachable;
+    const bool up =
+        !network_->connections.OutFor(i).has_value() && network_->router.View(i).reachable;
     *out += fmt::format("holdfast_client_endpoint_up{{endpoint=\"{}\"}} {}\n", endpoints_[i].name,
                         up ? 1 : 0);
   }
-  *out += RoundTripMetrics(monitor_, endpoints_);
+  *out += RoundTripMetrics(network_->monitor, endpoints_);
   if (TlsFiles* const files = tls()) *out += TlsMetrics(files->Read());
   if (logins_ != nullptr) logins_->MetricsTo(out);
 }

@@ -38,6 +38,11 @@ class Dispatcher {
   // the loop's thread.
   void Close();
 
+  // Like Close, but also releases every object of gRPC. The logins, the counters and the known
+  // stores remain. Nothing may use the dispatcher until Reconnect.
+  void Disconnect();
+  void Reconnect();
+
   // `done` runs exactly once, on the loop's thread and never inside Start. Two exceptions: a call
   // started from a callback while the client goes away is answered CANCELLED at once; and one in a
   // child process, where the loop's thread is not, is answered AfterFork() at once.
@@ -61,22 +66,34 @@ class Dispatcher {
 
   // For Call only.
   void Forget(const Call& call);
-  EventLoop& loop() { return loop_; }
-  Router& router() { return router_; }
+  EventLoop& loop() { return network_->loop; }
+  Router& router() { return network_->router; }
   const std::vector<Endpoint>& endpoints() const { return endpoints_; }
   // `owner` is told exactly once, never inside this.
   TryHandle StartTry(size_t endpoint, const std::shared_ptr<grpc::Channel>& channel,
                      RpcRequest request, std::shared_ptr<TryOwner> owner, bool hedge);
-  Connections& connections() { return connections_; }
-  EndpointMonitor& monitor() { return monitor_; }
-  const EndpointMonitor& monitor() const { return monitor_; }
+  Connections& connections() { return network_->connections; }
+  EndpointMonitor& monitor() { return network_->monitor; }
+  const EndpointMonitor& monitor() const { return network_->monitor; }
   CallStats& stats() { return stats_; }
-  HedgeQueue& hedges() { return hedges_; }
+  HedgeQueue& hedges() { return network_->hedges; }
   const std::shared_ptr<const base::Clock>& clock() const { return clock_; }
   const RetryPolicy& policy() const { return policy_; }
   double max_clock_slow() const { return max_clock_slow_; }
 
  private:
+  struct Network {
+    Network(const Dispatcher& owner, const ClientOptions& options);
+
+    Connections connections;  // In the order of the endpoints.
+    Router router;
+    EventLoop loop;
+    HedgeQueue hedges{&loop};
+    EndpointMonitor monitor;
+    // By endpoint; none without ClientOptions::batch_stream.
+    std::vector<std::unique_ptr<ExchangeLink>> links;
+  };
+
   // One timer looks after all slow calls, because nearly every call ends long before it is slow.
   void ArmSweep() ABSL_EXCLUSIVE_LOCKS_REQUIRED(mutex_);
   void Sweep();
@@ -86,15 +103,10 @@ class Dispatcher {
   const double max_clock_slow_;
   const std::shared_ptr<const base::Clock> clock_;
   std::vector<Endpoint> endpoints_;  // shuffled
-  Connections connections_;          // of the same order
   SeenStores stores_;
   CallStats stats_;
-  Router router_;
-  EventLoop loop_;
-  HedgeQueue hedges_{&loop_};
-  EndpointMonitor monitor_;
-  // By endpoint; none without ClientOptions::batch_stream.
-  std::vector<std::unique_ptr<ExchangeLink>> links_;
+  const ClientOptions network_options_;
+  std::unique_ptr<Network> network_;  // Null while disconnected.
   std::unique_ptr<Logins> logins_;
 
   absl::Mutex mutex_;

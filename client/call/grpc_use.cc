@@ -7,7 +7,6 @@
 #include <condition_variable>
 #include <cstdint>
 #include <filesystem>
-#include <fstream>
 #include <mutex>
 #include <string>
 #include <system_error>
@@ -26,7 +25,7 @@
 #include "absl/synchronization/notification.h"
 #include "base/check.h"
 #include "base/strings.h"
-#include "client/call/grpc_poller.h"
+#include "client/call/grpc_internals.h"
 #include "client/call/grpc_time.h"
 #include "client/common/process.h"
 #include "etcd/rpc.grpc.pb.h"
@@ -57,28 +56,14 @@ std::atomic<Steady::time_point> fork_waits_until = kNoWait;
 // Whether a client has been closed since the last fork at which gRPC was shut down.
 std::atomic<bool> has_run = false;
 
-// Whether one of gRPC's detached threads is still ending. It takes locks of Abseil as it ends, and
-// a child that inherited one of them locked would hang. Sleeping threads do not count: they belong
-// to another copy of gRPC in this process, such as Python's.
-bool ThreadsAreEnding() {
-  std::error_code error;
-  for (std::filesystem::directory_iterator thread("/proc/self/task", error), end;
-       !error && thread != end; thread.increment(error)) {
-    std::string id;
-    std::string name;
-    char state = 'S';
-    std::ifstream(thread->path() / "stat") >> id >> name >> state;
-    const bool of_grpc =
-        name == "(grpc_shutdown)" || name == "(event_engine)" || name == "(timer_manager)";
-    if (of_grpc && state != 'S') return true;
-  }
-  return false;
-}
+// Whether a fork has waited for that in vain. Its child must not use gRPC.
+std::atomic<bool> outlived_wait = false;
+std::atomic<bool> is_inherited_running = false;
 
 // Returns false if gRPC is still alive at the deadline, which another thread may change meanwhile.
 bool AwaitShutdown(const std::atomic<Steady::time_point>& deadline) {
   while (Steady::now() < deadline.load()) {
-    if (grpc_is_initialized() == 0 && !ThreadsAreEnding()) return true;
+    if (HasGrpcEnded()) return true;
     std::this_thread::sleep_for(kShutdownPollInterval);
   }
   return false;
@@ -87,8 +72,9 @@ bool AwaitShutdown(const std::atomic<Steady::time_point>& deadline) {
 void BeforeFork() {
   Steady::time_point deadline = fork_waits_until;
   if (AwaitShutdown(fork_waits_until)) fork_waits_until.compare_exchange_strong(deadline, kNoWait);
+  outlived_wait = deadline != kNoWait && IsGrpcRunning();
   // Only now is it known which descriptors outlive the shutdown.
-  if (has_run && grpc_is_initialized() == 0) {
+  if (has_run && !IsGrpcRunning()) {
     RememberGrpcPoller();
     has_run = false;
   }
@@ -138,8 +124,8 @@ class GrpcProcessState {
   // replaced.
   bool Prepare() {
     const std::lock_guard lock(mutex_);
-    is_prepared_ = is_prepared_ || process == loaded_in || grpc_is_initialized() != 0 ||
-                   ReplaceInheritedGrpcPoller();
+    is_prepared_ =
+        is_prepared_ || process == loaded_in || IsGrpcRunning() || ReplaceInheritedGrpcPoller();
     return is_prepared_;
   }
 
@@ -147,7 +133,7 @@ class GrpcProcessState {
     const std::lock_guard lock(mutex_);
     if (clients_++ > 0) return;
     alive = true;
-    shared_ = grpc_is_initialized() != 0;
+    shared_ = IsGrpcRunning();
     maybe_own_ = Steady::now() < fork_waits_until.exchange(kNoWait);
     FinishAbseilSetup();
     grpc_init();
@@ -168,9 +154,7 @@ class GrpcProcessState {
     if (--clients_ > 0) return;
     has_run = true;
     if (channels_ == 0) threads_ = nullptr;
-    // Shuts down synchronously instead of on a gRPC thread, so that a later fork finds nothing
-    // running.
-    grpc_shutdown_blocking();
+    grpc_shutdown();
     if (threads_ == nullptr) {
       const Steady::time_point now = Steady::now();
       const bool fork_waits = shared_ ? maybe_own_ : !AwaitShutdown(now + kCloseWaitMax);
@@ -228,6 +212,7 @@ GrpcProcessState* CurrentGrpcState() {
 }
 
 [[maybe_unused]] const int delays_forks = pthread_atfork(BeforeFork, nullptr, [] {
+  is_inherited_running = is_inherited_running || outlived_wait;
   fork_waits_until = kNoWait;
   has_run = false;
 });
@@ -240,7 +225,8 @@ GrpcProcessState* CurrentGrpcState() {
 // Returns true if other code, such as the service's own server, was using gRPC when this process
 // was forked. gRPC then reports that it is initialized, but none of its threads exists.
 bool InheritedFromOthers() {
-  if (loaded_in == ProcessGeneration() || grpc_is_initialized() == 0) return false;
+  if (loaded_in == ProcessGeneration() || !IsGrpcRunning()) return false;
+  if (is_inherited_running) return true;
   std::error_code error;
   int threads = 0;
   for (std::filesystem::directory_iterator thread("/proc/self/task", error), end;

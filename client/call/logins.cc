@@ -140,7 +140,8 @@ void Logins::OnLoginResponse(const absl::Status& status, AuthToken token) {
     // Servers delay their response to a password that they have rejected before, so a missing
     // response does not cancel the earlier rejection.
     BackOff(failure_);
-  } else if (absl::IsUnavailable(status) || absl::IsDeadlineExceeded(status)) {
+  } else if (absl::IsUnavailable(status) || absl::IsDeadlineExceeded(status) ||
+             absl::IsCancelled(status)) {
     // This is an outage. The retry budget limits the load, and a back-off would only delay the
     // recovery.
     failure_ = status;

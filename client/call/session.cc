@@ -254,6 +254,11 @@ void WriteSessions::CloseSession(uint64_t id, Call::Done done) {
   dispatcher_->Start(std::move(spec), std::move(done));
 }
 
+void WriteSessions::CancelTimer() {
+  const absl::MutexLock lock(&mutex_);
+  if (timer_ != nullptr) timer_->Cancel();
+}
+
 void WriteSessions::Close() {
   std::vector<uint64_t> ids;
   {

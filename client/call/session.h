@@ -94,6 +94,8 @@ class WriteSessions {
   // unless writes are under way, and waits for the answer, kCloseWait at most. REQUIRES: not on the
   // loop's thread.
   void Close();
+  // Call this before Dispatcher::Disconnect. The sessions stay open. REQUIRES: no write is waiting.
+  void CancelTimer();
 
  private:
   using Steady = std::chrono::steady_clock;

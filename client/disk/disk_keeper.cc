@@ -73,11 +73,18 @@ void DiskKeeper::Flush() {
   flushed_.wait(lock, [&] { return flushes_done_ >= mine; });
 }
 
+std::unique_lock<std::mutex> DiskKeeper::FlushAndHold() {
+  Flush();
+  std::unique_lock lock(mutex_);
+  flushed_.wait(lock, [this] { return is_idle_; });
+  return lock;
+}
+
 void DiskKeeper::Loop() {
   absl::Duration next_poll = scheduler_->Now();
   std::unique_lock lock(mutex_);
   for (;;) {
-    work_ = false;
+    work_ = is_idle_ = false;
     // The last round begins after the end was asked for: what came during the one before is in it.
     const bool last = stop_;
     const uint64_t flushes = flushes_asked_;
@@ -97,6 +104,8 @@ void DiskKeeper::Loop() {
       if (slot->generation.has_value()) due = std::min(due, slot->next_write);
     }
     const absl::Duration wait = std::max(due - scheduler_->Now(), absl::Milliseconds(1));
+    is_idle_ = true;
+    flushed_.notify_all();
     wake_.wait_for(lock, absl::ToChronoNanoseconds(wait), [this] { return stop_ || work_; });
   }
 }

@@ -59,6 +59,8 @@ class DiskKeeper {
   void RemoveAll(size_t slot);
   // Blocks until all that was asked for has been tried, due or not. From any thread but its own.
   void Flush();
+  // Flushes, and keeps the thread idle for as long as the result exists.
+  std::unique_lock<std::mutex> FlushAndHold();
 
  private:
   struct Slot {
@@ -82,6 +84,7 @@ class DiskKeeper {
   std::condition_variable wake_;
   bool stop_ = false;
   bool work_ = false;
+  bool is_idle_ = true;
   std::condition_variable flushed_;
   uint64_t flushes_asked_ = 0;
   uint64_t flushes_done_ = 0;

@@ -83,7 +83,9 @@ void RemovedAtTermination::RemoveAll() {
 }
 
 TerminationDelay::TerminationDelay() {
-  termination_delays.owner = getpid();
+  const pid_t earlier = termination_delays.owner.exchange(getpid());
+  if (earlier != 0 && earlier != getpid())
+    termination_delays.count = 0;  // Those were the parent's.
   ++termination_delays.count;
 }
 

@@ -30,7 +30,7 @@ AuthWord MirrorSet::WordOf(const absl::Status& status) {
 
 // Connects whether or not the login succeeds. The reconnect attempts detect when the store is back.
 void MirrorSet::FirstAttempt() {
-  if (options_.logins == nullptr || feeds_.empty()) return Attempt();
+  if (options_.logins == nullptr || feeds_.empty() || is_suspended_) return Attempt();
   {
     std::lock_guard lock(told_mutex_);
     told_why_ = absl::UnavailableError("the login has no response yet");

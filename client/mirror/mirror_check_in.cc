@@ -134,7 +134,7 @@ void MirrorSet::WatchForTermination() {
     HandleTermination();
     termination_delay_.emplace();
   }
-  if (!TerminationDelay::IsWaiting()) return;
+  if (!TerminationDelay::IsWaiting() || is_suspended_) return;
   SayFarewell([weak = weak_from_this()] {
     if (const auto self = weak.lock()) self->termination_delay_.reset();
   });

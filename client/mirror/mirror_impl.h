@@ -42,6 +42,8 @@ class MirrorImpl : public MirrorReader, public std::enable_shared_from_this<Mirr
   // Serves the copy on disk, if there is one, with the override. It reports any problem.
   // `endpoints` are the client's, and tell whether the copy is of its cluster.
   void LoadFromDisk(const LastGood::Options& options, const std::vector<Endpoint>& endpoints);
+  // Call it before LoadFromDisk.
+  void InheritMarks(const MirrorImpl& parent) { core_.InheritMarks(parent.marks_for_child_); }
   // Call it after LoadFromDisk. Without a copy from there, it starts from the data of the retired
   // mirror. If that is only newer, Begin takes it as an update, so that a quarantine holds.
   void Succeed(const MirrorImpl& predecessor);
@@ -88,6 +90,7 @@ class MirrorImpl : public MirrorReader, public std::enable_shared_from_this<Mirr
   std::string DeletedLiveKey() const { return callbacks_.FirstKeyMissingIn(published_); }
   bool CanTryAtStart() const { return core_.CanTryAtStart(); }
   bool validating() const { return core_.is_validating(); }
+  bool IsValidatorBusy() const { return callbacks_.IsBusy(); }
   bool keeps_revocations() const { return core_.KeepsRevocations(); }
   bool awaits_acceptance() const { return core_.AwaitsApproval(); }
   // These change when there is a reason to report, or to check in, at once.
@@ -112,6 +115,7 @@ class MirrorImpl : public MirrorReader, public std::enable_shared_from_this<Mirr
   void TakeCheckIn(const v1::CheckInResponse& response, absl::Duration sent_at,
                    bool is_starting = false);
   void EndTrialsForGood();
+  void SaveMarksForChild() { marks_for_child_.CopyMarksOf(core_.quarantine()); }
   void Forget();
   void Tick();
 
@@ -187,6 +191,7 @@ class MirrorImpl : public MirrorReader, public std::enable_shared_from_this<Mirr
   MirrorCore core_;
   MirrorCallbacks callbacks_;
   MirrorSnapshot published_;
+  Quarantine marks_for_child_{&options_.policy};
   std::shared_ptr<TrialUse> trial_use_;  // Of the newest trial, until it is over.
   const absl::Duration started_at_ = options_.scheduler->Now();
   absl::Duration read_at_ = -absl::InfiniteDuration();

@@ -114,7 +114,7 @@ bool MirrorSet::NeverStaleIn(std::string_view key, std::string_view range_end) c
 // --- the connection ---
 
 void MirrorSet::Attempt() {
-  if (closed_ || uplink_ != nullptr || feeds_.empty()) return;
+  if (closed_ || is_suspended_ || uplink_ != nullptr || feeds_.empty()) return;
   ++connection_;
   ++attempts_;
   const Endpoint& endpoint = options_.endpoints[endpoint_];
@@ -168,7 +168,7 @@ void MirrorSet::Feed::Idle() {
 
 void MirrorSet::Disconnect(const absl::Status& why) {
   uplink_.reset();
-  ++breaks_;
+  if (!is_suspended_) ++breaks_;
   why_broken_ = why;
   {
     std::lock_guard lock(told_mutex_);
@@ -705,6 +705,11 @@ void MirrorSet::UpdateLinks(absl::Duration now, const absl::Status& why) {
     } else if (watching && silence < timing.jeopardy_after) {
       link = has_data ? Link::kRecovering : Link::kConnecting;
     }
+    // A connection that is replaced for a fork is no news, as long as the data stays fresh.
+    if ((is_suspended_ || now < resumed_at_ + timing.jeopardy_after) &&
+        feed.mirror->link() == Link::kLive &&
+        feed.mirror->RecordsFreshness().Within(timing.jeopardy_after))
+      link = Link::kLive;
     feed.mirror->SetLink(link, link == Link::kLive ? absl::OkStatus() : why);
   }
 }

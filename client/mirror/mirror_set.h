@@ -12,6 +12,7 @@
 #include <atomic>
 #include <cstdint>
 #include <functional>
+#include <future>
 #include <map>
 #include <memory>
 #include <mutex>
@@ -116,6 +117,13 @@ class MirrorSet : public UplinkSink, public std::enable_shared_from_this<MirrorS
   // Close, and not on the scheduler's thread.
   void WriteCopies();
 
+  // These four take the mirrors through a fork (mirror_fork.cc). REQUIRES: as for WriteCopies.
+  void SuspendConnection();
+  void ResumeConnection(EndpointAdvice* monitor);
+  // Returns once the mirrors' threads hold no lock that a child needs, and run no callback.
+  void PauseThreads();
+  void ResumeThreads() { pause_.reset(); }
+
   // Any thread.
   MirrorImpl* Find(std::string_view key_or_prefix) const;
   // Whether the key (or the range up to `range_end`, as RangeQuery has it) has a part that is never
@@ -203,6 +211,9 @@ class MirrorSet : public UplinkSink, public std::enable_shared_from_this<MirrorS
   void FinishOpen();
   void UpdateLogs();
 
+  // Runs `step` on the scheduler's thread until it returns true.
+  void RepeatUntilTrue(const std::function<bool()>& step);
+
   void Attempt();
   ReconnectSchedule::EndReason HowItEnded(const absl::Status& why, absl::Duration now) const;
   // `by_choice` says that the connection was working, so it is no reason to back off.
@@ -280,7 +291,7 @@ class MirrorSet : public UplinkSink, public std::enable_shared_from_this<MirrorS
     return connection == connection_ && uplink_ != nullptr;
   }
 
-  const Options options_;
+  Options options_;
   bool told_replaced_ = false;  // since the last load
   SeenStores own_stores_;
   SeenStores& stores_ = options_.stores != nullptr ? *options_.stores : own_stores_;
@@ -289,6 +300,7 @@ class MirrorSet : public UplinkSink, public std::enable_shared_from_this<MirrorS
   const std::string client_id_;
   std::unique_ptr<DiskKeeper> disk_;
   absl::Duration opened_at_;
+  std::optional<std::promise<void>> pause_;  // The threads wait for its destruction.
   std::atomic<bool> is_opening_ = true;
   std::atomic<bool> has_response_ = false;  // From any member.
   std::vector<Feed> feeds_;                 // as long as this, in the order of classes
@@ -297,6 +309,8 @@ class MirrorSet : public UplinkSink, public std::enable_shared_from_this<MirrorS
   // --- the scheduler's ---
   base::Rng rng_;
   bool closed_ = false;
+  bool is_suspended_ = false;
+  absl::Duration resumed_at_ = -absl::InfiniteDuration();
   std::unique_ptr<Uplink> uplink_;
   uint64_t connection_ = 0;
   std::atomic<size_t> endpoint_ = 0;  // Also read by AwaitCluster.

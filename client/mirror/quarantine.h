@@ -53,6 +53,11 @@ class Quarantine {
   // newest revision that the mirror knows of.
   void AddMark(Trial blame, const MirrorSnapshot& served, Decision seen, std::string_view why,
                absl::Duration now);
+  // Replaces the incidents by the marks of `other`, which are recorded nowhere else.
+  void CopyMarksOf(const Quarantine& other) {
+    incidents_ = other.incidents_;
+    std::erase_if(incidents_, [](const Incident& one) { return !one.marked_why.has_value(); });
+  }
   // Call this when going back to the last good data has not helped. Each MarkBad added so far then
   // blames only the exact snapshot that was marked. Returns false if that changes nothing.
   bool NarrowMarks();

@@ -161,12 +161,12 @@ in_child(lambda: detach(0)); in_child(lambda: detach(30))"""), ["1", "b'1'", "Tr
         self.assertEqual(self.python(self.preamble() + """
 import signal
 from holdfast import _session
-retire = _session._Session.retire
+disconnect = _session._Session.disconnect
 for handler in (signal.default_int_handler, lambda *_: sys.exit(3), lambda *_: client.put("a", "")):
     def interrupted(self):
-        _session._Session.retire = retire
+        _session._Session.disconnect = disconnect
         signal.raise_signal(signal.SIGINT)
-    signal.signal(signal.SIGINT, handler); _session._Session.retire = interrupted
+    signal.signal(signal.SIGINT, handler); _session._Session.disconnect = interrupted
     try:
         in_child(lambda: None)
         while True: time.sleep(0.01)
@@ -198,11 +198,65 @@ with multiprocessing.get_context("fork").Pool(3) as pool:
     pool.close(); pool.join()"""), ["7", "7", "7", "FAILED_PRECONDITION"])
         self.assert_no_crash()
 
+    def check_subprocess(self, patch, run):
+        self.assertEqual(self.python(patch + "\n" + self.preamble() + f"""import asyncio, subprocess
+holdfast._session._Session.disconnect = lambda self: print("disconnected")
+{run}"""), ["ran"])
+
     def test_a_subprocess_leaves_the_client_alone(self):
-        self.assertEqual(self.python(self.preamble() + """import subprocess
-before = client._session.current()
-subprocess.run(["true"]); os.system("true")
-print(client._session.current() is before and not before.is_retired)"""), ["True"])
+        self.check_subprocess("", "subprocess.run('true', preexec_fn=os.setsid)\n"
+                                  "os.system('echo ran')")
+
+    @needs("gevent")
+    def test_a_subprocess_of_gevent_leaves_the_client_alone(self):
+        self.check_subprocess("from gevent import monkey; monkey.patch_all()",
+                              "subprocess.run(['echo', 'ran'])")
+
+    @needs("uvloop")
+    def test_a_subprocess_of_uvloop_leaves_the_client_alone(self):
+        self.check_subprocess("import uvloop; uvloop.install()", """
+async def run():
+    await asyncio.get_running_loop().subprocess_exec(asyncio.SubprocessProtocol, "true")
+    await (await asyncio.create_subprocess_exec("echo", "ran")).wait()
+asyncio.run(run())""")
+
+    def test_parent_and_child_keep_a_mark(self):
+        self.assertEqual(self.python(self.preamble() + """
+mirror.mark_good(mirror.get("/c/a").freshness().revision); write("/c/a", "1")
+mirror.mark_bad("errors")
+def look():
+    client.put("/other", "")
+    while not mirror.status()["refused_revision"]: time.sleep(0.01)
+    print(value.value, flush=True)
+look(); in_child(look); look()"""), ["0"] * 3)
+
+    def test_a_fork_waits_for_a_callback_or_the_child_repeats_it(self):
+        for wait, event in ((PATIENCE, "before"), (0, "after_in_child")):
+            self.assertEqual(self.python(self.preamble() + f"""
+holdfast._fork.FORK_WAIT_SECONDS = {wait}
+begun, done, forks = queue.SimpleQueue(), queue.SimpleQueue(), []
+def callback(update):
+    begun.put(1)
+    while not forks: time.sleep(0.01)
+    done.put(os.getpid())
+os.register_at_fork({event}=lambda: forks.append(1))
+client.on_change("/c/", callback); begun.get()
+in_child(lambda: print(done.get() == os.getpid()))"""), [str(wait == 0)])
+
+    def test_an_idle_worker_of_a_pool_follows_the_store_and_runs_no_callback(self):
+        self.assertEqual(self.python(self.preamble("memory_only=True") + """
+told = queue.SimpleQueue(); value.on_change(told.put); told.get()
+def idle():
+    while client._session.own_client() is None: time.sleep(0.01)
+    return told.empty()
+def use(): return value.value, told.get()
+with multiprocessing.get_context("fork").Pool(1) as pool:
+    write("/c/a", "1"); print(pool.apply(idle), pool.apply(use)[1])"""), ["True", "1"])
+
+    def test_no_thread_of_the_module_outlives_the_last_client(self):
+        self.python(self.preamble() + """import _thread
+client.close()
+while _thread._count(): time.sleep(0.01)""")
 
     def test_a_child_that_gets_no_updates_logs_it(self):
         self.python(self.preamble() + f"""

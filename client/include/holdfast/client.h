@@ -27,6 +27,12 @@
 
 namespace holdfast {
 
+class Client;
+namespace internal {
+class Engine;
+Engine& EngineOf(Client& client);
+}  // namespace internal
+
 // Threads: all methods from any thread. The client owns one thread (with mirrors: a few more, for
 // their feed, the disk and the validators; docs/internals/client.md); it drives every call and runs
 // every callback, one at a time, so a callback must not block. A synchronous method called on that
@@ -132,6 +138,7 @@ class Client {
   void Propose(const std::vector<Op>& changes, const ProposeOptions& options, Done<uint64_t> done);
 
  private:
+  friend internal::Engine& internal::EngineOf(Client& client);
   class Impl;
   using ParseAny = std::function<absl::StatusOr<internal::LiveCore::Any>(std::string_view)>;
   absl::StatusOr<std::shared_ptr<internal::LiveCore>> OpenLive(std::string_view key,

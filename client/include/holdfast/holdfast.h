@@ -233,7 +233,13 @@ HF_API void hf_prepare_exit(void);
 /* The same, but a rollout counts the exit as a failure. The probation of the data does not. */
 HF_API void hf_prepare_exit_after_error(void);
 
-/* These let a binding replace a client around a fork(), as the Python module does.
+/* These let a binding take a client through a fork(), as the Python module does. Disconnect all
+ * clients while no call is in flight, pause them, and fork. The parent then undoes both in reverse
+ * order, and its mirrors have kept their state. The child passes each client to hf_reopen. While a
+ * client is disconnected, only its mirrors, live values, accounts and watches may be used. */
+HF_API void hf_set_connected(hf_client* client, int is_connected);
+HF_API void hf_set_paused(hf_client* client, int is_paused);
+/* A binding can also replace the parent's client.
  *
  * hf_retire ends the client as hf_close does, so that a child can open its own. But until hf_close,
  * hf_mirror_of works, and the mirrors, live values and accounts can be read, also meanwhile and in

@@ -133,6 +133,8 @@ class MirrorCore {
   void UseCache(Override own_file, const v1::LoadHead::Override& of_agent);
   // Adds the records of crashed processes. `wall` is the present time by the wall clock.
   void NoteCrashes(const std::vector<DeadTrial>& crashes, absl::Time wall);
+  void InheritMarks(const Quarantine& parent) { quarantine_.CopyMarksOf(parent); }
+  const Quarantine& quarantine() const { return quarantine_; }
   int CrashesOn(const Loaded& file) const { return quarantine_.CrashesOn(file, env_.now); }
   // Makes the cache file's data the head and the served version, but does not publish it. An empty
   // `copy` clears both.

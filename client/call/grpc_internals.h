@@ -1,10 +1,17 @@
-// Works around a problem of gRPC 1.51 with fork(). That release keeps its poller, an epoll instance
+// Everything that a fork needs of gRPC beyond its documented interface: an experimental call, the
+// names of its threads, and its poller. Where that fails, GrpcUse::Check returns an error.
+//
+// gRPC 1.51 keeps its poller, an epoll instance
 // and a wakeup descriptor, open after it has shut down. A forked child would share them with its
 // parent and its siblings, receive their events, and crash on the pointers in those events. Current
-// releases close both descriptors, and then these functions do nothing.
+// releases close both descriptors, and then nothing is replaced.
 #pragma once
 
 namespace holdfast::internal {
+
+bool IsGrpcRunning();
+// Returns true once gRPC has shut down, and its last threads have released their locks.
+bool HasGrpcEnded();
 
 // Records the numbers of the two descriptors for the children of this process.
 // REQUIRES: gRPC has shut down.

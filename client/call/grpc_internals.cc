@@ -1,4 +1,4 @@
-#include "client/call/grpc_poller.h"
+#include "client/call/grpc_internals.h"
 
 #include <dlfcn.h>
 #include <fcntl.h>
@@ -86,11 +86,33 @@ bool OccupyDescriptor(int number) {
   return copy == number;
 }
 
+// Whether one of gRPC's detached threads is still ending. It takes locks of Abseil as it ends, and
+// a child that inherited one of them locked would hang. Sleeping threads do not count: they belong
+// to another copy of gRPC in this process, such as Python's.
+bool ThreadsAreEnding() {
+  std::error_code error;
+  for (std::filesystem::directory_iterator thread("/proc/self/task", error), end;
+       !error && thread != end; thread.increment(error)) {
+    std::string id;
+    std::string name;
+    char state = 'S';
+    std::ifstream(thread->path() / "stat") >> id >> name >> state;
+    const bool of_grpc =
+        name == "(grpc_shutdown)" || name == "(event_engine)" || name == "(timer_manager)";
+    if (of_grpc && state != 'S') return true;
+  }
+  return false;
+}
+
 // The descriptors that gRPC kept when it last shut down, in this process or in an ancestor. The
 // object is never freed.
 std::atomic<const GrpcPoller*> kept_poller = nullptr;
 
 }  // namespace
+
+bool IsGrpcRunning() { return grpc_is_initialized() != 0; }
+
+bool HasGrpcEnded() { return !IsGrpcRunning() && !ThreadsAreEnding(); }
 
 void RememberGrpcPoller() {
   if (kept_poller != nullptr) return;
