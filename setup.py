@@ -103,7 +103,9 @@ def bundle(library: Path, directory: Path) -> Optional[str]:
             copy_license(Path(path), directory)
     for copy in copies:
         make_symbols_private(copy)
-        for change in (renames, ["--set-soname", copy.name], ["--set-rpath", "$ORIGIN"]):
+        # Unlike a RUNPATH, an RPATH lets the loader find the newer libstdc++ of conda's Python.
+        rpath = ["--force-rpath", "--set-rpath", "$ORIGIN"]
+        for change in (renames, ["--set-soname", copy.name], rpath):
             subprocess.run(["patchelf", *change, copy], check=True)
     return manylinux_tag(copies)
 

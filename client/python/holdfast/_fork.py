@@ -21,7 +21,7 @@ _HOOKS_END_SECONDS = 0.02  # By then, the thread has left the handlers of its fo
 
 # The modules that fork in order to run a program, a single job, and the workers of a pool.
 _PROGRAM_RUNNERS = {"subprocess", "gevent.subprocess", "asyncio.subprocess"}
-_JOB_RUNNERS = {"multiprocessing.popen_fork", "socketserver"}
+_JOB_RUNNERS = {"billiard.popen_fork", "multiprocessing.popen_fork", "socketserver"}
 _POOLS = {"multiprocessing.pool", "concurrent.futures.process"}
 _CALLERS_MAX = 6  # So many frames are between those modules and the fork.
 
