@@ -374,11 +374,6 @@ void hf_set_log_fd(int fd) { hf::internal::SetLogDescriptor(fd); }
 
 void hf_prepare_exit(void) { hf::internal::PrepareOrderlyExit(); }
 
-void hf_prepare_exit_after_error(void) {
-  const hf::internal::ClosingAfterError failed;
-  hf_prepare_exit();
-}
-
 hf_link hf_state(const hf_client* client, hf_bytes key_or_prefix) {
   return static_cast<hf_link>(client->client->state(View(key_or_prefix)));
 }

@@ -9,7 +9,6 @@
 #include <vector>
 
 #include "absl/time/clock.h"
-#include "client/common/closing_after_error.h"
 #include "client/disk/termination.h"
 
 namespace holdfast::internal {
@@ -64,8 +63,7 @@ AtOrderlyExit::~AtOrderlyExit() {
 void PrepareOrderlyExit() {
   // The files are removed first, because a signal may end the process while an action blocks.
   RemovedAtTermination::RemoveAll();
-  for (const std::function<void(bool)>& action : TakeExitActions())
-    action(/*is_orderly=*/!ClosingAfterError::OnThisThread());
+  for (const std::function<void(bool)>& action : TakeExitActions()) action(/*is_orderly=*/true);
 }
 
 }  // namespace holdfast::internal

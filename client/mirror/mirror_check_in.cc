@@ -8,6 +8,7 @@
 #include "absl/synchronization/notification.h"
 #include "base/user_text.h"
 #include "client/common/closing_after_error.h"
+#include "client/mirror/exit_report.h"
 #include "client/mirror/mirror_set.h"
 #include "protocol/record_digest.h"
 
@@ -18,6 +19,8 @@ namespace {
 constexpr absl::Duration kCheckInPauseMax = absl::Seconds(5);
 constexpr absl::Duration kCheckInPauseMin = absl::Milliseconds(100);
 constexpr absl::Duration kCheckInRetryPause = absl::Seconds(1);
+// Later, an exit code may also come from a signal handler, as in a deployment.
+constexpr absl::Duration kJobTimeMax = absl::Seconds(10);
 constexpr absl::Duration kStartDelayMax = absl::Seconds(2);
 // A farewell that is lost counts as a crash, so it is worth a round trip to a distant member.
 constexpr absl::Duration kFarewellWaitMax = absl::Seconds(1);
@@ -115,14 +118,20 @@ void MirrorSet::AwaitTrialAtStart(std::function<void()> done) {
 void MirrorSet::FinishOpen() {
   if (finish_open_ == nullptr) return;
   next_check_in_ = -absl::InfiniteDuration();
+  started_on_trial_ = std::ranges::any_of(feeds_, &Feed::IsOnTrial);
   std::exchange(finish_open_, nullptr)();
 }
 
-void MirrorSet::SayFarewell(const std::function<void()>& heard) {
+void MirrorSet::SayFarewell(const std::function<void()>& heard, bool has_failed) {
   v1::CheckInRequest farewell;
   if (!std::exchange(left_rollouts_, true)) farewell = MakeCheckIn(/*leaving=*/true);
   if (farewell.mirrors().empty() || uplink_ == nullptr) return heard();
-  TakePass();
+  const AuthToken token = TakePass().token;
+  // To an older member, a failed process goes silent.
+  farewell.set_leaving(!has_failed);
+  farewell.set_has_failed(has_failed);
+  if (tries_at_start_ && !has_failed)
+    ReportIfExitFails(options_.endpoints[endpoint_], token, farewell, TimeLeftOf(kJobTimeMax));
   uplink_->CheckIn(farewell, [heard](const auto& /*response*/) { heard(); });
 }
 
@@ -135,9 +144,12 @@ void MirrorSet::WatchForTermination() {
     termination_delay_.emplace();
   }
   if (!TerminationDelay::IsWaiting() || is_suspended_) return;
-  SayFarewell([weak = weak_from_this()] {
-    if (const auto self = weak.lock()) self->termination_delay_.reset();
-  });
+  // A job that has to be stopped has probably run into its timeout.
+  SayFarewell(
+      [weak = weak_from_this()] {
+        if (const auto self = weak.lock()) self->termination_delay_.reset();
+      },
+      /*has_failed=*/started_on_trial_ && std::ranges::any_of(feeds_, &Feed::IsOnTrial));
 }
 
 // The wait is limited, because the scheduler's thread may be blocked in a callback, or may be the
@@ -147,10 +159,11 @@ void MirrorSet::LeaveAtExit(bool is_orderly) {
   const std::future<void> farewell_done = heard->get_future();
   const auto leave = [self = shared_from_this(), heard, is_orderly] {
     if (self->closed_) return heard->set_value();
-    self->left_rollouts_ |= !is_orderly;
+    self->left_rollouts_ |= !is_orderly && !self->tries_at_start_;
     // The wait ends in a later task, when the cache has been written.
     const auto end_wait = [heard] { heard->set_value(); };
-    self->SayFarewell([scheduler = self->scheduler_, end_wait] { scheduler->Post(end_wait); });
+    self->SayFarewell([scheduler = self->scheduler_, end_wait] { scheduler->Post(end_wait); },
+                      !is_orderly);
     self->UpdateLogs();
     for (Feed& feed : self->feeds_) feed.mirror->WriteSoon();
     self->disk_->Flush();
@@ -169,8 +182,8 @@ void MirrorSet::LeaveRollouts() {
   const std::future<void> farewell_done = heard->get_future();
   const bool failed = ClosingAfterError::OnThisThread();
   scheduler_->Post([self = shared_from_this(), ended, heard, failed] {
-    self->left_rollouts_ |= failed;
-    self->SayFarewell([heard] { heard->set_value(); });
+    self->left_rollouts_ |= failed && !self->tries_at_start_;
+    self->SayFarewell([heard] { heard->set_value(); }, failed);
     for (Feed& feed : self->feeds_) {
       if (feed.mirror->tap() != nullptr) feed.mirror->EndTrialsForGood();
     }

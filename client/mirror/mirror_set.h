@@ -194,7 +194,8 @@ class MirrorSet : public UplinkSink, public std::enable_shared_from_this<MirrorS
     bool is_starting = true;
     int64_t member_revision = 0;  // When the watch was created.
 
-    bool TakesPart() const { return rollouts != 0 || mirror->trial_id() != 0; }
+    bool IsOnTrial() const { return mirror->trial_id() != 0; }
+    bool TakesPart() const { return rollouts != 0 || IsOnTrial(); }
     void Idle();  // nothing of it is under way any more
   };
 
@@ -264,7 +265,7 @@ class MirrorSet : public UplinkSink, public std::enable_shared_from_this<MirrorS
   void OnCheckedIn(uint64_t connection, absl::Duration sent_at, bool was_starting,
                    const absl::StatusOr<v1::CheckInResponse>& response);
   // `heard` runs once the farewell has a response, or at once if there is none to send.
-  void SayFarewell(const std::function<void()>& heard);
+  void SayFarewell(const std::function<void()>& heard, bool has_failed = false);
   void WatchForTermination();
   void LeaveAtExit(bool is_orderly);
 
@@ -338,6 +339,7 @@ class MirrorSet : public UplinkSink, public std::enable_shared_from_this<MirrorS
   std::optional<AtOrderlyExit> at_exit_;
   bool left_rollouts_ = false;
   bool tries_at_start_ = false;
+  bool started_on_trial_ = false;
   std::function<void()> finish_open_;                  // Not null while Open waits for a trial.
   std::optional<TerminationDelay> termination_delay_;  // while a farewell would be needed
   bool flush_posted_ = false;

@@ -28,6 +28,7 @@ const CensusReport& BestNamed(const FleetStatus::Group& mirrors) {
 bool MergeReport(const CensusReport& report, bool is_newer, CensusReport* known) {
   const auto weight_of = [](const CensusReport& one) {
     if (one.state() >= CensusReport::REJECTED) return one.is_unconfirmed() ? 2 : 3;
+    if (one.has_failed()) return 2;
     return one.state() == CensusReport::LEFT ? 1 : 0;
   };
   const bool was_broken = known->was_broken() || report.was_broken() || report.hangs();
@@ -84,7 +85,7 @@ std::string DescribeMirror(const CensusReport& report) {
     case CensusReport::LEFT:
       return who + " has stopped since the rollout began";
     default:
-      return who + " went silent";
+      return who + (report.has_failed() ? " ended with an error or a timeout" : " went silent");
   }
 }
 
@@ -94,7 +95,9 @@ std::string MirrorsText(int64_t count) {
 
 std::string FailureText(const FleetStatus::Group& mirrors) {
   FleetStatus::Group failed = mirrors;
-  std::erase_if(failed, [](const auto* mirror) { return FleetStatus::IsRunning(*mirror); });
+  std::erase_if(failed, [](const auto* mirror) {
+    return FleetStatus::IsRunning(*mirror) && !mirror->report.has_failed();
+  });
   if (!failed.empty()) {
     std::string first = DescribeMirror(BestNamed(failed));
     if (mirrors.size() == 1) return first;
@@ -136,7 +139,8 @@ const FleetStatus::Mirror* FleetStatus::Find(uint64_t id) const {
 }
 
 bool FleetStatus::IsAlive(const Mirror& mirror) const {
-  return IsRunning(mirror) && TimeSinceReport(mirror) <= kAliveWithin;
+  return IsRunning(mirror) && !mirror.report.has_failed() &&
+         TimeSinceReport(mirror) <= kAliveWithin;
 }
 
 bool FleetStatus::IsLongRunning(const Mirror& mirror) const {
@@ -153,7 +157,8 @@ bool FleetStatus::IsOverdue(const Mirror& mirror) const {
 bool FleetStatus::IsLost(const Mirror& mirror) const {
   const absl::Duration reachable_since = memory_.members.at(mirror.member).since;
   return IsOverdue(mirror) &&
-         now_ - std::max(mirror.last_seen_at, reachable_since) > kMirrorLostAfter;
+         (mirror.report.has_failed() ||
+          now_ - std::max(mirror.last_seen_at, reachable_since) > kMirrorLostAfter);
 }
 
 bool FleetStatus::IsOnTrial(uint64_t id) const {

@@ -17,7 +17,7 @@ inline constexpr absl::Duration kMirrorLostAfter = absl::Seconds(15);
 // If no other mirror of the same program is left, the rollout waits this long for a process to
 // restart.
 inline constexpr absl::Duration kRestartWithin = absl::Seconds(60);
-// It waits at most this long for a silent one, whose machine may be rebooting.
+// It waits at most this long if it would otherwise halt, because the machine may be rebooting.
 inline constexpr absl::Duration kRebootWithin = absl::Minutes(3);
 // The longest delay that one accident causes: the loss has to show, and the next process may then
 // reject the newest data for a minute, which is called a short quarantine.
@@ -25,7 +25,8 @@ inline constexpr absl::Duration kAccidentDelayMax = absl::Seconds(75);
 // A process that has run for this long, and for the rollout's step time (how long each step tries
 // the change), is assumed not to be a short job.
 inline constexpr absl::Duration kLongRunningMin = absl::Seconds(10);
-// A process that ends within this time of reading a change has probably ended because of it.
+// A change that ends a process usually does so within this time of being served, and within half
+// of it after being read.
 inline constexpr absl::Duration kSuddenWithin = absl::Seconds(2);
 // Within this time, every mirror has learned of a rollout from a bookmark (a progress message on
 // its watch) and has checked in.

@@ -33,7 +33,7 @@ bool IsBrief(const Mirror* mirror) {
   return mirror->report.has_up_ms() && AgeOf(mirror) < kSuddenWithin / 2;
 }
 bool EndedSuddenly(const Mirror* mirror) {
-  return HasRead(mirror) && absl::Milliseconds(mirror->report.used_ms()) < kSuddenWithin;
+  return HasRead(mirror) && absl::Milliseconds(mirror->report.used_ms()) < kSuddenWithin / 2;
 }
 
 bool HasRunWithChange(const Mirror* mirror) {
@@ -86,6 +86,7 @@ class ServiceJudge {
   bool HadChange(const Mirror* mirror) const;
   void LeaveOutUnreliableProcesses();
   bool IsJob() const;
+  bool FailsOften() const { return usual_losses_.size() * kControlRuns > usual_exits_.size(); }
   void CollectOnTrial();
   void CollectAfterCommit();
   void JudgeOnTrial(const MirrorFilter& may_be_chosen);
@@ -133,7 +134,10 @@ bool ServiceJudge::HadChange(const Mirror* mirror) const {
   const CensusReport& report = mirror->report;
   if (!is_trial_)
     return mirror->last_seen_at >=
-           fleet_.memory().phase_since - (HasLeft(mirror) ? absl::ZeroDuration() : kAliveWithin);
+           fleet_.memory().phase_since -
+               (HasLeft(mirror) || report.has_failed() ? absl::ZeroDuration() : kAliveWithin);
+  if (report.has_is_starting() && (HasLeft(mirror) || report.has_failed()))
+    return HasRead(mirror) || report.started_with_change();
   if (HasLeft(mirror)) return report.served_ms() > 0 || HasRead(mirror);
   return report.state() >= CensusReport::REJECTED ||
          (fleet_.IsChosen(*mirror) && !report.had_no_offer() &&
@@ -149,11 +153,13 @@ void ServiceJudge::LeaveOutUnreliableProcesses() {
     if (is_short(one) && (fleet_.IsOverdue(*one) || one->report.state() == CensusReport::CRASHED))
       usual_losses_.push_back(one);
   }
+  verdict.is_job = is_trial_ && IsJob();
   if (usual_losses_.empty()) return;
   const auto [first, last] = std::ranges::minmax(usual_losses_, {}, &Mirror::last_seen_at);
-  is_unreliable_ = last->last_seen_at - AgeOf(last) > first->last_seen_at + kSuddenWithin &&
-                   usual_losses_.size() * kControlRuns > usual_exits_.size();
-  if (is_unreliable_) std::erase_if(mirrors_, is_short);
+  is_unreliable_ =
+      last->last_seen_at - AgeOf(last) > first->last_seen_at + kSuddenWithin && FailsOften();
+  // Such a job still gets one run, because the change may be its fix.
+  if (is_unreliable_ && !verdict.is_job) std::erase_if(mirrors_, is_short);
 }
 
 void ServiceJudge::CollectOnTrial() {
@@ -171,7 +177,7 @@ void ServiceJudge::CollectOnTrial() {
     if (HasLeft(one)) {
       if (fleet_.IsBystander(*one) && HadChange(one)) continue;
       const bool is_usual =
-          !HadChange(one) ||
+          !HadChange(one) || (report.started_with_change() && usual_exits_.empty()) ||
           2 * AgeOf(one) >=
               (HasRead(one) && !report.started_with_change() ? usual_age_of_readers : usual_age) ||
           absl::Milliseconds(report.served_ms()) >= step_time_;
@@ -193,16 +199,22 @@ void ServiceJudge::CollectOnTrial() {
             AgeOf(one) - absl::Milliseconds(one->report.served_ms()) >= age);
   };
   has_control = std::ranges::any_of(mirrors_, outlives_them) ||
-                (usual_losses_.empty() && Only(usual_exits_, [this](const Mirror* one) {
-                                            return !fleet_.IsBystander(*one);
-                                          }).size() >= kControlRuns);
+                Only(usual_exits_, [this](const Mirror* one) {
+                  return !fleet_.IsBystander(*one);
+                }).size() >= kControlRuns * (1 + usual_losses_.size());
 }
 
 void ServiceJudge::JudgeOnTrial(const MirrorFilter& may_be_chosen) {
   verdict.has_begun = !chosen_.empty();
   verdict.replaces_processes = !exits.empty() || !retired.empty();
-  verdict.is_job = IsJob();
+
   const Group eligible = Only(mirrors_, [&](const Mirror* one) { return may_be_chosen(*one); });
+  if (is_unreliable_ && verdict.is_job) {
+    losses.clear();
+    if (!dropouts_.empty() || !JudgeJob(eligible))
+      Conclude(Outcome::kUnknown, "it also fails without the change");
+    return;
+  }
   if (JudgeDropouts() || (verdict.is_job && JudgeJob(eligible)) || JudgeServedTime() ||
       AwaitChosen())
     return;
@@ -220,12 +232,15 @@ void ServiceJudge::JudgeOnTrial(const MirrorFilter& may_be_chosen) {
 }
 
 bool ServiceJudge::IsJob() const {
-  const Group runs =
-      Only(usual_exits_, [](const Mirror* one) { return one->report.has_is_starting(); });
+  Group runs = usual_exits_;
+  AppendMirrors(usual_losses_, &runs);
+  std::erase_if(runs, [](const Mirror* one) { return !one->report.has_is_starting(); });
   if (runs.empty()) return false;
   const absl::Duration longest = 2 * AgeOf(std::ranges::max(runs, {}, AgeOf)) + 2 * kSuddenWithin;
-  return std::ranges::none_of(
-      mirrors_, [&](const Mirror* one) { return IsSteady(one) || AgeOf(one) > longest; });
+  return std::ranges::none_of(mirrors_, [&](const Mirror* one) {
+    if (one->report.started_with_change()) return AgeOf(one) > longest + step_time_;
+    return IsSteady(one) || AgeOf(one) > longest;
+  });
 }
 
 // A job reads its data at its start, so one whole run with the change is its trial (Rollout G9).
@@ -233,6 +248,11 @@ bool ServiceJudge::JudgeJob(const Group& eligible) {
   const Group runs =
       Only(retired, [](const Mirror* one) { return one->report.started_with_change(); });
   if (!runs.empty()) {
+    // The exit code comes later if the job has closed its client.
+    const Mirror* const last = std::ranges::max(runs, {}, &Mirror::last_seen_at);
+    if (AgeOf(last) + fleet_.TimeSinceReport(*last) <
+        std::clamp(step_time_, kSuddenWithin, kLongRunningMin))
+      return WaitFor("");
     // Workers that follow each other without a pause also have to serve the step time.
     const auto is_alive = [this](const Mirror* one) { return fleet_.IsAlive(*one); };
     if (TimeSinceLatest(dropouts_) < TimeSinceLatest(runs) ||
@@ -244,7 +264,8 @@ bool ServiceJudge::JudgeJob(const Group& eligible) {
   }
   if (AwaitChosen()) return true;
   if (TimeSinceLatest(eligible) > std::max(step_time_, kMirrorLostAfter) + kAliveWithin ||
-      (dropouts_.empty() && fleet_.TimeInPhase() > 3 * std::max(step_time_, kMirrorLostAfter)))
+      (dropouts_.empty() && fleet_.services().size() > 1 &&
+       fleet_.TimeInPhase() > 3 * std::max(step_time_, kMirrorLostAfter)))
     return false;
   verdict.awaits_run = true;
   verdict.candidates = Only(eligible, [this](const Mirror* one) {
@@ -266,7 +287,7 @@ bool ServiceJudge::JudgeDropouts() {
       kRestartWithin + (has_lost_many ? absl::ZeroDuration() : step_time_);
   if (!has_control && TimeSinceLatest(dropouts_) < control_time)
     return WaitFor(fmt::format("{} to run without the change, for comparison", verdict.name));
-  if (!has_control && !usual_losses_.empty() && std::ranges::none_of(mirrors_, IsSteady))
+  if (!has_control && FailsOften() && std::ranges::none_of(mirrors_, IsSteady))
     return Conclude(Outcome::kUnknown, "it also fails without the change");
   if (has_lost_many) {
     has_control = true;
@@ -352,12 +373,12 @@ void ServiceJudge::JudgeWithoutCandidate(const Group& eligible) {
     return !ignored_it && (has_control || !one->report.is_new() || !usual_exits_.empty());
   });
   const absl::Duration give_up_after = absl::Milliseconds(rollout_.rule().give_up_ms());
-  const Group silent =
-      Only(harmed, [](const Mirror* one) { return FleetStatus::IsRunning(*one) && IsSteady(one); });
+  const Group absent =
+      Only(harmed, [](const Mirror* one) { return one->report.state() <= CensusReport::LEFT; });
   const Group hanging = Only(eligible, [](const Mirror* one) { return one->report.hangs(); });
   if (TimeSinceLatest(may_restart) < std::min(kRestartWithin, give_up_after) ||
       (unable.empty() &&
-       TimeSinceLatest(silent) < std::min(kRebootWithin, give_up_after + kAccidentDelayMax)) ||
+       TimeSinceLatest(absent) < std::min(kRebootWithin, give_up_after + kAccidentDelayMax)) ||
       (!hanging.empty() && fleet_.TimeInPhase() < kAccidentDelayMax) ||
       TimeSinceLatest(recycled) < kAliveWithin) {
     WaitFor(fmt::format("a process of {} to restart", verdict.name));

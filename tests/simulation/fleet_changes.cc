@@ -238,7 +238,7 @@ void StageFleet(World& world, Dice /*dice*/, const StepOptions& options) {
     return world
         .Run({"rule", "set", kFleet, "--staged", "--steps=" + options.Text("steps"),
               "--step-time=" + options.Text("step_time"),
-              "--watch-time=" + options.Text("watch_time"), "--give-up-after=30s"})
+              "--watch-time=" + options.Text("watch_time"), "--give-up-after=100s"})
         .ok();
   });
   world.fleet.is_staged = true;

@@ -230,8 +230,6 @@ HF_API void hf_close_after_error(hf_client* client);
 /* Call this before _exit(0) or exec(), which would count as a crash of the clients that are still
  * open. exit(0) needs no such call. It may wait up to 1 s for each client during a rollout. */
 HF_API void hf_prepare_exit(void);
-/* The same, but a rollout counts the exit as a failure. The probation of the data does not. */
-HF_API void hf_prepare_exit_after_error(void);
 
 /* These let a binding take a client through a fork(), as the Python module does. Disconnect all
  * clients while no call is in flight, pause them, and fork. The parent then undoes both in reverse

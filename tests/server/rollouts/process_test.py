@@ -22,7 +22,8 @@ import holdfast, sys
 client = holdfast.Client(endpoints=sys.argv[1:], name="job", disk_dir="job",
                          prefixes=[{"prefix": "/config/", "policy": "latest"}])
 value = client.live("/config/a", lambda text: {b"old": 0, b"new": 0, b"fatal": 3}[text]).value
-sys.exit(value)
+client.close()
+raise SystemExit(value)
 """
 
 
@@ -384,6 +385,10 @@ class Evidence(Staged):
             self.propose(value)
             eventually(run_job)
             self.assertEqual((self.rollout()["state"], sum(map(bool, codes))), (state, failures))
+        self.ctl("put", "--push=mistake", "/config/a", "fatal")
+        self.propose("old")
+        eventually(run_job)
+        self.assertEqual(self.stored(), "old")
 
     def test_apply_keeps_the_halt_of_a_trial_and_of_a_waiting_proposal(self):
         self.stage()
