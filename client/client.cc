@@ -524,7 +524,8 @@ absl::StatusOr<std::unique_ptr<Client>> Client::Open(Options options) {
   if (tls != nullptr && options.prefixes.empty() && tls->last().material == nullptr) {
     return tls->last().problem;
   }
-  if (options.credentials.given() && options.prefixes.empty()) {
+  if (options.credentials.given() && options.prefixes.empty() &&
+      !client->impl_->dispatcher().logins()->has_secret()) {
     const auto secret = internal::ReadLoginSecret(options.credentials);
     if (!secret.ok()) return secret.status();
   }

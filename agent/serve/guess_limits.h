@@ -30,12 +30,17 @@ class GuessLimits {
                      delay(absl::HashOf(name), kPerName), absl::ZeroDuration()});
   }
 
+  // A client that repeats an outdated password is not guessing, so that counts once in a period.
   // The table stays small, because each entry has cost a password hash and soon expires.
-  void AddFailure(std::string_view name, std::string_view address, absl::Duration now) {
+  void AddFailure(std::string_view name, std::string_view password, std::string_view address,
+                  absl::Duration now) {
     if (forgotten_at_.size() >= prune_at_size_) {
       absl::erase_if(forgotten_at_, [now](const auto& entry) { return entry.second <= now; });
       prune_at_size_ = 2 * forgotten_at_.size();
     }
+    absl::Duration& repeats_until = forgotten_at_[absl::HashOf(name, address, password)];
+    if (now < repeats_until) return;
+    repeats_until = now + kPeriod;
     const auto add = [&](size_t key, int allowed) {
       absl::Duration& time = forgotten_at_[key];
       time = std::max(time, now) + kPeriod / allowed;

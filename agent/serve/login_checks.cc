@@ -10,6 +10,7 @@
 #include "absl/strings/escaping.h"
 #include "absl/strings/match.h"
 #include "absl/strings/str_split.h"
+#include "absl/strings/strip.h"
 #include "base/log.h"
 #include "base/strings.h"
 #include "base/user_text.h"
@@ -47,7 +48,8 @@ std::string_view CookieOf(const server::HttpRequest& request, std::string_view n
     for (const absl::string_view item : absl::StrSplit(list, ';')) {
       const std::string_view cookie = base::Trim(base::ToStd(item));
       if (cookie.starts_with(name) && cookie.substr(name.size()).starts_with('='))
-        return cookie.substr(name.size() + 1);
+        return base::ToStd(absl::StripSuffix(
+            absl::StripPrefix(base::ToAbsl(cookie.substr(name.size() + 1)), "\""), "\""));
     }
   }
   return {};
@@ -100,6 +102,7 @@ void LoginChecks::Handle(const server::HttpRequest& request, const Respond& resp
 server::HttpResponse LoginChecks::CheckPassword(std::string_view pair, std::string_view address,
                                                 const Scopes& required) {
   const std::string_view name = pair.substr(0, pair.find(':'));
+  const std::string_view password = pair.substr(name.size() + 1);
   std::unique_lock lock(mutex_);
   const absl::Duration delay = limits_.Delay(name, address, agent_.runtime.Now());
   lock.unlock();
@@ -109,9 +112,9 @@ server::HttpResponse LoginChecks::CheckPassword(std::string_view pair, std::stri
                       {{"Retry-After", std::to_string(absl::ToInt64Seconds(delay) + 1)}});
   }
   server::HttpResponse response =
-      ResponseTo(mirror_.accounts()->CheckPassword(name, pair.substr(name.size() + 1)), required);
+      ResponseTo(mirror_.accounts()->CheckPassword(name, password), required);
   lock.lock();
-  if (response.status == 401) limits_.AddFailure(name, address, agent_.runtime.Now());
+  if (response.status == 401) limits_.AddFailure(name, password, address, agent_.runtime.Now());
   return response;
 }
 

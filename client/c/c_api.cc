@@ -335,7 +335,11 @@ void hf_retire(hf_client* client, int after_error) {
 hf_code hf_reopen(const hf_client* retired, const char* config_json, const hf_open_options* options,
                   hf_client** out, hf_error** error) {
   const hf::internal::Predecessors predecessors(&retired->mirrors);
-  return hf_open(config_json, options, out, error);
+  if (retired->client != nullptr)
+    hf::internal::Dispatcher::parent = &hf::internal::EngineOf(*retired->client).dispatcher();
+  const hf_code code = hf_open(config_json, options, out, error);
+  hf::internal::Dispatcher::parent = nullptr;
+  return code;
 }
 
 void hf_set_connected(hf_client* client, int is_connected) {

@@ -54,7 +54,12 @@ uint64_t SeedOf(const ClientOptions& options) {
 // Every client starts at another endpoint, or a restart of a fleet would meet on the first.
 std::vector<Endpoint> Shuffled(const ClientOptions& options) {
   base::Rng rng(SeedOf(options));
-  const auto tls = std::make_shared<TlsFiles>(options.tls);
+  auto tls = std::make_shared<TlsFiles>(options.tls);
+  if (Dispatcher::parent != nullptr) {
+    for (const Endpoint& one : Dispatcher::parent->endpoints()) {
+      if (one.tls != nullptr) tls = one.tls;
+    }
+  }
   std::vector<Endpoint> endpoints;
   for (const std::string& text : options.endpoints) endpoints.push_back(*ParseEndpoint(text, tls));
   for (size_t i = endpoints.size(); i > 1; --i) {
@@ -174,6 +179,7 @@ Dispatcher::Dispatcher(const ClientOptions& options)
       network_(std::make_unique<Network>(*this, network_options_)) {
   if (options.credentials.given()) {
     logins_ = std::make_unique<Logins>(this, options.credentials, SeedOf(options));
+    if (parent != nullptr && parent->logins_ != nullptr) logins_->InheritSecret(*parent->logins_);
   }
 }
 

@@ -31,6 +31,10 @@ class Dispatcher {
  public:
   // REQUIRES: options.Validate() is OK.
   explicit Dispatcher(const ClientOptions& options);
+  // While this is set, a new dispatcher on this thread has the password and the TLS keys of that
+  // one.
+  // A worker that has dropped its privileges may be unable to read their files.
+  static inline thread_local const Dispatcher* parent = nullptr;
   // REQUIRES: Close() was called.
   ~Dispatcher() = default;
 

@@ -42,6 +42,12 @@ absl::Status Logins::failure() const {
   return failure_;
 }
 
+void Logins::InheritSecret(const Logins& parent) {
+  const absl::MutexLock parent_lock(&parent.mutex_);
+  const absl::MutexLock lock(&mutex_);
+  login_ = parent.login_;
+}
+
 bool Logins::has_secret() const {
   const absl::MutexLock lock(&mutex_);
   return login_.secret != nullptr;

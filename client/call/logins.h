@@ -65,6 +65,8 @@ class Logins {
   // Returns false if the secret's file has never been readable, so that no store has seen these
   // credentials.
   bool has_secret() const;
+  // Takes over the last secret that `parent` has read, for as long as the file is unreadable.
+  void InheritSecret(const Logins& parent);
 
   // These append the login counts to `out`: as text with the last error, or as Prometheus metrics.
   void DumpTo(std::string* out) const;

@@ -64,6 +64,7 @@ void PrepareOrderlyExit() {
   // The files are removed first, because a signal may end the process while an action blocks.
   RemovedAtTermination::RemoveAll();
   for (const std::function<void(bool)>& action : TakeExitActions()) action(/*is_orderly=*/true);
+  RemovedAtTermination::RemoveAll();  // A trial may have begun in the meantime.
 }
 
 }  // namespace holdfast::internal

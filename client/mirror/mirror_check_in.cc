@@ -84,6 +84,7 @@ void MirrorSet::OnCheckedIn(uint64_t connection, absl::Duration sent_at, bool wa
                             const absl::StatusOr<v1::CheckInResponse>& response) {
   if (!current(connection)) return;
   checking_in_on_ = 0;
+  if (left_rollouts_) return;
   const absl::Duration pause = response.ok() ? std::clamp(absl::Milliseconds(response->next_ms()),
                                                           kCheckInPauseMin, kCheckInPauseMax)
                                              : kCheckInRetryPause;

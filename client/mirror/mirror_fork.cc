@@ -59,7 +59,6 @@ void MirrorSet::PauseThreads() {
       if (feed.mirror->validating() ||
           (feed.mirror->IsValidatorBusy() && scheduler_->Now() < give_up_at))
         return false;
-      feed.mirror->SaveMarksForChild();
     }
     const std::unique_lock<std::mutex> disk_is_idle = disk_->FlushAndHold();
     done->set_value();

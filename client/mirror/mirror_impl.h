@@ -42,8 +42,8 @@ class MirrorImpl : public MirrorReader, public std::enable_shared_from_this<Mirr
   // Serves the copy on disk, if there is one, with the override. It reports any problem.
   // `endpoints` are the client's, and tell whether the copy is of its cluster.
   void LoadFromDisk(const LastGood::Options& options, const std::vector<Endpoint>& endpoints);
-  // Call it before LoadFromDisk.
-  void InheritMarks(const MirrorImpl& parent) { core_.InheritMarks(parent.marks_for_child_); }
+  // Call it before LoadFromDisk. `parent` must be retired, or have been paused for the fork.
+  void InheritMarks(const MirrorImpl& parent) { core_.InheritMarks(parent.core_.quarantine()); }
   // Call it after LoadFromDisk. Without a copy from there, it starts from the data of the retired
   // mirror. If that is only newer, Begin takes it as an update, so that a quarantine holds.
   void Succeed(const MirrorImpl& predecessor);
@@ -115,7 +115,6 @@ class MirrorImpl : public MirrorReader, public std::enable_shared_from_this<Mirr
   void TakeCheckIn(const v1::CheckInResponse& response, absl::Duration sent_at,
                    bool is_starting = false);
   void EndTrialsForGood();
-  void SaveMarksForChild() { marks_for_child_.CopyMarksOf(core_.quarantine()); }
   void Forget();
   void Tick();
 
@@ -191,7 +190,6 @@ class MirrorImpl : public MirrorReader, public std::enable_shared_from_this<Mirr
   MirrorCore core_;
   MirrorCallbacks callbacks_;
   MirrorSnapshot published_;
-  Quarantine marks_for_child_{&options_.policy};
   std::shared_ptr<TrialUse> trial_use_;  // Of the newest trial, until it is over.
   const absl::Duration started_at_ = options_.scheduler->Now();
   absl::Duration read_at_ = -absl::InfiniteDuration();

@@ -103,18 +103,23 @@ void MirrorImpl::LoadFromDisk(const LastGood::Options& options,
 }
 
 void MirrorImpl::Succeed(const MirrorImpl& predecessor) {
-  absl::StatusOr<Export> old = predecessor.ExportRecords();
-  if (!old.ok() || old->info.revision == 0 || old->info.withdrawn != nullptr) return;
-  old->info.claim.source = Source::kDisk;  // The store has not fed this mirror yet.
+  // Even data that is too old to be served lets the client open, and follow its other prefixes.
+  Export old;
+  old.records.shown = predecessor.store_.Current(&old.info);
+  old.records.hidden = old.info.hidden;
+  if (!old.info.usable || old.info.revision == 0) return;
+  Loaded copy;
+  predecessor.core_.DescribeWithdrawals(&copy);
+  old.info.claim.source = Source::kDisk;  // The store has not fed this mirror yet.
   if (core_.has_records()) {
-    if (core_.head().store == old->info.store && core_.head().revision < old->info.revision)
-      inherited_ = *std::move(old);
+    if (core_.head().store == old.info.store && core_.head().revision < old.info.revision &&
+        copy.withdrawn.empty() && copy.enforced.empty())
+      inherited_ = std::move(old);
     return;
   }
-  Loaded copy;
-  copy.info = {.store = old->info.store, .revision = old->info.revision, .claim = old->info.claim};
+  copy.info = {.store = old.info.store, .revision = old.info.revision, .claim = old.info.claim};
   copy.has_journal = true;  // No cache file holds this data.
-  old->records.ScanFrom("", [&copy](const EntryView& record) {
+  old.records.ScanFrom("", [&copy](const EntryView& record) {
     copy.entries.push_back(record.ToEntry());
     return true;
   });

@@ -83,7 +83,8 @@ class Logins(Staged):
         self.assertEqual([status for status, _ in known], [401] * 10 + [429])
         right = basic("ann", PASSWORD)
         self.assertEqual(self.check(right).status, 429)
-        self.assertEqual(self.check(right, **{"X-Forwarded-For": "192.0.2.1"}).status, 200)
+        self.assertEqual([self.check(one, **{"X-Forwarded-For": "192.0.2.1"}).status
+                          for one in [basic("ann", "outdated")] * 11 + [right]], [401] * 11 + [200])
         self.assertNotRegex(self.subject.log, "guess|horse|absent")
 
     def test_old_accounts_admit_no_user(self):

@@ -17,6 +17,7 @@ from pathlib import Path
 BUILD, SOURCE = (Path(argument).resolve() for argument in sys.argv[1:3])
 os.environ.update(HOLDFAST_LIBRARY=str(BUILD / "client/libholdfast.so"),
                   PYTHONPATH=str(SOURCE / "client/python"), PYTHONDONTWRITEBYTECODE="1")
+os.environ["PYTHONWARNINGS"] = "ignore:This process:DeprecationWarning"  # Of threads at a fork.
 sys.path.insert(0, os.environ["PYTHONPATH"])
 
 import holdfast  # noqa: E402
@@ -147,7 +148,7 @@ for end in (lambda: sys.exit(3), lambda: os.execv("/bin/true", ["true"])):
         self.assertEqual(os.listdir(self.folder / "elsewhere"), [])
 
     def test_a_daemon_that_closes_its_descriptors_works_or_gets_an_error(self):
-        self.assertEqual(self.python(self.preamble() + """
+        self.assertIn(self.python(self.preamble() + """
 watch = client.watch("/c/"); next(watch)
 def detach(own_files):
     client._session.note_process(); os.closerange(3, 1024)
@@ -155,7 +156,8 @@ def detach(own_files):
     try: write("/c/a", "1"); print(value.value, next(watch).changes[0].value)
     except holdfast.Error as error: print("detached" in str(error))
     watch.close(); assert all(os.fstat(file.fileno()).st_size == 0 for file in files)
-in_child(lambda: detach(0)); in_child(lambda: detach(30))"""), ["1", "b'1'", "True"])
+in_child(lambda: detach(0)); in_child(lambda: detach(30))"""),
+                      (["1", "b'1'", "True"], ["1", "b'1'"] * 2))  # gRPC 1.51, and a current one.
 
     def test_a_signal_during_a_fork_is_not_lost(self):
         self.assertEqual(self.python(self.preamble() + """
@@ -252,6 +254,26 @@ def idle():
 def use(): return value.value, told.get()
 with multiprocessing.get_context("fork").Pool(1) as pool:
     write("/c/a", "1"); print(pool.apply(idle), pool.apply(use)[1])"""), ["True", "1"])
+
+    def test_a_child_without_a_cache_keeps_the_revocations_of_a_rejected_update(self):
+        fields = "memory_only=True, policy='fail-closed', max_age='1h'"
+        self.assertEqual(self.python(self.preamble(fields) + LONG_WAITS + f"""
+write("/c/key", "valid"); client.put("/c/a", "typo"); revoked = client.delete("/c/key").revision
+while mirror.status()["refused_revision"] < revoked: time.sleep(0.01)
+def look():
+    try: print(mirror.get("/c/key").value)
+    except holdfast.Error: print("denied")
+    print(client._session.own_client() is not None)
+os.kill({self.member.process.pid}, 9); in_child(look)"""), ["denied", "True"])
+
+    def test_a_child_that_cannot_read_the_password_logs_in(self):
+        for words in ("user add root:secret", "user grant-role root root", "auth enable"):
+            subprocess.run(["etcdctl", "--endpoints", self.member.client, *words.split()],
+                           check=True, capture_output=True)
+        (self.folder / "password").write_text("secret")
+        login = "credentials=dict(user='root', password_file='password'),"
+        self.assertEqual(self.python(self.preamble(more=login) + """
+os.remove("password"); in_child(lambda: (write("/c/a", "1"), print(value.value)))"""), ["1"])
 
     def test_no_thread_of_the_module_outlives_the_last_client(self):
         self.python(self.preamble() + """import _thread

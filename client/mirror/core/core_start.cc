@@ -1,9 +1,18 @@
 // The part of MirrorCore that handles the start of a process (docs/internals/mirror.md, "Startup").
+#include <algorithm>
 #include <utility>
 
 #include "client/mirror/core/mirror_core.h"
 
 namespace holdfast::internal {
+
+void MirrorCore::DescribeWithdrawals(Loaded* copy) const {
+  if (const auto keys = withdrawal_.KeysWith(overrides_.withdrawn_by_agent()))
+    copy->withdrawn.assign(keys->begin(), keys->end());
+  if (const auto& keys = enforced_.keys()) copy->enforced.assign(keys->begin(), keys->end());
+  copy->withdrawn_until =
+      std::max({withdrawal_.until_revision(), enforced_.until_revision(), served().revision + 1});
+}
 
 void MirrorCore::NoteCaughtUp() {
   startup_.revision = head().revision;

@@ -134,6 +134,8 @@ class MirrorCore {
   // Adds the records of crashed processes. `wall` is the present time by the wall clock.
   void NoteCrashes(const std::vector<DeadTrial>& crashes, absl::Time wall);
   void InheritMarks(const Quarantine& parent) { quarantine_.CopyMarksOf(parent); }
+  // Records in `copy` which keys of the served data a rejected update has revoked.
+  void DescribeWithdrawals(Loaded* copy) const;
   const Quarantine& quarantine() const { return quarantine_; }
   int CrashesOn(const Loaded& file) const { return quarantine_.CrashesOn(file, env_.now); }
   // Makes the cache file's data the head and the served version, but does not publish it. An empty

@@ -162,6 +162,8 @@ def _after_fork_in_child() -> None:
     _session._child_setup_locks.append(_real.allocate_lock())
     _one_at_a_time = _real.RLock()
     if forks and not forks[-1].runs_program:
+        for opened in forks[-1].paused:
+            opened.inherit()
         if _host_forks:
             _host_forks.pop()()
         else:
