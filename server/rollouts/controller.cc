@@ -57,7 +57,10 @@ void UpdateMemory(const v1::Rollout& rollout, const ControllerRound& round,
     memory->state = rollout.state();
     memory->step = rollout.step();
     memory->phase_since = round.now;
+    memory->job_awaited_since.clear();
   }
+  for (const uint32_t job : rollout.awaited_jobs())
+    memory->job_awaited_since.emplace(job, round.now);
   for (const auto& [member, census] : round.censuses) {
     if (rollout.state() != v1::Rollout::WATCHING) break;
     memory->phase_since =

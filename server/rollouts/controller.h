@@ -46,6 +46,8 @@ struct ControllerMemory {
   v1::Rollout::State state = v1::Rollout::WAITING;
   int32_t step = 0;
   absl::Duration phase_since = absl::ZeroDuration();
+  // When this step first waited for a run of each job, by service.
+  std::map<uint32_t, absl::Duration> job_awaited_since = {};
 };
 
 // The inputs of one call of Decide.

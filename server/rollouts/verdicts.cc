@@ -263,9 +263,12 @@ bool ServiceJudge::JudgeJob(const Group& eligible) {
                : Conclude(Outcome::kUnknown, "it has not read the change");
   }
   if (AwaitChosen()) return true;
+  const ControllerMemory& memory = fleet_.memory();
+  const auto awaited = memory.job_awaited_since.find(kind_);
   if (TimeSinceLatest(eligible) > std::max(step_time_, kMirrorLostAfter) + kAliveWithin ||
       (dropouts_.empty() && fleet_.services().size() > 1 &&
-       fleet_.TimeInPhase() > 3 * std::max(step_time_, kMirrorLostAfter)))
+       awaited != memory.job_awaited_since.end() &&
+       memory.last_round - awaited->second > 3 * std::max(step_time_, kMirrorLostAfter)))
     return false;
   verdict.awaits_run = true;
   verdict.candidates = Only(eligible, [this](const Mirror* one) {

@@ -378,6 +378,9 @@ class RolloutChecker {
         .When(CountIncidents({kRestart, kExitWithoutClose}, began, rollout.ended_at) > 2,
               "repeated-restarts")
         .When(RepeatsStoppedChange(rollout), "repeats-stopped-change")
+        .When(rollout.outcome.find("have all done harm") != std::string::npos &&
+                  FollowsHarm(rollout, ""),
+              "after-three-harmful-changes")
         .When(world_.guarded.Overlap(rollout.proposed_at, rollout.ended_at), "behind-guard")
         .When(world_.settings.harm_kind == HarmKind::kHang && FollowsHarm(rollout, ""),
               "after-hang")
