@@ -3,9 +3,11 @@
 #include <utility>
 
 #include "base/rng.h"
+#include "client/common/fork_support.h"
 #include "client/common/process.h"
 #include "client/disk/machine_clock.h"
 #include "client/status/mirror_log.h"
+#include "holdfast/client.h"
 
 namespace holdfast::internal {
 
@@ -66,6 +68,19 @@ void Engine::Close() {
   if (mirrors_ != nullptr) mirrors_->Close();
   if (scheduler_ != nullptr) scheduler_->Stop();
   dispatcher_.Close();
+}
+
+void SetConnected(Client& client, bool is_connected) {
+  is_connected ? EngineOf(client).Reconnect() : EngineOf(client).Disconnect();
+}
+
+void SetPaused(Client& client, bool is_paused) {
+  if (MirrorSet* const mirrors = EngineOf(client).mirrors())
+    is_paused ? mirrors->PauseThreads() : mirrors->ResumeThreads();
+}
+
+void InheritCredentialsFrom(Client* parent) {
+  Dispatcher::parent = parent != nullptr ? &EngineOf(*parent).dispatcher() : nullptr;
 }
 
 }  // namespace holdfast::internal

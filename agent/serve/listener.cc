@@ -147,6 +147,7 @@ class Listener::Servers {
     std::set<std::string_view> names;
     for (const server::GatewayRoute& route : server::GatewayRoutes()) names.insert(route.method);
     std::vector<server::RpcService*> services;
+    services.reserve(names.size());
     for (const std::string_view name : names) {
       services.push_back(&gateway_methods_.emplace_back(name, &options_.config, on_call_));
     }

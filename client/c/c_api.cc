@@ -17,10 +17,10 @@
 #include "base/strings.h"
 #include "client/c/c_bridge.h"
 #include "client/common/closing_after_error.h"
+#include "client/common/fork_support.h"
 #include "client/common/process.h"
 #include "client/config/config_json.h"
 #include "client/disk/orderly_exit.h"
-#include "client/engine.h"
 #include "client/mirror/mirror_impl.h"
 #include "client/mirror/predecessors.h"
 #include "client/status/mirror_log.h"
@@ -335,21 +335,18 @@ void hf_retire(hf_client* client, int after_error) {
 hf_code hf_reopen(const hf_client* retired, const char* config_json, const hf_open_options* options,
                   hf_client** out, hf_error** error) {
   const hf::internal::Predecessors predecessors(&retired->mirrors);
-  if (retired->client != nullptr)
-    hf::internal::Dispatcher::parent = &hf::internal::EngineOf(*retired->client).dispatcher();
+  hf::internal::InheritCredentialsFrom(retired->client.get());
   const hf_code code = hf_open(config_json, options, out, error);
-  hf::internal::Dispatcher::parent = nullptr;
+  hf::internal::InheritCredentialsFrom(nullptr);
   return code;
 }
 
 void hf_set_connected(hf_client* client, int is_connected) {
-  hf::internal::Engine& engine = hf::internal::EngineOf(*client->client);
-  is_connected != 0 ? engine.Reconnect() : engine.Disconnect();
+  hf::internal::SetConnected(*client->client, is_connected != 0);
 }
 
 void hf_set_paused(hf_client* client, int is_paused) {
-  if (hf::internal::MirrorSet* const mirrors = hf::internal::EngineOf(*client->client).mirrors())
-    is_paused != 0 ? mirrors->PauseThreads() : mirrors->ResumeThreads();
+  hf::internal::SetPaused(*client->client, is_paused != 0);
 }
 
 void hf_end_startup(hf_client* client) {
