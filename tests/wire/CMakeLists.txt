@@ -11,6 +11,10 @@ add_executable(holdfast-fuzz EXCLUDE_FROM_ALL fuzz/targets.cc fuzz/formats.cc)
 foreach(parser env_file lookalikes properties_file source_tree)
   target_sources(holdfast-fuzz PRIVATE ${PROJECT_SOURCE_DIR}/client/ctl/files/${parser}.cc)
 endforeach()
+# The rest of Workers KV has coroutines, which clang 14 cannot compile with these sanitizers.
+foreach(parser errors form input json)
+  target_sources(holdfast-fuzz PRIVATE ${PROJECT_SOURCE_DIR}/workers_kv/${parser}.cc)
+endforeach()
 target_link_libraries(holdfast-fuzz PRIVATE holdfast_stepped_link holdfast_stepped_port
-  holdfast_workers_kv)
+  holdfast_wire_etcd)
 target_link_options(holdfast-fuzz PRIVATE -fsanitize=fuzzer)
