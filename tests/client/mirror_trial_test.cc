@@ -74,6 +74,8 @@ class MirrorTrial : public GuardedTest {
     scheduler_->Advance(kCheckedIn);
   }
   v1::CheckInResponse RespondToCheckIn(const v1::CheckInRequest& request) {
+    hanging_ = request.hanging_size();
+    if (request.mirrors().empty()) return {};
     last_check_in_ = request;
     ++check_ins_;
     v1::CheckInResponse response;
@@ -124,6 +126,7 @@ class MirrorTrial : public GuardedTest {
   v1::CheckInResponse::Offer offer_;
   bool member_is_stale_ = false;
   v1::CheckInRequest last_check_in_;
+  int hanging_ = 0;
   int check_ins_ = 0;
   std::vector<std::string> seen_;  // The successive values of /a/k.
 };
@@ -328,6 +331,8 @@ TEST_F(MirrorTrial, AFixIsTestedAgainOnceTheHarmlessChangesLeaveTheirQuarantine)
   Commit({{"/a/k", "bad"}, {"/a/other", "harmless"}});
   mirror().MarkBad("errors rose");
   Offer({{"/a/k", "the fix"}});
+  EXPECT_EQ(last_check_in_.mirrors(0).trials_size(), 0) << "the service recovers first";
+  scheduler_->Advance(absl::Seconds(20));
   ASSERT_EQ(ReportedTrial().state(), TrialState::REJECTED);
   EXPECT_TRUE(last_check_in_.mirrors(0).rejection().is_short());
   scheduler_->Advance(absl::Minutes(1) + absl::Seconds(10));
@@ -400,7 +405,7 @@ TEST_F(MirrorTrial, ItReportsWhichKeysTheServiceHasNotUsed) {
   EXPECT_LE(ReportedTrial().used_ms(), 6000U);
 }
 
-TEST_F(MirrorTrial, AHungServiceStopsCheckingInAndAccruesNoTrialTime) {
+TEST_F(MirrorTrial, AHungServiceReportsOnlyItsHangAndAccruesNoTrialTime) {
   Begin();
   mirror().Heartbeat(absl::Seconds(20));
   Offer({{"/a/k", "new"}});
@@ -409,6 +414,7 @@ TEST_F(MirrorTrial, AHungServiceStopsCheckingInAndAccruesNoTrialTime) {
   const auto before = check_ins_;
   scheduler_->Advance(absl::Seconds(20));
   EXPECT_EQ(check_ins_, before);
+  EXPECT_EQ(hanging_, 1);
   mirror().Heartbeat(absl::Seconds(20));
   scheduler_->Advance(kCheckedIn);
   EXPECT_GT(ReportedTrial().served_ms(), 0U);

@@ -221,7 +221,7 @@ TEST(FileFormats, AMistakeIsNamedWithItsLine) {
            {kEnv, R"(A="C:\Users\new")", "line 1: in double quotes, \\n is a control character"},
            {kToml, "a = 1\na = 2", "line 2: it is not TOML"},
            {kEnv, "A=1\n\nexport A=2", "line 3: 'A' is given twice; see also line 1"},
-           {kEnv, "A=1\rB=2\r", "line 1: a line ends with a bare carriage return"},
+           {kEnv, "A=1\rB=2\n", "line 1: a line ends with a bare carriage return"},
            {kEnv, "A=1\nB", "line 2: write NAME=VALUE"},
            {kEnv, "A=\"1\nB=2", "line 1: the quote is never closed"},
            {kEnv, "A=\"1\nB=\"2\"", "line 1: something follows the closing quote in line 2"},
