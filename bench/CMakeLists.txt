@@ -7,6 +7,7 @@ add_library(holdfast_wall_clock SHARED cluster/wall_clock.cc)
 set_target_properties(holdfast_wall_clock PROPERTIES
   LIBRARY_OUTPUT_DIRECTORY ${CMAKE_RUNTIME_OUTPUT_DIRECTORY})
 target_include_directories(holdfast_wall_clock PUBLIC ${PROJECT_SOURCE_DIR})
+target_link_libraries(holdfast_wall_clock PRIVATE absl::time)
 
 add_library(holdfast_reserved_port STATIC cluster/reserved_port.cc)
 target_link_libraries(holdfast_reserved_port PUBLIC holdfast_base)

@@ -10,6 +10,8 @@
 #include <atomic>
 #include <cstdlib>
 
+#include "absl/time/clock.h"
+
 namespace {
 
 std::atomic<int64_t> own_ahead{0};
@@ -56,3 +58,10 @@ time_t time(time_t* now) noexcept {
 }
 
 }  // extern "C"
+
+// Abseil's own function extrapolates, and so notices a step of the clock up to two seconds late.
+absl::Time absl::Now() {
+  timespec now;
+  clock_gettime(CLOCK_REALTIME, &now);
+  return absl::TimeFromTimespec(now);
+}
