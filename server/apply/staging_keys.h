@@ -7,6 +7,7 @@
 //   holdfast/rollouts/PREFIX    the Rollout in progress, or the last one
 //   holdfast/waiting/PREFIX     the Rollout that comes next
 //   holdfast/sets/ID/KEY        rollout ID's change to KEY: "+" and the new value, or "-" to delete
+//   holdfast/sets/before/KEY    the record that a commit has replaced, until its watch time ends
 #pragma once
 
 #include <cstdint>
@@ -44,6 +45,9 @@ inline std::string RolloutKey(std::string_view prefix) {
 }
 inline std::string WaitingKey(std::string_view prefix) {
   return std::string(kWaitingKeys).append(prefix);
+}
+inline std::string ReplacedRecordKey(std::string_view key) {
+  return std::string(kSetKeys).append("before/").append(key);
 }
 // Returns the common prefix of the changes of the rollout with the id `rollout`.
 inline std::string ChangeSetPrefix(int64_t rollout) {

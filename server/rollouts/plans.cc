@@ -11,6 +11,7 @@
 #include "base/user_text.h"
 #include "protocol/large_values.h"
 #include "protocol/record_digest.h"
+#include "server/apply/kv_codec.h"
 #include "server/apply/marker_keys.h"
 #include "server/apply/marker_writes.h"
 #include "server/apply/revision_metadata.h"
@@ -51,11 +52,40 @@ bool AlreadyHasValue(const StoredRecord& record, const std::optional<std::string
          record->metadata.empty();
 }
 
-void DeleteChangeSet(int64_t rollout, etcdserverpb::TxnRequest* txn) {
+void AddDeletePrefix(const std::string& prefix, etcdserverpb::TxnRequest* txn) {
   etcdserverpb::DeleteRangeRequest* const range =
       txn->add_success()->mutable_request_delete_range();
-  range->set_key(ChangeSetPrefix(rollout));
+  range->set_key(prefix);
   range->set_range_end(base::PrefixEnd(range->key()));
+}
+
+// Returns a line of JSON and then the value, so that the copy of a text is a text too.
+std::string EncodeReplaced(StoredRecord stored) {
+  mvccpb::KeyValue record;
+  if (stored.has_value()) FillKeyValue(*std::move(stored), &record);
+  record.clear_key();
+  const std::string value = std::exchange(*record.mutable_value(), "");
+  return EncodeMarker(record) + "\n" + value;
+}
+
+// Reads the record that the commit at `committed` has replaced. Its version is 0 if there was none.
+absl::Status ReadReplaced(const MvccStore::View& view, const std::string& key, int64_t committed,
+                          mvccpb::KeyValue* record) {
+  const absl::StatusOr<StoredRecord> found = view.Get(ReplacedRecordKey(key));
+  if (!found.ok()) return found.status();
+  const StoredRecord& copy = *found;
+  if (copy.has_value() && copy->mod_revision == committed) {
+    const size_t line_end = copy->value.find('\n');
+    if (!INVARIANT(ParseStagingRecord(copy->value.substr(0, line_end), record)))
+      return base::ErrInvariant();
+    record->set_value(copy->value.substr(line_end + 1));
+    return absl::OkStatus();
+  }
+  // A leader of an earlier release has made no copy.
+  storage::RangeResult old;
+  absl::Status status = view.Range({.key = key, .range_end = "", .revision = committed - 1}, &old);
+  if (status.ok() && !old.kvs.empty()) FillKeyValue(std::move(old.kvs.front()), record);
+  return status;
 }
 
 // Truncates `text` to the size limit of a reason, at a UTF-8 character boundary.
@@ -95,7 +125,8 @@ RolloutPlan RolloutPlanner::Conclude(v1::Rollout record, v1::Rollout::State stat
   if (state == v1::Rollout::COMMITTED && record.last_failed_id() != record.id())
     ResetPauseAfterHarm(*staged_.changes, &record);
   RolloutPlan plan = Store(std::move(record));
-  DeleteChangeSet(plan.record.id(), &plan.txn);
+  AddDeletePrefix(ChangeSetPrefix(plan.record.id()), &plan.txn);
+  AddDeletePrefix(ReplacedRecordKey(staged_.rule.prefix()), &plan.txn);
   plan.note.set_why(AsReason(outcome));
   plan.staging = command::v1::ROLLOUT_END;
   return plan;
@@ -211,7 +242,7 @@ absl::StatusOr<RolloutPlan> RolloutPlanner::DropWaiting(std::string_view why,
   const std::string key = WaitingKey(staged_.rule.prefix());
   RequireUnchanged(key, staged_.waiting_revision, &plan.txn);
   AddDelete(key, &plan.txn);
-  DeleteChangeSet(plan.record.id(), &plan.txn);
+  AddDeletePrefix(ChangeSetPrefix(plan.record.id()), &plan.txn);
   plan.note.set_kind(Note::ROLLOUT);
   plan.note.set_revision(plan.record.id());
   plan.note.set_why(AsReason(why));
@@ -345,6 +376,9 @@ absl::StatusOr<RolloutPlan> RolloutPlanner::Commit(std::string_view push_reason,
   const auto write = [&plan](const std::string& key, const auto& value, const StoredRecord& now) {
     RequireUnchanged(key, ModRevisionOf(now), &plan.txn);
     value.has_value() ? AddPut(key, *value, &plan.txn) : AddDelete(key, &plan.txn);
+    if (plan.record.state() != v1::Rollout::WATCHING) return;
+    // Any client may compact the history before a revert needs it.
+    AddPut(ReplacedRecordKey(key), EncodeReplaced(now), &plan.txn);
   };
   absl::Status status = ForEachRecord(view_, *staged_.changes, write);
   if (status.ok() && record.accept()) status = AddOwnApproval(&plan);
@@ -368,11 +402,11 @@ absl::StatusOr<RolloutPlan> RolloutPlanner::Revert(std::string_view why, ChangeF
   int64_t credentials = 0;
   absl::Status status;
   const auto revert = [&](const std::string& key, const auto& value, const StoredRecord& now) {
-    storage::RangeResult old;
-    status.Update(view_.Range({.key = key, .range_end = "", .revision = committed - 1}, &old));
+    mvccpb::KeyValue old;
+    status.Update(ReadReplaced(view_, key, committed, &old));
     const bool untouched = ModRevisionOf(now) == (value.has_value() ? committed : 0);
     // A key must not be restored without the lease that it had (Changes H7).
-    if (!status.ok() || !untouched || (!old.kvs.empty() && old.kvs.front().lease != 0)) {
+    if (!status.ok() || !untouched || old.lease() != 0) {
       ++kept;
       return;
     }
@@ -381,11 +415,11 @@ absl::StatusOr<RolloutPlan> RolloutPlanner::Revert(std::string_view why, ChangeF
       return;
     }
     RequireUnchanged(key, ModRevisionOf(now), &writes);
-    if (old.kvs.empty()) return AddDelete(key, &writes);
-    AddPut(key, old.kvs.front().value, &writes);
+    if (old.version() == 0) return AddDelete(key, &writes);
+    AddPut(key, old.value(), &writes);
     etcdserverpb::PutRequest& put = *writes.mutable_success()->rbegin()->mutable_request_put();
-    put.set_holdfast_expires(old.kvs.front().expires);
-    put.set_holdfast_metadata(old.kvs.front().metadata);
+    put.set_holdfast_expires(old.holdfast_expires());
+    put.set_holdfast_metadata(old.holdfast_metadata());
   };
   status.Update(ForEachRecord(view_, *staged_.changes, revert));
   if (absl::IsOutOfRange(status) || (status.ok() && credentials > 0 && writes.success().empty())) {
@@ -448,8 +482,9 @@ RolloutPlan PlanRemoveRule(const StagedPrefix& staged) {
     RequireUnchanged(key, revision, &plan.txn);
     AddDelete(key, &plan.txn);
   }
-  if (staged.current.has_value()) DeleteChangeSet(staged.current->id(), &plan.txn);
-  if (staged.waiting.has_value()) DeleteChangeSet(staged.waiting->id(), &plan.txn);
+  AddDeletePrefix(ReplacedRecordKey(prefix), &plan.txn);
+  if (staged.current.has_value()) AddDeletePrefix(ChangeSetPrefix(staged.current->id()), &plan.txn);
+  if (staged.waiting.has_value()) AddDeletePrefix(ChangeSetPrefix(staged.waiting->id()), &plan.txn);
   plan.note.set_kind(Note::RULE);
   plan.staging = command::v1::ROLLOUT_END;
   return plan;

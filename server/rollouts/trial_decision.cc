@@ -430,7 +430,10 @@ bool TrialEvaluator::HaveServed(const std::vector<uint64_t>& ids, absl::Duration
 // Reports that the step is waiting for a mirror. Always returns false.
 bool TrialEvaluator::WaitForMirrors() {
   // No service accounts for the loss if the lost mirror is a canary, or after `rollout next`.
-  if (std::cmp_greater(verdict_.losses.size(), rollout_.rule().tolerate()))
+  const auto has_no_verdict = [this](const Mirror* one) {
+    return rollout_.hurried() || one->report.canary();
+  };
+  if (std::ranges::count_if(verdict_.losses, has_no_verdict) > rollout_.rule().tolerate())
     Halt(FailureText(verdict_.losses), ChangeFault::kSuspected);
   progress_.set_waiting_for(fmt::format(
       "a mirror of {}{} that can try the change ({})", base::EscapeForMessage(rollout_.prefix()),

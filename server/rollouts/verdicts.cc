@@ -293,7 +293,8 @@ bool ServiceJudge::JudgeDropouts() {
   if (!has_control && FailsOften() && std::ranges::none_of(mirrors_, IsSteady))
     return Conclude(Outcome::kUnknown, "it also fails without the change");
   if (has_lost_many) {
-    has_control = true;
+    // If it has also failed without the change, the change is only suspected.
+    has_control |= usual_losses_.empty();
     return Conclude(Outcome::kFailed, FailureText(losses));
   }
   if (sudden > exits_allowed) fault = ChangeFault::kFailed;

@@ -10,8 +10,6 @@ constexpr std::string_view kRevertedLater =
 const std::map<std::string_view, std::string_view> kExpectedViolations = {
     {"G9/harmful-change-is-committed/mirror-holds-updates", kRevertedLater},
     {"G9/harmful-change-is-committed/read-at-start", kRevertedLater},
-    {"G9/harmful-change-stays/after-compaction",
-     "A manual compaction removes the revision that a revert needs."},
     {"G9/harmful-change-stays/few-failures",
      "After a commit without a trial, one crash or hang is no reason to revert."},
     {"G9/harmful-change-stays/mirror-holds-updates",

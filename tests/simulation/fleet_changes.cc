@@ -39,7 +39,9 @@ class FleetChange {
                      .Unless(accidents > 1, "there was more than one accident")
                      .Unless(rollout.committed_revision == 0 && world_.MayLackSpace(began_, Now()),
                              kOutOfSpace))
-        .When(!AnyReader([](const FleetService& service) { return !service.machines.empty(); }),
+        .When(std::ranges::all_of(
+                  fleet_.services,
+                  [](const FleetService& service) { return service.machines.empty(); }),
               "no-reader")
         .When(accidents == 1,
               rollout.committed_revision != 0 ? "machine-lost-in-watch" : "machine-lost-in-trial")

@@ -248,11 +248,9 @@ class RolloutChecker {
                      .Unless(is_pushed || (stays && IsEndedByCommand(rollout)), kOperatorDecides)
                      .Unless(!HasService(rollout, Service::Kind::kApplication),
                              "the run has no service that it harms"))
-        .When(world_.compactions.Overlap(rollout.proposed_at, rollout.ended_at), "after-compaction")
         .When(is_held, "mirror-holds-updates")
         .When(afterwards == 0 || (FailsSilently() && (is_hurried || IsTakenForFix(rollout))),
               "few-failures")
-
         .When(MeetsFault(rollout), "during-fault")
         .Expect(!stays, "{}", what);
   }
@@ -333,6 +331,26 @@ class RolloutChecker {
     });
   }
 
+  // Counts the harmful changes of its keys that were stopped since those keys were last committed.
+  int HarmfulInARow(const RolloutRecord& rollout) const {
+    const auto keys_of = [this](const RolloutRecord& one) {
+      std::set<std::string> keys;
+      for (const auto& [key, value] : one.changes) {
+        if (value != timeline_.ValueAt(key, one.committed_revision != 0 ? one.committed_revision - 1
+                                                                        : one.ended_revision))
+          keys.insert(key);
+      }
+      return keys;
+    };
+    int harmful = 0;
+    for (const auto& [id, earlier] : rollouts_) {
+      if (id >= rollout.id || keys_of(earlier) != keys_of(rollout)) continue;
+      if (earlier.end == End::kCommitted) harmful = 0;
+      if (earlier.WasStopped() && !HarmfulValueOf(earlier).empty()) ++harmful;
+    }
+    return harmful;
+  }
+
   bool RepeatsHaltedValue(const RolloutRecord& rollout) const {
     return std::ranges::any_of(rollouts_, [&](const auto& entry) {
       const RolloutRecord& earlier = entry.second;
@@ -378,8 +396,7 @@ class RolloutChecker {
         .When(CountIncidents({kRestart, kExitWithoutClose}, began, rollout.ended_at) > 2,
               "repeated-restarts")
         .When(RepeatsStoppedChange(rollout), "repeats-stopped-change")
-        .When(rollout.outcome.find("have all done harm") != std::string::npos &&
-                  FollowsHarm(rollout, ""),
+        .When(rollout.started_at == kNever && HarmfulInARow(rollout) >= 3,
               "after-three-harmful-changes")
         .When(world_.guarded.Overlap(rollout.proposed_at, rollout.ended_at), "behind-guard")
         .When(world_.settings.harm_kind == HarmKind::kHang && FollowsHarm(rollout, ""),

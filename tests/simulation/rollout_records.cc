@@ -84,7 +84,7 @@ Records RolloutsIn(const Timeline& timeline) {
   }
   constexpr std::string_view kSets = "holdfast/sets/";
   for (const auto& [key, versions] : timeline.keys()) {
-    if (!key.starts_with(kSets)) continue;
+    if (!key.starts_with(kSets) || key.starts_with("holdfast/sets/before/")) continue;
     const auto record = records.find(std::stoll(key.substr(kSets.size())));
     const std::optional<std::string>& change = versions.front().value;
     if (record == records.end() || !change.has_value()) continue;

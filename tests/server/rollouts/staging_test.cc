@@ -194,9 +194,34 @@ TEST_F(StagedStore, ARevertRestoresWhatNobodyHasChangedSince) {
   EXPECT_EQ(Stored("holdfast/sets/"), Values());
 }
 
-TEST_F(StagedStore, ARevertThatCompactionPreventsSaysSo) {
+TEST_F(StagedStore, ARevertNeedsNoHistory) {
   StartAChange();
   ASSERT_TRUE(Write(PlanCommit().value()));
+  Run(fmt::format("compaction {{ revision: {} }}", revision()));
+  Revert();
+  EXPECT_EQ(Stored(), before_);
+  EXPECT_EQ(Stored("holdfast/sets/"), Values());
+}
+
+RolloutPlan AsByAnEarlierRelease(RolloutPlan commit) {
+  auto& writes = *commit.txn.mutable_success();
+  const auto is_copy = [](const auto& write) {
+    return write.request_put().key().starts_with(ReplacedRecordKey(""));
+  };
+  writes.erase(std::remove_if(writes.begin(), writes.end(), is_copy), writes.end());
+  return commit;
+}
+
+TEST_F(StagedStore, TheCommitOfAnEarlierReleaseIsRevertedFromTheHistory) {
+  StartAChange();
+  ASSERT_TRUE(Write(AsByAnEarlierRelease(PlanCommit().value())));
+  Revert();
+  EXPECT_EQ(Stored(), before_);
+}
+
+TEST_F(StagedStore, ARevertThatCompactionPreventsSaysSo) {
+  StartAChange();
+  ASSERT_TRUE(Write(AsByAnEarlierRelease(PlanCommit().value())));
   Run(fmt::format("compaction {{ revision: {} }}", revision()));
   Revert();
   EXPECT_EQ(Stored(), after_);
