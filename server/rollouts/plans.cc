@@ -26,6 +26,8 @@ using StoredRecord = std::optional<storage::KeyValue>;
 
 // The Protobuf tags and lengths of one key's compare and operation.
 constexpr size_t kRevertKeyOverhead = 40;
+// A commit has to fit into a message between members. Only megabytes of keys can exceed this.
+constexpr size_t kCommitWithCopiesBytesMax = size_t{15} << 20;
 
 // Calls `visit(key, proposed value, record)` for each key of the change.
 template <class Visit>
@@ -81,7 +83,7 @@ absl::Status ReadReplaced(const MvccStore::View& view, const std::string& key, i
     record->set_value(copy->value.substr(line_end + 1));
     return absl::OkStatus();
   }
-  // A leader of an earlier release has made no copy.
+  // The commit was too large for copies, or a leader of an earlier release has made it.
   storage::RangeResult old;
   absl::Status status = view.Range({.key = key, .range_end = "", .revision = committed - 1}, &old);
   if (status.ok() && !old.kvs.empty()) FillKeyValue(std::move(old.kvs.front()), record);
@@ -373,14 +375,17 @@ absl::StatusOr<RolloutPlan> RolloutPlanner::Commit(std::string_view push_reason,
   plan.note.set_why(pushed ? std::string(push_reason) : record.why());
   plan.note.set_from(record.from());
   RequireUnchanged(WaitingKey(staged_.rule.prefix()), staged_.waiting_revision, &plan.txn);
-  const auto write = [&plan](const std::string& key, const auto& value, const StoredRecord& now) {
+  etcdserverpb::TxnRequest copies;
+  const auto write = [&](const std::string& key, const auto& value, const StoredRecord& now) {
     RequireUnchanged(key, ModRevisionOf(now), &plan.txn);
     value.has_value() ? AddPut(key, *value, &plan.txn) : AddDelete(key, &plan.txn);
     if (plan.record.state() != v1::Rollout::WATCHING) return;
     // Any client may compact the history before a revert needs it.
-    AddPut(ReplacedRecordKey(key), EncodeReplaced(now), &plan.txn);
+    AddPut(ReplacedRecordKey(key), EncodeReplaced(now), &copies);
   };
   absl::Status status = ForEachRecord(view_, *staged_.changes, write);
+  if (plan.txn.ByteSizeLong() + copies.ByteSizeLong() <= kCommitWithCopiesBytesMax)
+    plan.txn.MergeFrom(copies);
   if (status.ok() && record.accept()) status = AddOwnApproval(&plan);
   if (!status.ok()) return status;
   return plan;

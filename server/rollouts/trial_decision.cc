@@ -209,6 +209,11 @@ void TrialEvaluator::Advance() {
   }
   if (HasStep() && step().is_approval) return;
   if (now_ - std::max(memory_.phase_since, memory_.since) <= TimeToGiveUp()) return;
+  // After several losses, the comparison that decides whether they count has its own time limit.
+  const auto is_recent = [this](const Mirror* one) {
+    return fleet_.TimeSinceReport(*one) < kRestartWithin;
+  };
+  if (verdict_.losses.size() > 1 && std::ranges::any_of(verdict_.losses, is_recent)) return;
   Halt(fmt::format("it waited {} for {}", absl::FormatDuration(give_up_after_),
                    progress_.waiting_for().empty() ? "its mirrors to stay up for the step time"
                                                    : progress_.waiting_for()),

@@ -553,11 +553,15 @@ FleetVerdict JudgeFleet(const FleetStatus& fleet, const MirrorFilter& may_be_cho
   const int64_t allowed =
       AccidentsAllowed(rollout, is_trial ? rollout.chosen_size() : all.progress.mirrors() + silent);
   if (std::cmp_greater(objectors.size(), rollout.rule().tolerate())) {
-    // A rejection on trial has harmed no process, so it may be repeated freely (Rollout S13).
-    const bool did_harm = !is_trial || std::ranges::any_of(objectors, [](const Mirror* one) {
-      return one->report.state() == CensusReport::BAD;
+    // A rejection on trial has harmed no process, so it may be repeated freely. After the commit it
+    // holds back a running process's updates, which is risked once more (Rollout S13).
+    const bool did_harm = std::ranges::any_of(objectors, [&](const Mirror* one) {
+      return one->report.state() == CensusReport::BAD ||
+             (!is_trial &&
+              (!fleet.IsLongRunning(*one) || rollout.plain() || rollout.is_suspected()));
     });
-    Blame(fleet, objectors, did_harm ? ChangeFault::kFailed : ChangeFault::kNone, &all);
+    const ChangeFault otherwise = is_trial ? ChangeFault::kNone : ChangeFault::kSuspected;
+    Blame(fleet, objectors, did_harm ? ChangeFault::kFailed : otherwise, &all);
   } else if (fleet.CountAccidents(crashes) > allowed) {
     // A crash also leaves a silent mirror, so the two counts are not added.
     Blame(fleet, crashes, ChangeFault::kFailed, &all);

@@ -545,6 +545,14 @@ TEST_F(WatchedRollout, ARejectionOfTheCommitRevertsIt) {
   report.mutable_rejection()->set_why("unknown field");
   EXPECT_EQ(End(), Rollout::REVERTED);
   EXPECT_THAT(world_.rollout().outcome(), HasSubstr("rejected it: unknown field"));
+  EXPECT_EQ(world_.fault, ChangeFault::kSuspected) << "the check itself may have been broken";
+}
+
+TEST_F(WatchedRollout, ASecondRejectionOfTheSameCommitIsRemembered) {
+  world_.MarkSuspected();
+  world_.processes.front().report.mutable_rejection()->set_first_revision(FleetWorld::kCommittedAt);
+  EXPECT_EQ(End(), Rollout::REVERTED);
+  EXPECT_EQ(world_.fault, ChangeFault::kFailed);
 }
 
 TEST_F(WatchedRollout, FailuresFromBeforeTheCommitDoNotRevertIt) {
