@@ -14,7 +14,9 @@
 #include <spdlog/sinks/stdout_color_sinks.h>
 #include <spdlog/spdlog.h>
 
+#include "absl/time/time.h"
 #include "base/log_queue.h"
+#include "base/user_text.h"
 
 namespace holdfast::base {
 namespace {
@@ -40,6 +42,29 @@ const char* LinePattern(std::string_view member) {
 // Null in the client library and in holdfastctl, which write to standard error directly.
 std::atomic<LogQueue*> process_log_queue = nullptr;
 
+std::atomic<bool> logs_json = false;
+
+std::string LogJsonString(std::string_view text) {
+  std::string quoted = "\"";
+  for (const char c : IsUtf8(text) ? std::string(text) : EscapeForMessage(text, text.size())) {
+    if (c == '"' || c == '\\') quoted += '\\';
+    quoted +=
+        static_cast<unsigned char>(c) < ' ' ? fmt::format("\\u{:04x}", int{c}) : std::string(1, c);
+  }
+  return quoted + '"';
+}
+
+std::string JsonLogLine(const spdlog::details::log_msg& message) {
+  constexpr const char* kLevels[] = {"debug", "debug", "info", "warn", "error", "fatal"};
+  return fmt::format(
+      R"({{"level":"{}","ts":"{}","member":{},"msg":{}}})"
+      "\n",
+      kLevels[message.level],
+      absl::FormatTime("%Y-%m-%dT%H:%M:%E6SZ", absl::FromChrono(message.time), absl::UTCTimeZone()),
+      LogJsonString({message.logger_name.data(), message.logger_name.size()}),
+      LogJsonString({message.payload.data(), message.payload.size()}));
+}
+
 class QueueSink final : public spdlog::sinks::base_sink<std::mutex> {
  public:
   explicit QueueSink(std::string member) : member_(std::move(member)) {
@@ -60,6 +85,7 @@ class QueueSink final : public spdlog::sinks::base_sink<std::mutex> {
   void flush_() override {}
 
   std::string Format(const spdlog::details::log_msg& message) {
+    if (logs_json) return JsonLogLine(message);
     spdlog::memory_buf_t buffer;
     formatter_->format(message, buffer);
     std::string line(buffer.data(), buffer.size());
@@ -118,7 +144,8 @@ absl::Status SetUpLog(std::string_view level, std::string_view member) {
   return absl::OkStatus();
 }
 
-void StartLogQueue() {
+void StartLogQueue(bool as_json) {
+  logs_json = as_json;
   spdlog::logger* const logger = spdlog::default_logger_raw();
   const auto sink = std::make_shared<QueueSink>(logger->name());
   process_log_queue =
@@ -139,7 +166,10 @@ int WriteLogAndWait(std::string_view text) {
 
 void WriteLastLogLine(std::string_view text) {
   LogQueue* const queue = process_log_queue;
-  if (queue != nullptr) queue->Add(std::string(text));
+  if (queue != nullptr)
+    queue->Add(logs_json ? JsonLogLine({spdlog::default_logger_raw()->name(),
+                                        spdlog::level::critical, Trim(text)})
+                         : std::string(text));
   FlushLog();
   if (queue != nullptr) return;
   std::fwrite(text.data(), 1, text.size(), stderr);

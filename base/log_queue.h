@@ -22,7 +22,8 @@ namespace holdfast::base {
 // Sends this process's log through a LogQueue until the process ends. From here on, FlushLog() is
 // LogQueue::Flush(), and must precede every exit. Call it once, after SetUpLog() (base/log.h) and
 // after blocking the signals that the program waits for, while no other thread logs.
-void StartLogQueue();
+// With `as_json`, each line is an object with etcd's fields `level`, `ts` and `msg`.
+void StartLogQueue(bool as_json = false);
 
 // Returns the number of lines that this process has dropped or failed to write.
 uint64_t DroppedLogLines();

@@ -191,7 +191,7 @@ int Run(const CommandLine& line) {
     return kExitUsage;
   }
   FitAllocatorToMemoryLimit();
-  base::StartLogQueue();
+  base::StartLogQueue(line.config.logs_json);
   const GrpcLog grpc_log;
   signals.Watch();
   LOG_INFO("holdfastd {}, etcd API level {}", kVersion, kEtcdApiVersion);

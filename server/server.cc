@@ -38,6 +38,8 @@
 #include "server/peers/peer_port.h"
 #include "server/peers/peers.h"
 #include "server/replica.h"
+#include "server/request/client_access.h"
+#include "server/request/slow_requests.h"
 #include "server/rollouts/limited_prefixes.h"
 #include "server/rollouts/rollouts.h"
 #include "server/start/fatal.h"
@@ -96,6 +98,7 @@ class ServerImpl : public Server {
     return Add(std::make_unique<Part>(member_, std::forward<Arguments>(arguments)...));
   }
   void MakeContext();
+  void ObserveClients();
   void MakeComponents(const absl::StatusOr<std::string>& root_hash);
   absl::Status OpenPeerPort();
   absl::Status OpenClientPort();
@@ -112,6 +115,7 @@ class ServerImpl : public Server {
   const WorkMemory memory_ = DivideWorkMemory(config_);
 
   // In the order of their creation; stopped the other way round, and destroyed when nothing runs.
+  const std::shared_ptr<ClientAccess> access_ = std::make_shared<ClientAccess>(runtime_);
   std::unique_ptr<MemberTls> tls_;
   std::unique_ptr<AuditLog> audit_;  // may be null
   std::unique_ptr<Messenger> messenger_;
@@ -161,6 +165,7 @@ absl::Status ServerImpl::StartAll(const std::optional<RestorePlan>& restore) {
       "holdfast_store_contested",
       "1 if this new store has met its running source, and waits for the operator.",
       [this] { return CheckNotContested(*member_.machine).ok() ? 0.0 : 1.0; });
+  ObserveClients();
   MakeComponents(root_hash);
   for (const auto& component : components_) component->RegisterMetrics(metrics_->registry());
   replica_->Run();
@@ -293,6 +298,8 @@ void ServerImpl::MakeContext() {
              .admission = replica_->admission(),
              .peers = peers_.get(),
              .on_fatal = DieIn(runtime_, config_.data_dir)};
+  member_.access = access_.get();
+  if (config_.slow_request > absl::ZeroDuration()) member_.slow_request = config_.slow_request;
   member_.features = Add<Features>(AllowedClusterVersion(config_.use_segments));
   // Features stays behind the gate, because a store needs it to get its first revision.
   gate_ = std::make_unique<NewStoreGate>(member_, [this] { return replica_->store(); });
@@ -300,6 +307,22 @@ void ServerImpl::MakeContext() {
   if (store.known() ? store.since_ms != 0 && !IsInUse(*member_.machine, store)
                     : replica_->predecessor() != Predecessor())
     member_.pipeline = gate_.get();
+}
+
+void ServerImpl::ObserveClients() {
+  for (const auto& rpc : metrics_->rpcs()->methods()) {
+    // These wait for as long as their caller wishes.
+    if (rpc->type != "unary" || rpc->method == "Lock" || rpc->method == "Campaign") continue;
+    rpc->slow_after = member_.slow_request;
+    rpc->on_slow =
+        std::bind_front(LogSlowRequest, std::cref(member_), rpc->service + "/" + rpc->method);
+  }
+  if (tls_->context() == nullptr) return;
+  tls_->context()->OnPresented([access = access_](const TlsContext::Presented& one) {
+    const std::string peer = RemoteAddress::Of(one.fd).ToString();
+    access->RecordCheck("certificate", one.name, peer, one.rejection);
+    return one.rejection.empty() ? access->AddConnection(one.name, peer, one.end) : nullptr;
+  });
 }
 
 // Whoever waits in one may call those above it, and is stopped first.

@@ -17,6 +17,7 @@
 #include "bench/cluster/endpoint.h"
 #include "bench/cluster/local_cluster.h"
 #include "bench/load/operation.h"
+#include "holdfast/options.h"
 
 namespace holdfast::bench {
 namespace {
@@ -189,6 +190,18 @@ void AddDataFlags(CLI::App* app, Options& o) {
       ->capture_default_str();
 }
 
+void ReadServiceDir(Options& o) {
+  if (o.service_dir.empty()) return;
+  ClientOptions client;
+  if (!o.endpoints.empty()) client.endpoints = {o.endpoints};
+  if (const absl::Status status = client.UseServiceDir(o.service_dir); !status.ok())
+    throw CLI::ValidationError(std::string(base::Message(status)));
+  o.endpoints = absl::StrJoin(client.endpoints, ",");
+  o.ca_file = client.tls.ca_file;
+  o.cert_file = client.tls.cert_file;
+  o.key_file = client.tls.key_file;
+}
+
 void AddEndpoints(CLI::App* app, Options& o) {
   app->add_option("--endpoints", o.endpoints,
                   "running servers to measure, [https://]host:port,...");
@@ -198,6 +211,11 @@ void AddEndpoints(CLI::App* app, Options& o) {
   app->add_option("--cert", o.cert_file, "TLS: client certificate")->type_name("FILE");
   app->add_option("--key", o.key_file, "TLS: private key of the client certificate")
       ->type_name("FILE");
+  app->add_option("--service-dir", o.service_dir,
+                  "endpoints and certificates from `holdfastctl service add`")
+      ->type_name("DIR")
+      ->check([](const std::string& dir) { return dir.empty() ? "it is empty" : ""; })
+      ->excludes("--cacert", "--cert", "--key");
   app->add_option("--user", o.user, "log in as this user")->type_name("NAME");
   app->add_option("--password-file", o.password_file, "file with the user's password")
       ->type_name("FILE");
@@ -917,6 +935,7 @@ ParseResult ParseCommandLine(const std::vector<std::string>& args) {
   }
   try {
     base::ParseCommandLine(app, args);
+    ReadServiceDir(o);
   } catch (const CLI::ParseError& error) {
     if (error.get_exit_code() != 0) return UsageError(error.what());
     std::ostringstream text;

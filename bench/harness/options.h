@@ -255,7 +255,8 @@ struct Options {
   std::vector<std::string> holdfastd_args;
   std::vector<std::string> etcd_args;
   std::string data_dir_root;
-  std::string ca_file, cert_file, key_file;     // for `endpoints`
+  std::string ca_file, cert_file, key_file;  // for `endpoints`
+  std::string service_dir;  // Supplies those three, and the endpoints if none are given.
   std::string user, password_file, token_file;  // likewise
   bool tls = false;                             // of started servers, with client certificates
   bool peer_tls = false;                        // between started members

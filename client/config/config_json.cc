@@ -230,6 +230,9 @@ absl::StatusOr<ClientOptions> ParseClientConfigTree(const json& root, const More
   if (const json* tls = fields.Find("tls"); tls != nullptr) {
     if (absl::Status status = ParseTls(*tls, &options.tls); !status.ok()) return status;
   }
+  if (std::string dir; fields.Text("service_dir", &dir)) {
+    if (absl::Status status = options.UseServiceDir(dir); !status.ok()) return status;
+  }
   if (const json* who = fields.Find("credentials"); who != nullptr) {
     if (absl::Status status = ParseCredentials(*who, &options.credentials); !status.ok())
       return status;

@@ -12,9 +12,11 @@ add_library(holdfast_ctl STATIC
   certs/certs_command.cc
   certs/cluster_directory.cc
   certs/member_settings.cc
+  certs/service_command.cc
   clients/cache_command.cc
   clients/clients_command.cc
   clients/served.cc
+  clients/doctor_command.cc
   command_line.cc
   commands.cc
   remote/login.cc
@@ -48,7 +50,6 @@ add_library(holdfast_ctl STATIC
   changes/plan_warnings.cc
   changes/restored_access.cc
   changes/secrets.cc
-  shell_line.cc
   changes/revert_command.cc
   # apply, export
   files/apply_command.cc

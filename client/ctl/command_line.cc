@@ -797,6 +797,12 @@ void DeclareCommandLine(CLI::App& app, CommandLine& line) {
   DeclareFiles(app, line);
   DeclareChanges(app, line);
   DeclareRollouts(app, line);
+  app.add_subcommand("doctor",
+                     "List the problems of the cluster and its clients with their cures, and show "
+                     "how long each service would survive an outage")
+      ->footer(
+          "Exit codes:\n  0  no problem\n  1  there are problems\n  2  usage error\n  3  no member "
+          "responds\n  5  access is denied, or the members are too old");
   app.add_subcommand("status", "Show the status of each endpoint, and the age of its data")
       ->footer(kFooter);
   app.add_subcommand(
@@ -819,6 +825,7 @@ void DeclareCommandLine(CLI::App& app, CommandLine& line) {
                   line.accounts);
   DeclareCerts(AddCommand(app, "certs", "Create the certificates and settings of a secure cluster"),
                line.certs);
+  DeclareService(app, line.service);
   AddSnapshotCommands(app, line);
   AddBackupCommands(app, line);
   AddCacheCommands(app, line);
@@ -832,7 +839,8 @@ void RejectEmptyOptionValues(int argc, char** argv) {
     if (word.ends_with("-password=") || word.ends_with("-user=") || word == "--why=" ||
         word == "--push=" || word == "--steps=" || word == "--check=" || word == "--max-bytes=" ||
         word == "--max-keys=" || word == "--max-value-bytes=" || word == "--max-rate=" ||
-        word == "--max-delete=" || word == "--max-growth=") {
+        word == "--max-delete=" || word == "--max-growth=" || word == "--service-dir=" ||
+        word == "--read=" || word == "--write=") {
       throw CLI::ValidationError(std::string(word.substr(0, word.size() - 1)), CheckTextOption(""));
     }
   }

@@ -15,6 +15,7 @@
 #include "client/ctl/backup/backup_job.h"
 #include "client/ctl/backup/snapshot_commands.h"
 #include "client/ctl/certs/certs_command.h"
+#include "client/ctl/certs/service_command.h"
 #include "client/ctl/changes/changes_command.h"
 #include "client/ctl/clients/cache_command.h"
 #include "client/ctl/commands.h"
@@ -55,6 +56,7 @@ struct CommandLine {
   WatchArgs watch;
   CacheArgs cache;
   CertsArgs certs;
+  ServiceArgs service;
   LoginArgs login;
   LoginArgs from_login;  // The login at the source cluster of `migrate`.
   AccountsArgs accounts;

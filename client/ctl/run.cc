@@ -12,6 +12,7 @@
 #include "client/config/tls_files.h"
 #include "client/ctl/backup/backup_directory.h"
 #include "client/ctl/clients/clients_command.h"
+#include "client/ctl/clients/doctor_command.h"
 #include "client/ctl/command_line.h"
 #include "client/ctl/members/member_commands.h"
 #include "client/ctl/piped_secrets.h"
@@ -100,6 +101,8 @@ ExitCode RunSelectedCommand(const CLI::App& app, CommandLine& line, Io io) {
     return (line.changes.abandon ? AbandonRollback : RunRevert)(line.common, line.changes, io);
   }
   if (app.got_subcommand("canary")) return RunCanary(line.common, line.rollouts, io);
+  if (app.got_subcommand("doctor")) return RunDoctor(line.common, io);
+  if (app.got_subcommand("service")) return AddService(line.common, line.service, io);
   if (app.got_subcommand("clients")) return Clients(line.common, io);
   if (app.got_subcommand("status")) return Status(line.common, io);
   if (app.got_subcommand("move-leader")) {
@@ -207,6 +210,8 @@ int RunCommandLine(int argc, char** argv, Io io) {
     RejectEmptyOptionValues(argc, argv);
     base::ParseCommandLine(app, {argv + 1, argv + argc});
     FinishCommandLine(app, line);
+    if (!ApplyServiceDir(app, line.service, line.common) && !IsAuthRecover(app))
+      line.login = WithEnvironmentDefaults(line.login);
   } catch (const CLI::ParseError& error) {
     if (error.get_exit_code() == 0) return app.exit(error, io.out, io.err);  // --help
     io.err << UsageText(app, error);
@@ -215,7 +220,6 @@ int RunCommandLine(int argc, char** argv, Io io) {
   if (line.common.table && !HasTable(app)) {
     io.err << "holdfastctl: warning: this command has no table, so -w table has no effect\n";
   }
-  if (!IsAuthRecover(app)) line.login = WithEnvironmentDefaults(line.login);
   if (!ReadPipes(app, line, io)) return kUsage;
   if (ConnectsToServer(app) &&
       !(TlsIsUsable("", line.common.endpoints, line.common.tls, io) &&

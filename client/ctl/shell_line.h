@@ -1,17 +1,11 @@
 // Formats shell commands that holdfastctl prints for the user to copy and run.
 #pragma once
 
-#include <string>
-#include <string_view>
+#include "base/shell_line.h"
 
 namespace holdfast::ctl {
 
-// Quotes `bytes` so that a shell reads them as one argument. Invisible characters are escaped, as
-// in $'\x1b'. A zero byte cannot be passed in any argument.
-std::string ShellWord(std::string_view bytes);
-
-// Returns "COMMAND PREFIX OPTIONS", or "COMMAND OPTIONS -- PREFIX" if the key prefix would be
-// mistaken for an option. Quotes only `prefix`.
-std::string ShellLine(std::string_view command, std::string_view prefix, std::string_view options);
+using base::ShellLine;
+using base::ShellWord;
 
 }  // namespace holdfast::ctl

@@ -10,6 +10,24 @@ namespace holdfast::internal {
 namespace {
 
 constexpr absl::Duration kReportSoon = absl::Seconds(1);
+constexpr absl::Duration kReportedAgeStep = absl::Seconds(10);
+
+// Returns a number that changes when a state begins or ends that an operator has to act on.
+int TroublesOf(const MirrorImpl& mirror) {
+  const MirrorStatus status = mirror.status();
+  return (status.refused_revision != 0 ? 1 : 0) | (status.overridden ? 2 : 0) |
+         (status.denied.ok() ? 0 : 4) | (mirror.disk_failing() ? 8 : 0);
+}
+
+void FillOutage(const Policy& policy, absl::Duration age, v1::PrefixReport::Outage* outage) {
+  outage->set_memory_only(policy.memory_only());
+  if (policy.max_age() == absl::InfiniteDuration()) return;
+  outage->set_max_age_ms(absl::ToInt64Milliseconds(policy.max_age()));
+  outage->set_needs_proof(policy.at_least() < Proof::kEstimated);
+  if (age > kReportedAgeStep)
+    outage->set_age_ms(
+        absl::ToInt64Milliseconds(std::min(absl::Ceil(age, kReportedAgeStep), policy.max_age())));
+}
 
 }  // namespace
 
@@ -43,6 +61,9 @@ void MirrorImpl::FillReport(v1::PrefixReport* report) const {
   report->set_revocations(core_.KeepsRevocations());
   report->set_overlaid(now.overridden || now.trial != 0);
   report->set_disk_failing(disk_failing());
+  report->set_denied(!now.denied.ok());
+  report->set_overridden(now.overridden);
+  FillOutage(policy(), now.fresh.MaxAge(), report->mutable_outage());
   v1::PrefixReport::Limits& limits = *report->mutable_limits();
   limits.set_deletes(policy().always_guards_deletes() ? policy().hold_if_deletes() : 1);
   if (std::isfinite(policy().hold_if_grows())) limits.set_growth(policy().hold_if_grows());
@@ -60,7 +81,8 @@ void MirrorSet::ReportIfDue(absl::Duration now) {
   bool has_news = false;
   for (const Feed& feed : feeds_) {
     has_news = has_news || feed.refusals_reported != feed.mirror->refusals_seen() ||
-               feed.problem_reported != feed.mirror->problem();
+               feed.problem_reported != feed.mirror->problem() ||
+               feed.troubles_reported != TroublesOf(*feed.mirror);
     // Members must learn soon that these keys cannot be staged (Rollout S12).
     has_news =
         has_news || (feed.live && feed.mirror->keeps_revocations() && !feed.revocations_reported);
@@ -88,6 +110,7 @@ void MirrorSet::Report() {
     feed.reported = feed.mirror->link() == Link::kLive && !sent.overlaid() ? sent.revision() : 0;
     if (feed.live) feed.reported = std::max<uint64_t>(feed.reported, 1);  // An agent asks for this.
     feed.problem_reported = feed.mirror->problem();
+    feed.troubles_reported = TroublesOf(*feed.mirror);
     report.mutable_prefixes()->rbegin()->set_problem(feed.problem_reported);
     feed.refusals_reported = feed.mirror->refusals_seen();
     feed.revocations_reported = feed.live && feed.mirror->keeps_revocations();

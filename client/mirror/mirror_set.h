@@ -185,6 +185,7 @@ class MirrorSet : public UplinkSink, public std::enable_shared_from_this<MirrorS
     uint64_t report_revision = 0;  // as in the last BookmarkExtension
     uint64_t reported = 0;         // the revision that this connection has reported as served
     std::string problem_reported;
+    int troubles_reported = 0;
     bool revocations_reported = false;
     uint64_t turned_away_on = 0;           // the connection whose last word on it was about rights
     std::optional<DenialTracker> denials;  // with Policy::ForgetWhenDenied

@@ -4,7 +4,7 @@
 #
 # Use one scrape job per cluster, with `holdfast` in its name. The rules select by job name, because
 # etcd exports some of the same metrics. Give agents their own jobs, with `holdfast-agent` in the
-# name.
+# name, and services that export the library's metrics jobs with `holdfast-library`.
 groups:
   - name: holdfast
     rules:
@@ -14,7 +14,7 @@ groups:
           (
             max by (job) (etcd_server_has_leader{job=~".*holdfast.*"})
             or
-            0 * max by (job) (up{job=~".*holdfast.*", job!~".*holdfast-agent.*"})
+            0 * max by (job) (up{job=~".*holdfast.*", job!~".*holdfast-(agent|library).*"})
           ) == 0
         for: 1m
         labels: {severity: critical}
@@ -24,7 +24,7 @@ groups:
 
       # Five minutes allow for a reboot. A restart of the service takes seconds.
       - alert: HoldfastMemberDown
-        expr: up{job=~".*holdfast.*", job!~".*holdfast-agent.*"} == 0
+        expr: up{job=~".*holdfast.*", job!~".*holdfast-(agent|library).*"} == 0
         for: 5m
         labels: {severity: warning}
         annotations:
@@ -78,7 +78,7 @@ groups:
 
       # Two restarts are normal: one for an upgrade, and one to correct it.
       - alert: HoldfastMemberRestarts
-        expr: resets(process_cpu_seconds_total{job=~".*holdfast.*", job!~".*holdfast-agent.*"}[1h]) >= 3
+        expr: resets(process_cpu_seconds_total{job=~".*holdfast.*", job!~".*holdfast-(agent|library).*"}[1h]) >= 3
         labels: {severity: warning}
         annotations:
           summary: "{{ $labels.instance }} of {{ $labels.job }} restarted {{ $value }} times in the last hour"
@@ -89,7 +89,7 @@ groups:
         expr: |
           holdfast_age_seconds{job=~".*holdfast.*"} > 10
           or
-          up{job=~".*holdfast.*", job!~".*holdfast-agent.*"} == 1 unless on (job, instance) holdfast_age_seconds{job=~".*holdfast.*"}
+          up{job=~".*holdfast.*", job!~".*holdfast-(agent|library).*"} == 1 unless on (job, instance) holdfast_age_seconds{job=~".*holdfast.*"}
         for: 1m
         labels: {severity: warning}
         annotations:
@@ -331,3 +331,46 @@ groups:
         annotations:
           summary: "{{ $labels.instance }} of {{ $labels.job }} has files that are not up to date"
           runbook: docs/run/monitor.md#holdfastagentfiles
+
+      # The problems of `holdfastctl doctor` that no other alert covers. The delay allows for an
+      # upgrade.
+      - alert: HoldfastDoctor
+        expr: |
+          max by (job, kind) (holdfast_problems{job=~".*holdfast.*",
+            kind=~"client-certificate|client-error|clock|few-voters|locked-out|no-disk-cache|open-port|override|rollout-stuck|vanished|versions"}) > 0
+        for: 5m
+        labels: {severity: warning}
+        annotations:
+          summary: "{{ $labels.job }} has a problem of the kind {{ $labels.kind }}"
+          runbook: docs/run/monitor.md#holdfastdoctor
+
+      # The next three use the library's metrics, so they also work if it cannot reach a member.
+      # HoldfastAgentsBehind covers its stale and held mirrors.
+      - alert: HoldfastClientDenied
+        expr: |
+          count by (job, prefix) (holdfast_client_mirror_denied{job=~".*holdfast.*"} == 1)
+        for: 5m
+        labels: {severity: warning}
+        annotations:
+          summary: "mirrors of {{ $labels.job }} may not read {{ $labels.prefix }}"
+          runbook: docs/run/monitor.md#holdfastclientdenied
+
+      - alert: HoldfastClientDisk
+        expr: |
+          count by (job) (holdfast_client_mirror_disk_failing{job=~".*holdfast.*"} == 1
+            unless on (job, instance) holdfast_agent_disk_failing{job=~".*holdfast.*"})
+        for: 5m
+        labels: {severity: warning}
+        annotations:
+          summary: "mirrors of {{ $labels.job }} cannot write their disk cache"
+          runbook: docs/run/monitor.md#holdfastclientdisk
+
+      - alert: HoldfastClientCertificate
+        expr: |
+          count by (job) (holdfast_client_tls_expiry_seconds{job=~".*holdfast.*"} < 14 * 86400
+            or holdfast_client_tls_files_ok{job=~".*holdfast.*"} == 0)
+        for: 5m
+        labels: {severity: warning}
+        annotations:
+          summary: "a client certificate of {{ $labels.job }} expires soon or cannot be loaded"
+          runbook: docs/run/monitor.md#holdfastclientcertificate

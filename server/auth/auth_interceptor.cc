@@ -4,6 +4,7 @@
 #include "base/log_limit.h"
 #include "server/auth/call_audit.h"
 #include "server/auth/rpc_permissions.h"
+#include "server/request/client_access.h"
 #include "wire/etcd/etcd_errors.h"
 
 namespace holdfast::server {
@@ -65,6 +66,12 @@ class MethodAuthorizer final : public CallInterceptor {
   void RecordDecision(CallContext* context, const Message* request, const Caller& caller,
                       const absl::Status& verdict) const {
     if (verdict.ok()) context->set_caller(caller);
+    // A mirror that is no user cannot report that it is locked out.
+    if (is_mirror_load_ && host_.access != nullptr && !absl::IsUnavailable(verdict)) {
+      const bool is_known = verdict.ok() || caller.kind == Caller::Kind::kUser;
+      host_.access->RecordCheck("user", context->certificate_name(), context->peer(),
+                                is_known ? "" : "it is not logged in as an existing user");
+    }
     if (host_.audit == nullptr) return;
     std::shared_ptr<AuditHook> audit_hook =
         AuditCall(host_, permission_, *context, caller, request, verdict.ok());
@@ -108,6 +115,7 @@ class MethodAuthorizer final : public CallInterceptor {
   }
 
   const RpcPermission& permission_;
+  const bool is_mirror_load_ = permission_.path == "/holdfast.v1.Mirror/Load";
   const AuthHost& host_;
   Identities* const identities_;
   mutable base::LogLimit hint_log_limit_{1, std::chrono::minutes(10)};

@@ -3,6 +3,7 @@
 #include <utility>
 
 #include "base/password.h"
+#include "server/request/client_access.h"
 #include "wire/etcd/etcd_errors.h"
 
 namespace holdfast::server {
@@ -13,6 +14,15 @@ namespace {
 base::Secret TruncateForEtcdHash(const base::Secret& password, const UserRecord& user) {
   if (!user.password_hash().starts_with("$2a$")) return password;
   return base::Secret(password.Reveal().substr(0, base::kPasswordBytesMax));
+}
+
+// A name that no user has may be a password in the wrong field, so it is left out (Audit A2).
+void RecordLogin(const AuthHost& host, const CallContext& context, const std::string& name,
+                 std::string_view rejection) {
+  if (host.access == nullptr) return;
+  const bool exists = host.machine->auth()->FindUser(name) != nullptr;
+  host.access->RecordCheck(exists ? "password" : "user", exists ? name : "", context.peer(),
+                           exists ? rejection : "there is no such user");
 }
 
 }  // namespace
@@ -101,6 +111,7 @@ void Logins::Succeed(const LoginPtr& login) {
       identities_->Issue(permissions.tables(), *permissions.user(), login->password);
   if (!token.ok()) return login->reactor->Finish(ToGrpc(token.status()));
   (login->proven_by_token ? counts_.reauthenticated : counts_.hashed).Add();
+  RecordLogin(host_, *login->context, login->name, "");
   if (const std::shared_ptr<AuditHook> audit_hook = login->context->audit_hook()) {
     audit_hook->AddField("user", login->name);
     audit_hook->AddField("by", login->proven_by_token ? "proof" : "hash");
@@ -119,7 +130,11 @@ void Logins::Fail(const LoginPtr& login, const absl::Status& why) {
       Try(login);
     });
   }
-  if (why == ErrAuthFailed()) counts_.failed.Add();
+  if (why == ErrAuthFailed()) {
+    counts_.failed.Add();
+    RecordLogin(host_, *login->context, login->name,
+                "its password is wrong, or the user is denied");
+  }
   host_.AddAgeTrailers(login->context, host_.admission->Age());
   login->reactor->Finish(ToGrpc(Admission::Settled(why, *login->caught_up)));
 }

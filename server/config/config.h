@@ -115,6 +115,8 @@ struct Config {
   absl::Duration watch_progress_interval = absl::Minutes(10);
   absl::Duration session_ttl = absl::Hours(1);
   std::string log_level = "info";
+  bool logs_json = false;
+  absl::Duration slow_request = absl::Seconds(1);  // Zero turns the warning off.
   RepairMode repair = RepairMode::kAuto;
   bool use_segments = true;      // --store-format 3
   bool batch_scheduling = true;  // while many writes are under way (server/start/thread_policy.h)

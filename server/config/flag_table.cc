@@ -177,6 +177,7 @@ constexpr FlagChoice<CompactionPolicy::Mode> kCompactionModes[] = {
     {"revision", CompactionPolicy::Mode::kRevision}};
 constexpr FlagChoice<std::string_view> kLogLevels[] = {
     {"debug", "debug"}, {"info", "info"}, {"warn", "warn"}, {"error", "error"}};
+constexpr FlagChoice<bool> kLogFormats[] = {{"console", false}, {"json", true}};
 constexpr FlagChoice<RepairMode> kRepairModes[] = {{"auto", RepairMode::kAuto},
                                                    {"manual", RepairMode::kManual}};
 constexpr FlagChoice<bool> kSchedulingModes[] = {{"auto", true}, {"normal", false}};
@@ -441,6 +442,12 @@ constexpr Flag kFlags[] = {
     {"log-level", "LEVEL", "Minimum level to log: debug, info, warn or error (default: info)",
      [](std::string_view v, Config* c) { return SetChoice(v, kLogLevels, &c->log_level); },
      NamesOf<kLogLevels>},
+    Lenient({"log-format", "FORMAT", "Format of the log: console or json (default: console)",
+             [](std::string_view v, Config* c) { return SetChoice(v, kLogFormats, &c->logs_json); },
+             NamesOf<kLogFormats>}),
+    Lenient({"warning-unary-request-duration", "DURATION",
+             "Log requests that take longer than this, with their caller; 0 for none (default: 1s)",
+             [](std::string_view v, Config* c) { return SetDuration(v, &c->slow_request); }}),
     {"repair", "MODE",
      "What to do when this member's data is damaged: auto replaces the member and copies the data "
      "from the others; manual logs instructions and exits (default: auto)",
@@ -639,7 +646,13 @@ constexpr std::string_view kEtcdOnly[] = {
     "corrupt-check-time",
     "feature-gates",
     "memory-mlock",
-    "log-format",
+    "enable-distributed-tracing",
+    "distributed-tracing-",
+    "backend-bbolt-freelist-type",
+    "bootstrap-defrag-threshold-megabytes",
+    "downgrade-check-time",
+    "raft-read-timeout",
+    "raft-write-timeout",
     "unsafe-no-fsync",
 };
 

@@ -12,6 +12,7 @@
 #include "server/kv/bounded_read.h"
 #include "server/kv/exchange_request.h"
 #include "server/kv/session_stamp.h"
+#include "server/request/slow_requests.h"
 #include "wire/etcd/etcd_errors.h"
 #include "wire/grpc/field_count.h"
 #include "wire/grpc/grpc_status.h"
@@ -738,7 +739,12 @@ bool ExchangeStream::Claim(Batch& batch, size_t slot) {
 void ExchangeStream::Settle(Batch& batch, size_t count) {
   under_way_ -= count;
   batch.unanswered -= count;
-  if (count > 0 && batch.unanswered == 0) bytes_under_way_ -= batch.bytes;
+  if (count == 0 || batch.unanswered > 0) return;
+  bytes_under_way_ -= batch.bytes;
+  const absl::Duration took = base::Elapsed(batch.arrival, host_->runtime->Sample());
+  if (took > host_->slow_request)
+    LogSlowRequest(*host_, fmt::format("a batch of {}", batch.claimed.size()), caller_, peer_,
+                   took);
 }
 
 void ExchangeStream::AnswerError(const BatchPtr& batch, size_t slot, const absl::Status& status) {

@@ -79,6 +79,15 @@ void MetricsRegistry::AddSamples(std::string name, std::string help, MetricKind 
                        .samples = std::move(samples)});
 }
 
+std::vector<MetricSample> MetricsRegistry::Read(std::string_view name) const {
+  std::unique_lock lock(mutex_);
+  const auto found = std::ranges::find(families_, name, &Family::name);
+  if (found == families_.end() || found->samples == nullptr) return {};
+  const Samples samples = found->samples;
+  lock.unlock();
+  return samples();
+}
+
 std::string MetricsRegistry::Scrape() const {
   std::vector<Family> families;
   {

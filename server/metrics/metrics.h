@@ -59,6 +59,8 @@ class MetricsRegistry {
 
   // In the order of their adding.
   std::string Scrape() const;
+  // Returns the current samples of one gauge or counter, or none if there is no such metric.
+  std::vector<MetricSample> Read(std::string_view name) const;
 
  private:
   struct Family {

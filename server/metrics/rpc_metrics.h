@@ -29,6 +29,7 @@ class RpcMetrics {
   };
   // Null: not a method of those services. `path` as on the wire, "/etcdserverpb.KV/Put".
   Method* Find(std::string_view path) const;
+  const std::vector<std::unique_ptr<Method>>& methods() const { return methods_; }
   // Calls that ended with OK.
   uint64_t Succeeded(std::string_view path) const;
 

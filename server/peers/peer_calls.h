@@ -34,6 +34,8 @@ inline constexpr std::string_view kSnapshotPath = "/holdfast.raft.v1.Peer/Instal
 // The unary call that asks a member what its clients have reported about a staged rollout (a
 // change that is tried on some clients first).
 inline constexpr std::string_view kCensusPath = "/holdfast.raft.v1.PeerRollouts/Census";
+// The unary call that asks a member for its part of `holdfastctl doctor`.
+inline constexpr std::string_view kCheckupPath = "/holdfast.raft.v1.PeerOverview/Checkup";
 
 // Returns FailedPrecondition if the binary of `member` is too old for the cluster version of the
 // data (Auth G2), that is, if `supported_version`, the highest that the binary supports, is below

@@ -10,7 +10,8 @@ namespace {
 constexpr PeerRpc<raft::v1::RelayRequest, raft::v1::RelayedReply> kAskThroughRelay = {
     "/holdfast.raft.v1.PeerRelay/Ask"};
 constexpr std::array kRelayedPaths = {kAskMembers.path, kAskDigests.path,  kAskFence.path,
-                                      kAskTime.path,    kAskOverview.path, kCensusPath};
+                                      kAskTime.path,    kAskOverview.path, kCensusPath,
+                                      kCheckupPath};
 
 // REQUIRES: the call has ended.
 absl::StatusOr<std::string> ReplyOf(PeerCall* call) {

@@ -76,11 +76,16 @@ absl::Status ClientTable::Take(v1::ReportRequest report, std::string_view peer) 
   const auto known = lookup_.find(id);
   const bool is_known = known != lookup_.end();
   refusals_ += NewRefusals(is_known ? &(*known->second)->report : nullptr, report);
+  const base::ClockSample now = clock_->Sample();
+  const base::ClockSample first_heard = is_known ? (*known->second)->first_heard : now;
+  if (report.leaving())
+    Remember({is_known ? (*known->second)->report : report, "", 0, now, {}, first_heard},
+             /*has_left=*/true);
   if (is_known) Remove(known->second);
   if (report.leaving()) return absl::OkStatus();
   const size_t bytes = report.ByteSizeLong() + peer.size() + kEntryBytes;
   clients_.push_front(std::make_shared<Client>(
-      Client{std::move(report), std::string(peer), bytes, clock_->Sample(), watched}));
+      Client{std::move(report), std::string(peer), bytes, now, watched, first_heard}));
   lookup_[id] = clients_.begin();
   bytes_ += bytes;
   while (clients_.size() > options_.clients || bytes_ > options_.bytes) {
@@ -98,7 +103,38 @@ void ClientTable::Remove(Clients::iterator client) {
 void ClientTable::Expire() {
   const base::ClockSample now = clock_->Sample();
   while (!clients_.empty() && base::Elapsed(clients_.back()->heard, now) > options_.forget_after) {
+    Remember(*clients_.back(), /*has_left=*/false);
     Remove(std::prev(clients_.end()));
+  }
+  while (!former_.empty() && (former_.size() > options_.clients ||
+                              base::Elapsed(former_.back()->heard, now) > kRememberedFor))
+    former_.pop_back();
+}
+
+void ClientTable::Remember(const Client& client, bool has_left) {
+  Client former = {{}, client.peer, 0, client.heard, {}, client.first_heard};
+  former.report.set_client_id(client.report.client_id());
+  former.report.set_name(client.report.name());
+  former.report.set_leaving(has_left);
+  former_.push_front(std::make_shared<Client>(std::move(former)));
+}
+
+void ClientTable::VisitRemembered(
+    const std::function<void(const v1::ReportRequest&, const std::string&, const Presence&)>&
+        visit) {
+  auto all = Current();
+  {
+    const std::lock_guard lock(mutex_);
+    all.insert(all.end(), former_.begin(), former_.end());
+  }
+  const base::ClockSample now = clock_->Sample();
+  for (const auto& client : all) {
+    const v1::ReportRequest& report = client->report;
+    Presence presence = {base::Elapsed(client->heard, now), base::Elapsed(client->first_heard, now),
+                         client->watched.none(), report.leaving()};
+    for (const v1::PrefixReport& mirror : report.prefixes())
+      presence.is_connected |= watches().Has(mirror.prefix(), client->peer);
+    if (presence.heard_ago <= kRememberedFor) visit(report, client->peer, presence);
   }
 }
 

@@ -59,6 +59,16 @@ class ClientTable {
   using MirrorVisitor = std::function<void(const v1::ReportRequest&, const v1::PrefixReport&,
                                            const std::string& peer, absl::Duration heard_ago)>;
   void VisitConnected(const MirrorVisitor& visit);
+  // Also visits the clients that have left or fallen silent within kRememberedFor.
+  struct Presence {
+    absl::Duration heard_ago;
+    absl::Duration known_for;
+    bool is_connected;
+    bool has_left;
+  };
+  static constexpr absl::Duration kRememberedFor = absl::Minutes(15);
+  void VisitRemembered(const std::function<void(const v1::ReportRequest&, const std::string& peer,
+                                                const Presence&)>& visit);
   MirrorWatches& watches() const { return *options_.watches; }
 
   // The prefixes that clients mirror with a fail-closed policy, or as accounts.
@@ -80,6 +90,7 @@ class ClientTable {
     size_t bytes = 0;
     base::ClockSample heard = {};
     std::bitset<kPrefixesMax> watched = {};  // Not set for a mirror that an agent feeds.
+    base::ClockSample first_heard = {};
   };
   // The last heard first. Shared with those who visit.
   using Clients = std::list<std::shared_ptr<const Client>>;
@@ -87,6 +98,7 @@ class ClientTable {
   std::vector<std::shared_ptr<const Client>> Current();
   void Remove(Clients::iterator client);
   void Expire();
+  void Remember(const Client& client, bool has_left);
   static uint64_t NewRefusals(const v1::ReportRequest* before, const v1::ReportRequest& now);
 
   const base::Clock* const clock_;
@@ -94,8 +106,9 @@ class ClientTable {
   mutable std::mutex mutex_;
   Clients clients_;                                            // under mutex_
   std::unordered_map<std::string, Clients::iterator> lookup_;  // under mutex_; by client id
-  size_t bytes_ = 0;                                           // under mutex_
-  uint64_t refusals_ = 0;                                      // under mutex_
+  Clients former_;    // under mutex_; with only the id and the name, and at most Options::clients
+  size_t bytes_ = 0;  // under mutex_
+  uint64_t refusals_ = 0;  // under mutex_
 };
 
 }  // namespace holdfast::server

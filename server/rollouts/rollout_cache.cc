@@ -5,7 +5,9 @@
 #include <utility>
 
 #include "base/user_text.h"
+#include "holdfast/command.pb.h"
 #include "server/metrics/metrics.h"
+#include "server/rollouts/timing.h"
 
 namespace holdfast::server {
 namespace {
@@ -123,6 +125,24 @@ int64_t RolloutCache::OldestNeededRevision() const {
   return oldest;
 }
 
+// A trial that makes progress changes its record about once in each step time.
+absl::Duration RolloutCache::TimeOverdue(const StagedPrefix& staged,
+                                         const v1::Rollout& rollout) const {
+  if (rollout.state() != v1::Rollout::TRYING) return absl::ZeroDuration();
+  const std::shared_ptr<storage::MvccStore> store = member_.machine->store();
+  const auto found = store->NewView()->FindNote(staged.current_revision).value_or(std::nullopt);
+  command::v1::Note note;
+  if (found.has_value()) note.ParseFromString(found->bytes);
+  const absl::Time changed =
+      absl::FromUnixMillis(std::max<int64_t>(note.at_ms(), rollout.changed_ms()));
+  const bool awaits_approval = std::cmp_less(rollout.step(), staged.steps.size()) &&
+                               staged.steps[rollout.step()].is_approval;
+  const absl::Duration usual =
+      awaits_approval ? absl::Hours(1)
+                      : 2 * absl::Milliseconds(rollout.rule().step_ms()) + kMirrorLostAfter;
+  return std::max(member_.runtime->WallTime() - changed - usual, absl::ZeroDuration());
+}
+
 void RolloutCache::RegisterMetrics(MetricsRegistry* registry) {
   const auto add = [&](const char* name, const char* help, auto value_of) {
     registry->AddSamples(name, help, MetricKind::kGauge, [this, value_of] {
@@ -141,6 +161,11 @@ void RolloutCache::RegisterMetrics(MetricsRegistry* registry) {
       "The step at which a change to a staged prefix is being tried, from 1; 0 if none is.",
       [](const StagedPrefix& /*staged*/, const v1::Rollout& last) {
         return last.state() == v1::Rollout::TRYING ? last.step() + 1 : 0;
+      });
+  add("holdfast_rollout_overdue_seconds",
+      "For how long a trial has failed to make its usual progress.",
+      [this](const StagedPrefix& staged, const v1::Rollout& last) {
+        return absl::ToInt64Seconds(TimeOverdue(staged, last));
       });
   add("holdfast_rollout_watching", "1 while a committed change would be reverted on a failure.",
       [](const StagedPrefix& /*staged*/, const v1::Rollout& last) {

@@ -91,6 +91,8 @@ class RolloutCache : public Component {
   int64_t OldestNeededRevision() const;
 
  private:
+  absl::Duration TimeOverdue(const StagedPrefix& staged, const v1::Rollout& rollout) const;
+
   const MemberContext member_;
   std::mutex read_mutex_;
   mutable std::mutex mutex_;

@@ -18,6 +18,7 @@ class RaftNode;
 namespace holdfast::server {
 
 class Admission;
+class ClientAccess;
 class Features;
 class KvStateMachine;
 class Peers;
@@ -39,6 +40,8 @@ struct MemberContext {
   Features* features = nullptr;         // Enables a feature once all members support it.
   // Stops the process, because the store cannot be read or written. It returns only in tests.
   std::function<void(const absl::Status&)> on_fatal = [](const absl::Status&) {};
+  ClientAccess* access = nullptr;  // Remembers rejected clients. It may be null.
+  absl::Duration slow_request = absl::InfiniteDuration();  // A request that takes longer is logged.
 
   // Stops the process if `status` reports corrupt data, because other data may then be corrupt too.
   void StopIfDamaged(const absl::Status& status) const {

@@ -4,6 +4,7 @@
 
 #include <algorithm>
 #include <filesystem>
+#include <map>
 #include <optional>
 #include <system_error>
 #include <utility>
@@ -18,6 +19,7 @@
 namespace holdfast::server {
 namespace {
 
+constexpr PeerRpc<v1::CheckupRequest, v1::Checkup> kAskCheckup = {kCheckupPath};
 constexpr size_t kUnreachableReasonBytesMax = 200;
 constexpr size_t kStateBytesMax = 8192;
 static_assert(kCensusBytesMax + kStateBytesMax <= kPeerRpcBytesMax);
@@ -44,10 +46,35 @@ OverviewService::OverviewService(const MemberContext& member, Options options)
   Serve("Get", &OverviewService::Get);
   kAskOverview.Serve(member.peers->messenger(),
                      std::bind_front(&OverviewService::HandlePeerQuery, this));
+  kAskCheckup.Serve(member.peers->messenger(), [this](const PeerCallRef& call,
+                                                      const v1::CheckupRequest& request) {
+    if (request.cluster_id() != member_.ids.cluster_id)
+      return call->Finish(absl::FailedPreconditionError("this is a member of another cluster"));
+    const absl::Status posted = peer_query_pool_.Post([this, call] {
+      if (!call->ended())
+        kAskCheckup.Respond(call, TakeCheckup(member_, *metrics_, *options_.client_table));
+    });
+    if (!posted.ok()) call->Finish(posted);
+  });
+}
+
+void OverviewService::RegisterMetrics(MetricsRegistry* registry) {
+  metrics_ = registry;
+  registry->AddSamples(
+      "holdfast_problems", "The problems that `holdfastctl doctor` would list, by kind.",
+      MetricKind::kGauge, [this] {
+        const std::lock_guard lock(mutex_);
+        if (const absl::Duration now = member_.runtime->Now(); now >= next_scraped_diagnosis_) {
+          next_scraped_diagnosis_ = now + kScrapedDiagnosisSpacing;
+          diagnoses_.Join([](const SharedRounds::Result&) {});
+        }
+        return problem_counts_;
+      });
 }
 
 void OverviewService::Stop() {
   waits_.Stop();
+  diagnoses_.Stop();
   with_clients_.Stop();
   without_clients_.Stop();
   peer_query_pool_.Stop();
@@ -72,9 +99,12 @@ UnaryReactor* OverviewService::Get(CallContext* context, const v1::OverviewReque
   // Requires root, as Mirror.Clients does. Client reports name prefixes, and the reason for a
   // rejected update may quote a value.
   const bool denied =
-      request->with_clients() &&
+      (request->with_clients() || request->diagnose()) &&
       !member_.admission->RightsOf(context->caller(), *member_.machine).CheckRoot().ok();
-  SharedRounds& rounds = request->with_clients() && !denied ? with_clients_ : without_clients_;
+  SharedRounds& rounds = denied                    ? without_clients_
+                         : request->diagnose()     ? diagnoses_
+                         : request->with_clients() ? with_clients_
+                                                   : without_clients_;
   UnaryReactor* const reactor = context->DefaultReactor();
   rounds.Join([denied, response, reactor](const SharedRounds::Result& overview) {
     if (overview.ok()) {
@@ -152,6 +182,28 @@ SharedRounds::Result OverviewService::CollectOverview(bool with_clients) {
   FillAlarms(member_.machine->alarms(), &overview);
   FillClusterHeader(member_.ids, status.term, overview.mutable_header());
   overview.mutable_header()->set_revision(member_.machine->applied_state().revision);
+  return overview;
+}
+
+SharedRounds::Result OverviewService::CollectDiagnosis() {
+  SharedRounds::Result overview;
+  std::vector<v1::Checkup> checkups;
+  auto replies = waits_.Await<absl::StatusOr<Peers::Replies<v1::Checkup>>>([&](auto on_replies) {
+    member_.peers->AskAll(kAskCheckup, v1::CheckupRequest(), kQueryTimeout, on_replies);
+    checkups.push_back(TakeCheckup(member_, *metrics_, *options_.client_table));
+    overview = CollectOverview(/*with_clients=*/false);
+  });
+  if (!replies.ok()) return replies.status();
+  if (!overview.ok()) return overview;
+  for (auto& [id, checkup] : *replies) {
+    if (checkup.ok()) checkups.push_back(*std::move(checkup));
+  }
+  *overview->mutable_diagnosis() = Diagnose(*overview, checkups);
+  std::map<std::string, double> counts;
+  for (const auto& problem : overview->diagnosis().problems()) ++counts[problem.kind()];
+  const std::lock_guard lock(mutex_);
+  problem_counts_.resize(1);  // The series without a kind is always 0.
+  for (const auto& [kind, count] : counts) problem_counts_.push_back({{{"kind", kind}}, count});
   return overview;
 }
 

@@ -9,6 +9,7 @@
 
 #include <cstddef>
 #include <functional>
+#include <mutex>
 #include <string>
 #include <vector>
 
@@ -26,6 +27,7 @@
 #include "server/request/scan_pool.h"
 #include "server/rpc/component.h"
 #include "server/ui/client_census.h"
+#include "server/ui/diagnosis.h"
 #include "server/ui/shared_rounds.h"
 #include "wire/grpc/service.h"
 #include "wire/link/messenger.h"
@@ -45,6 +47,8 @@ class OverviewService : public Component, public RpcService {
   static constexpr size_t kWaitingQueriesMax = 256;
   // Every write of holdfastctl waits this long for an unreachable member.
   static constexpr absl::Duration kQuickQueryTimeout = absl::Milliseconds(200);
+  // A scrape gets the problems of the previous diagnosis, and starts a new one at most this often.
+  static constexpr absl::Duration kScrapedDiagnosisSpacing = absl::Seconds(10);
   static constexpr int kWriteRangesMax = 128;
   static constexpr int kWriteQueriesAtOnce = 16;
   static constexpr size_t kWaitingWriteQueriesMax = 16;
@@ -62,15 +66,17 @@ class OverviewService : public Component, public RpcService {
   ~OverviewService() override { OverviewService::Stop(); }
 
   std::vector<RpcService*> client_services() override { return {this}; }
+  void RegisterMetrics(MetricsRegistry* registry) override;
   void Stop() override;
 
  private:
   UnaryReactor* Get(CallContext* context, const v1::OverviewRequest* request,
                     v1::OverviewResponse* response);
-  // These three functions block.
+  // These four functions block.
   absl::Status CollectWriteStatus(const Caller& caller, const v1::WriteQuery& query,
                                   v1::WriteStatus* result);
   SharedRounds::Result CollectOverview(bool with_clients);
+  SharedRounds::Result CollectDiagnosis();
   raft::v1::GlanceReply LocalStatus(bool with_clients) const;
 
   void HandlePeerQuery(const PeerCallRef& call, const raft::v1::GlanceRequest& request);
@@ -78,6 +84,11 @@ class OverviewService : public Component, public RpcService {
 
   const Options options_;
   const MemberContext member_;
+
+  const MetricsRegistry* metrics_ = nullptr;
+  std::mutex mutex_;
+  std::vector<MetricSample> problem_counts_ = {{}};  // Guarded by mutex_, like the next field.
+  absl::Duration next_scraped_diagnosis_ = -absl::InfiniteDuration();
 
   BackgroundTask waits_;
   // Declared last, because their work uses the members above.
@@ -87,6 +98,7 @@ class OverviewService : public Component, public RpcService {
                                 [this] { return CollectOverview(false); }};
   SharedRounds with_clients_{member_.runtime, kRoundSpacing,
                              [this] { return CollectOverview(true); }};
+  SharedRounds diagnoses_{member_.runtime, kRoundSpacing, [this] { return CollectDiagnosis(); }};
 };
 
 }  // namespace holdfast::server

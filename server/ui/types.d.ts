@@ -75,6 +75,10 @@ interface WriteGroup {
 interface Overview extends Reply {
   members?: Member[], alarms?: {memberID?: Int64, alarm?: string}[], clients?: ClientGroup[],
   critical_site?: string,
+  diagnosis?: {
+    problems?: {kind: string, text: string, advice: string, command: string}[],
+    outlook?: {survives: string, ended_by?: string, text: string}[], gaps?: string[],
+  },
   clients_cut?: boolean, clients_denied?: boolean,
 }
 

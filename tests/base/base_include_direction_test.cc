@@ -52,7 +52,7 @@ const std::map<std::string, std::set<std::string>> kRooms = {
     {"server/mirror", {"rpc", "rights", "apply", "request", "metrics"}},
     {"server/changes", {"rpc", "rights", "apply", "request", "metrics", "features"}},
     {"server/rollouts", {"rpc", "rights", "apply", "request", "metrics", "peers", "features"}},
-    {"server/ui", {"config", "rpc", "apply", "request", "peers"}},
+    {"server/ui", {"config", "metrics", "rpc", "apply", "request", "peers"}},
     {"server/maintenance", {"config", "rpc", "rights", "apply", "request", "metrics", "peers"}},
     {"server/concurrency", {"rpc"}},
     {"server/auth", {"config", "rpc", "rights", "apply", "request", "metrics", "features"}},

@@ -12,3 +12,8 @@ foreach(test backup_users_test backups_test certs_test changes_test changes_part
         habits_test migrate_users_test recover_test served_test)
   holdfast_python_test(ctl_${test} process REAL_TIME ${test}.py ${CMAKE_BINARY_DIR})
 endforeach()
+foreach(part Members Clients Secured)
+  string(TOLOWER ${part} name)
+  holdfast_python_test(ctl_doctor_${name}_test process REAL_TIME doctor_test.py ${CMAKE_BINARY_DIR}
+    ${part})
+endforeach()

@@ -320,6 +320,7 @@ class Kubernetes(WithAMember):
         self.assertIn('\nholdfast_client_mirror_age_seconds{prefix="/config/"} -1\n', page)
         asked = {name for alert in deployed.alerts(SOURCE) if deployed.is_about_agents(alert)
                  for name in deployed.metrics_in(alert["expr"])}
+        asked -= {"holdfast_client_tls_expiry_seconds", "holdfast_client_tls_files_ok"}  # They need TLS.
         self.assertLessEqual(asked - {"up"}, set(re.findall(r'(?m)^(\w+)(?:\{prefix="/config/"\})? ', page)))
         # With this metric, Grafana would list the agents' job as a cluster.
         self.assertNotIn("\nholdfast_build_info", page)

@@ -80,7 +80,8 @@ class Alerts(unittest.TestCase):
         forwards = dict(re.findall(r'<a id="([\w-]+)"></a>\s*\[.*?\]\((.*?)\)',
                                    read("docs/operations.md")))
         added_later = {"HoldfastClockWrong", "HoldfastLinkCut", "HoldfastRolloutFailed",
-                       "HoldfastSiteHoldsQuorum"}
+                       "HoldfastSiteHoldsQuorum", "HoldfastDoctor", "HoldfastClientDenied",
+                       "HoldfastClientDisk", "HoldfastClientCertificate"}
         for alert in (one for one in deployed.alerts(SOURCE) if one["alert"] not in added_later):
             with self.subTest(alert["alert"]):
                 self.assertEqual(f"docs/{forwards.get(alert['alert'].lower())}",

@@ -560,3 +560,63 @@ tests:
             exp_annotations:
               summary: a new store of holdfast has met its running source, and takes no writes
               runbook: docs/run/monitor.md#holdfaststorecontested
+
+  - interval: 1m
+    input_series:
+      - {series: 'holdfast_problems{job="holdfast", kind="locked-out"}', values: '0x9 1x20'}
+    alert_rule_test:
+      - {alertname: HoldfastDoctor, eval_time: 12m}
+      - alertname: HoldfastDoctor
+        eval_time: 20m
+        exp_alerts:
+          - exp_labels: {severity: warning, job: holdfast, kind: locked-out}
+            exp_annotations:
+              summary: holdfast has a problem of the kind locked-out
+              runbook: docs/run/monitor.md#holdfastdoctor
+
+  - interval: 1m
+    input_series:
+      - {series: 'holdfast_client_mirror_denied{job="holdfast-library-shop", prefix="/c/"}', values: '0x9 1x20'}
+    alert_rule_test:
+      - {alertname: HoldfastClientDenied, eval_time: 12m}
+      - alertname: HoldfastClientDenied
+        eval_time: 20m
+        exp_alerts:
+          - exp_labels: {severity: warning, job: holdfast-library-shop, prefix: /c/}
+            exp_annotations:
+              summary: mirrors of holdfast-library-shop may not read /c/
+              runbook: docs/run/monitor.md#holdfastclientdenied
+
+  - interval: 1m
+    input_series:
+      - {series: 'holdfast_client_mirror_disk_failing{job="holdfast-library-shop", prefix="/c/"}', values: '0x9 1x20'}
+    alert_rule_test:
+      - {alertname: HoldfastClientDisk, eval_time: 12m}
+      - alertname: HoldfastClientDisk
+        eval_time: 20m
+        exp_alerts:
+          - exp_labels: {severity: warning, job: holdfast-library-shop}
+            exp_annotations:
+              summary: mirrors of holdfast-library-shop cannot write their disk cache
+              runbook: docs/run/monitor.md#holdfastclientdisk
+
+  - interval: 1m
+    input_series:
+      - {series: 'holdfast_client_tls_expiry_seconds{job="holdfast-library-shop"}', values: '2e6x9 1e6x20'}
+    alert_rule_test:
+      - {alertname: HoldfastClientCertificate, eval_time: 12m}
+      - alertname: HoldfastClientCertificate
+        eval_time: 20m
+        exp_alerts:
+          - exp_labels: {severity: warning, job: holdfast-library-shop}
+            exp_annotations:
+              summary: a client certificate of holdfast-library-shop expires soon or cannot be loaded
+              runbook: docs/run/monitor.md#holdfastclientcertificate
+
+  - interval: 1m
+    name: a service is not taken for a member
+    input_series:
+      - {series: 'up{job="holdfast-library-shop"}', values: '1x20'}
+    alert_rule_test:
+      - {alertname: HoldfastNoLeader, eval_time: 15m}
+      - {alertname: HoldfastDataOld, eval_time: 15m}

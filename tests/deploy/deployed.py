@@ -18,7 +18,7 @@ def alerts(source: str) -> list[dict[str, Any]]:
 
 
 def is_about_agents(alert: dict[str, Any]) -> bool:
-    return alert["alert"].startswith("HoldfastAgent")
+    return alert["alert"].startswith(("HoldfastAgent", "HoldfastClient"))
 
 
 def dashboard(source: str) -> dict[str, Any]:

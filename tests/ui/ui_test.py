@@ -58,6 +58,18 @@ class CheckedPages(Pages):
 
 
 class Viewing(CheckedPages):
+    def test_the_first_page_shows_what_doctor_finds_also_on_the_last_member(self):
+        member = self.start("a", "b", "c")
+        member.report(1, "<b>shop</b>", "/c/", 1, refused=2, why="<script>hacked=1</script>")
+        self.visit()
+        self.tab.sees("<b>shop</b> at 127.0.0.1 holds revision 2 of /c/ back", "#problems")
+        self.assertEqual(self.tab.texts("#problems code"), ["holdfastctl backup DIR", "holdfastctl history /c/"])
+        self.tab.sees("<b>shop</b> (1 mirror)", "#outlook")
+        for other in self.members[1:]:
+            other.kill()
+        self.tab.sees("no-quorum: there is no leader, and 1 of 3 members respond", "#problems")
+        self.assert_fits_a_phone()
+
     def test_four_files_below_84_kib(self):
         member = self.start()
         served = {name: member.file(f"/ui/{path}") for path, name in FILES.items()}

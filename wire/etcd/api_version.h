@@ -7,7 +7,7 @@
 namespace holdfast::server {
 
 // The version of the etcd API that is implemented. Clients use it to decide which features to use.
-inline constexpr std::string_view kEtcdApiVersion = "3.5.17";
+inline constexpr std::string_view kEtcdApiVersion = "3.5.24";
 inline constexpr std::string_view kEtcdClusterVersion = "3.5";
 
 // Returns the response body of /version.

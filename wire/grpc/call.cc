@@ -505,8 +505,12 @@ Http2Stream::Time GrpcCall::CheckDeadlines(Time now) {
 
 void GrpcCall::OnClosed(bool response_sent) {
   connection_ = nullptr;
+  const absl::Duration took = absl::FromChrono(SteadyNow() - begun_);
   route_.counts->CountEnd(response_sent ? status_->error_code() : grpc::StatusCode::CANCELLED,
-                          absl::FromChrono(SteadyNow() - begun_));
+                          took);
+  // Another thread may still be identifying the caller of a call that was cancelled.
+  if (took > route_.counts->slow_after)
+    route_.counts->on_slow(status_.has_value() ? caller() : Caller(), peer(), took);
   in_.reset();
   out_.Clear();
   StopSharing();

@@ -4,10 +4,13 @@
 
 #include <array>
 #include <cstddef>
+#include <functional>
+#include <string>
 
 #include "absl/time/time.h"
 #include "base/counter.h"
 #include "base/duration_histogram.h"
+#include "wire/caller.h"
 
 namespace holdfast::server {
 
@@ -36,6 +39,10 @@ struct CallCounts {
   base::Counter sent_bytes;
   std::array<base::Counter, kCodes> handled;  // The calls that have ended, by status code.
   base::DurationHistogram durations;
+
+  // Called for each call that takes longer than `slow_after`. Set both before the first call.
+  std::function<void(const Caller&, const std::string& peer, absl::Duration took)> on_slow;
+  absl::Duration slow_after = absl::InfiniteDuration();
 };
 
 }  // namespace holdfast::server

@@ -271,7 +271,10 @@ void LocalChannel::ActiveCall::PassResponse() {
 void LocalChannel::ActiveCall::Conclude(const grpc::Status& status) {
   concluded_ = true;
   reply_.status = status;
-  route_.counts->CountEnd(status.error_code(), elapsed());
+  const absl::Duration took = elapsed();
+  route_.counts->CountEnd(status.error_code(), took);
+  if (took > route_.counts->slow_after)
+    route_.counts->on_slow(cancelled_ ? Caller() : caller(), peer(), took);
 }
 
 // The caller gets no trailers, because the service may still be adding to them.

@@ -259,6 +259,17 @@ void NarrowValidity(const Certificates& certificates, TlsContext::Validity* vali
   }
 }
 
+void KeepWithSession(SSL* session, std::shared_ptr<void> object) {
+  using Held = std::shared_ptr<void>;
+  const auto release = [](void*, void* held, CRYPTO_EX_DATA*, int, auto, void*) {
+    delete static_cast<Held*>(held);
+  };
+  static const int kIndex = SSL_get_ex_new_index(0, nullptr, nullptr, nullptr, release);
+  auto* const held = new Held(std::move(object));
+  if (SSL_get_ex_data(session, kIndex) != nullptr || SSL_set_ex_data(session, kIndex, held) != 1)
+    delete held;
+}
+
 bool IsValidAt(const X509* certificate, absl::Time now) {
   return openssl::TimeOf(X509_get0_notBefore(certificate)) <= now &&
          now < openssl::TimeOf(X509_get0_notAfter(certificate));
@@ -488,17 +499,22 @@ absl::Status TlsContext::Rebuild(State next, State* state) const {
 int TlsContext::VerifyOtherEnd(x509_store_ctx_st* verification, void* context) {
   auto* self = static_cast<TlsContext*>(context);
   if (self->options_.skip_verify) return 1;
-  const auto* session = static_cast<const SSL*>(
+  auto* session = static_cast<SSL*>(
       X509_STORE_CTX_get_ex_data(verification, SSL_get_ex_data_X509_STORE_CTX_idx()));
   const bool is_client = SSL_is_server(session) == 0;
   const std::string rejection =
       RejectionReason(verification, self->options_, *self->state()->revocations.all,
                       is_client ? TlsRole::kServer : TlsRole::kClient,
                       is_client ? SSL_get_servername(session, TLSEXT_NAMETYPE_host_name) : nullptr);
-  if (rejection.empty()) return 1;
   const X509* presented = X509_STORE_CTX_get0_cert(verification);
   int fd = -1;
   BIO_get_fd(SSL_get_rbio(session), &fd);
+  if (self->on_presented_) {
+    KeepWithSession(
+        session, self->on_presented_({fd, openssl::CommonNameOf(presented),
+                                      openssl::TimeOf(X509_get0_notAfter(presented)), rejection}));
+  }
+  if (rejection.empty()) return 1;
   const Rejected rejected = {fd, PrintableX509Name(X509_get_subject_name(presented)),
                              PrintableX509Name(X509_get_issuer_name(presented)), rejection};
   if (const auto suppressed = self->rejection_log_limit_.Allow()) {

@@ -67,6 +67,16 @@ class TlsContext {
     on_rejected_ = std::move(callback);
   }
 
+  // Like OnRejected, for every certificate that is checked. The session keeps the result alive.
+  struct Presented {
+    int fd;
+    std::string name;
+    absl::Time end;
+    std::string rejection;  // Empty if it is accepted.
+  };
+  using PresentedCallback = std::function<std::shared_ptr<void>(const Presented&)>;
+  void OnPresented(PresentedCallback callback) { on_presented_ = std::move(callback); }
+
   // Reads the files again. The certificate with its key, the CAs and the revocation lists are
   // updated independently. If one of them is bad, its last good version stays in use, and the error
   // says so (TLS T5). `now` is the time at which the certificates are checked.
@@ -112,6 +122,7 @@ class TlsContext {
   std::atomic<uint64_t> revocations_version_ = 0;
   base::LogLimit rejection_log_limit_;
   std::function<void(const Rejected&)> on_rejected_;
+  PresentedCallback on_presented_;
 };
 
 }  // namespace holdfast::server

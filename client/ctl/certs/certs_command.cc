@@ -112,7 +112,7 @@ CertsResult RevokeCerts(ClusterDirectory& directory, const CertsArgs& args, Io i
 
 CertsResult RunCertsCommand(std::string_view command, const CertsArgs& args, Io io) {
   if (command == "init") return InitCerts(args, io);
-  auto directory = ClusterDirectory::Open(args.dir, absl::Now(), args.days);
+  auto directory = OpenClusterDirectory(args);
   if (!directory.ok()) return directory.status();
   const std::string& first = args.items.front();
   if (command == "member") return IssueMemberCerts(*directory, first);
@@ -124,6 +124,10 @@ CertsResult RunCertsCommand(std::string_view command, const CertsArgs& args, Io 
 }
 
 }  // namespace
+
+absl::StatusOr<ClusterDirectory> OpenClusterDirectory(const CertsArgs& args) {
+  return ClusterDirectory::Open(args.dir, absl::Now(), args.days);
+}
 
 void DeclareCerts(CLI::App& group, CertsArgs& args) {
   group.require_subcommand(1);

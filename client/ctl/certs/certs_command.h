@@ -6,6 +6,7 @@
 #include <string_view>
 #include <vector>
 
+#include "client/ctl/certs/cluster_directory.h"
 #include "client/ctl/commands.h"
 
 namespace CLI {
@@ -26,6 +27,8 @@ struct CertsArgs {
 // Adds the subcommands and their options to `group`. Parsing stores the options in `args`, which
 // must stay alive until then.
 void DeclareCerts(CLI::App& group, CertsArgs& args);
+
+absl::StatusOr<ClusterDirectory> OpenClusterDirectory(const CertsArgs& args);
 
 // Runs a subcommand, and prints its result or error to `io`. `command` is "init", "member",
 // "client" or "revoke". Of holdfastctl's global options in `common`, it uses only `json`.

@@ -5,7 +5,7 @@
 //   hosts                    the name and the host of each member, for shell loops
 //   client-ca/, member-ca/   ca.crt, ca.key, revoked.crl
 //   members/NAME/            everything that belongs in /etc/holdfast on that machine
-//   clients/NAME/            ca.crt, client.crt, client.key, env
+//   clients/NAME/            ca.crt, client.crt, client.key, endpoints, env
 //   issued/                  a copy of every certificate, so that a replaced one can be revoked
 //
 // The members are the directories under members/, and their hosts are read from their peer.crt.
@@ -48,6 +48,9 @@ class ClusterDirectory {
   // Adds certificates to the revocation lists. Revokes nothing unless every file holds a
   // certificate from one of the two CAs.
   absl::Status Revoke(const std::vector<std::string>& certificate_files);
+  // Copies the CAs and revocation lists to members and clients, and rewrites `hosts` and each
+  // client's endpoints. The methods above do this too.
+  absl::Status Distribute();
 
  private:
   struct Ca {
@@ -66,9 +69,6 @@ class ClusterDirectory {
   absl::Status IssueMemberCertificates(const PlannedMember& member);
   absl::Status WriteSettings(const PlannedMember& member, const std::vector<PlannedMember>& all,
                              bool joins);
-  // Copies the CAs and revocation lists to members and clients, and rewrites `hosts` and each
-  // `env`.
-  absl::Status Distribute();
   absl::StatusOr<std::vector<PlannedMember>> Members() const;
   absl::StatusOr<std::vector<std::string>> Subdirectories(const std::string& name) const;
   absl::StatusOr<std::string> Read(const std::string& name) const;

@@ -145,6 +145,10 @@ struct ClientOptions {
   // most 32; names and values consist of letters, digits and -_./
   std::map<std::string, std::string> labels = {};
 
+  // Sets `tls` from a directory that `holdfastctl service add` has made, and `endpoints` unless
+  // some are set. InvalidArgument if `tls` is already given, or the endpoints cannot be read.
+  absl::Status UseServiceDir(const std::string& dir);
+
   absl::Status Validate() const;
 };
 

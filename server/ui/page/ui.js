@@ -369,6 +369,8 @@ let browser = null;
 let rollouts = null;
 /** @type {Source<RolloutStatus> | null} for the Cluster tab */
 let progress = null;
+/** @type {Source<Overview> | null} likewise */
+let doctor = null;
 let loggedOut = false;
 /** @type {{key: Base64, value: string} | null} an edit that was closed, and not saved */
 let draft = null;
@@ -401,6 +403,7 @@ function navigate() {
   browser = browse(place);
   rollouts = browser || place.rollouts === undefined ? null : rolloutSources(place.rollouts);
   progress = browser || rollouts ? null : currentRollouts();
+  doctor = progress && new Source('holdfast/overview', {diagnose: true});
   $('prefix').value = typed(browser?.prefix ?? '');
   refresh(true);
   draw();
@@ -412,6 +415,7 @@ function refresh(force = false) {
   for (const source of Object.values(cluster)) source.load(force);
   if (rollouts) refreshRollouts(rollouts, force);
   progress?.load(force);
+  doctor?.load(force);
   if (!browser) return;
   const newest = num(cluster.overview.data?.header.revision);
   const live = isLive(browser);
@@ -433,7 +437,7 @@ function logOut(why) {
   loggedOut = true;
   for (const dialog of document.querySelectorAll('dialog')) dialog.close();
   cluster = clusterSources();
-  browser = rollouts = progress = null;
+  browser = rollouts = progress = doctor = null;
   $('refused').textContent = why;
   draw();
   $('name').focus();
@@ -1141,12 +1145,29 @@ function limitsCard(limited) {
       guard(limits.max_delete_percent, 100, '%'), guard(limits.max_growth, 0, 'times')))));
 }
 
+function doctorCards() {
+  if (!doctor?.data?.diagnosis) return null;
+  const {problems, outlook, gaps} = doctor.data.diagnosis;
+  return [
+    card('problems', h('h2.grow', 'Problems'), doctor.statusLine(),
+      problems?.map(one => h('p', h('b.warn', text(one.kind), ': '),
+        text(`${one.text}. ${one.advice}: `), h('code', text(one.command)))) ??
+        h('p.good', 'No problems found.'),
+      gaps?.map(gap => h('p.dim', text(`Not examined: ${gap}.`)))),
+    card('outlook', h('h2.grow', 'If all members failed now'),
+      outlook?.map(one =>
+        h(one.survives === 'no' ? 'p.bad' : one.ended_by ? 'p.warn' : 'p', text(one.text), '.')),
+      h('p.dim', 'Any client without a mirror or an agent would fail at once.')),
+  ];
+}
+
 function clusterView() {
   const {data} = cluster.overview;
   if (!data) return !cluster.overview.error && h('p.dim', 'Loading…');
   const {members = [], clients} = data;
   const reachable = members.filter(one => one.state).length;
   return [
+    doctorCards(),
     progressCard(progress?.data),
     limitsCard(progress?.data?.limited),
     card('members',

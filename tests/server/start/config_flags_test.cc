@@ -192,7 +192,7 @@ TEST(ConfigFlags, HelpNamesEveryFlagAndVersionHasBothNumbers) {
   }
   absl::StatusOr<CommandLine> version = ParseCommandLine({"--version"}, {});
   ASSERT_TRUE(version.ok());
-  EXPECT_EQ(version->print, "holdfastd " HOLDFAST_VERSION "\netcd Version: 3.5.17\n");
+  EXPECT_EQ(version->print, "holdfastd " HOLDFAST_VERSION "\netcd Version: 3.5.24\n");
 }
 
 TEST(ConfigFlags, TheDocumentationNamesEveryFlagAndVariable) {
@@ -208,8 +208,8 @@ TEST(ConfigFlags, TheDocumentationNamesEveryFlagAndVariable) {
 
 TEST(ConfigFlags, EtcdsHarmlessFlagsAreWarnedAbout) {
   absl::StatusOr<CommandLine> line = ParseCommandLine(
-      {"--logger=zap", "--log-format", "json", "--pre-vote", "--experimental-peer-skip-x", "true",
-       "--grpc-keepalive-min-time=5s", "--client-cert-auth", "--name", "a"},
+      {"--logger=zap", "--log-outputs", "stderr", "--pre-vote", "--experimental-peer-skip-x",
+       "true", "--grpc-keepalive-min-time=5s", "--client-cert-auth", "--name", "a"},
       {"HOLDFAST_ENABLE_V2=true"});
   ASSERT_TRUE(line.ok()) << line.status();
   EXPECT_EQ(line->config.name, "a");

@@ -160,7 +160,7 @@ TEST_F(ServicesTest, StatusTellsTheMemberAndItsAge) {
   etcdserverpb::StatusResponse response;
   ASSERT_TRUE(maintenance_->Status(&context, {}, &response).ok());
   EXPECT_EQ(response.header().revision(), 17);
-  EXPECT_EQ(response.version(), "3.5.17");
+  EXPECT_EQ(response.version(), "3.5.24");
   EXPECT_EQ(response.dbsize(), 4096);
   EXPECT_EQ(response.dbsizeinuse(), 1000);
   EXPECT_EQ(response.leader(), kOther.value);

@@ -1,4 +1,4 @@
-#include "client/ctl/shell_line.h"
+#include "base/shell_line.h"
 
 #include <algorithm>
 
@@ -9,7 +9,7 @@
 #include "base/strings.h"
 #include "base/user_text.h"
 
-namespace holdfast::ctl {
+namespace holdfast::base {
 namespace {
 
 bool IsShellSafeChar(char c) {
@@ -21,12 +21,12 @@ bool IsShellSafeChar(char c) {
 
 std::string ShellWord(std::string_view bytes) {
   if (!bytes.empty() && std::ranges::all_of(bytes, IsShellSafeChar)) return std::string(bytes);
-  if (base::EscapeForMessage(bytes, bytes.size()) == bytes) {
-    return "'" + absl::StrReplaceAll(base::ToAbsl(bytes), {{"'", R"('\'')"}}) + "'";
+  if (EscapeForMessage(bytes, bytes.size()) == bytes) {
+    return "'" + absl::StrReplaceAll(ToAbsl(bytes), {{"'", R"('\'')"}}) + "'";
   }
   const std::string escaped =
-      absl::StrReplaceAll(base::ToAbsl(bytes), {{"'", R"(\')"}, {R"(\)", R"(\\)"}});
-  return "$'" + base::EscapeForMessage(escaped, escaped.size()) + "'";
+      absl::StrReplaceAll(ToAbsl(bytes), {{"'", R"(\')"}, {R"(\)", R"(\\)"}});
+  return "$'" + EscapeForMessage(escaped, escaped.size()) + "'";
 }
 
 std::string ShellLine(std::string_view command, std::string_view prefix, std::string_view options) {
@@ -38,4 +38,4 @@ std::string ShellLine(std::string_view command, std::string_view prefix, std::st
   return fmt::format("{} {}{}", command, ShellWord(prefix), suffix);
 }
 
-}  // namespace holdfast::ctl
+}  // namespace holdfast::base

@@ -1,0 +1,204 @@
+#include "client/ctl/certs/service_command.h"
+
+#include <algorithm>
+#include <filesystem>
+
+#include <fmt/format.h>
+#include <CLI/CLI.hpp>
+#include <nlohmann/json.hpp>
+
+#include "base/prefix_end.h"
+#include "base/shell_line.h"
+#include "base/strings.h"
+#include "base/user_text.h"
+#include "client/ctl/certs/cluster_directory.h"
+#include "client/ctl/remote/admin.h"
+#include "etcd/auth.grpc.pb.h"
+
+namespace holdfast::ctl {
+namespace {
+
+class ServiceAccount {
+ public:
+  ServiceAccount(const Common& common, const std::string& name) : common_(common), name_(name) {}
+
+  // The role gets its permissions last, so an interrupted call leaves no role that looks foreign.
+  absl::Status Create(const ServiceArgs& args) {
+    AddUserAndRole(args);
+    for (const std::string& prefix : args.write) Grant(prefix, Permission::READWRITE);
+    for (const std::string& prefix : args.read) {
+      if (std::ranges::count(args.write, prefix) == 0) Grant(prefix, Permission::READ);
+    }
+    return status_;
+  }
+
+  bool has_changed = false;
+
+ private:
+  using Stub = etcdserverpb::Auth::Stub;
+  using Permission = etcdserverpb::Permission;
+
+  // Does nothing after a failure.
+  template <class Request, class Response>
+  Response Call(grpc::Status (Stub::*method)(grpc::ClientContext*, const Request&, Response*),
+                const auto& fill) {
+    Request request;
+    Response response;
+    fill(request);
+    if (!status_.ok()) return response;
+    status_ = SendOnce(common_, common_.endpoints, [&](const auto& channel, auto* context) {
+      return (Stub(channel).*method)(context, request, &response);
+    });
+    return response;
+  }
+
+  void AddUserAndRole(const ServiceArgs& args) {
+    const auto has_name = [this](const auto& names) {
+      return std::count(names.begin(), names.end(), name_) > 0;
+    };
+    const auto named = [this](auto& request) { request.set_name(name_); };
+    const bool has_user = has_name(Call(&Stub::UserList, [](auto&) {}).users());
+    const bool has_role = has_name(Call(&Stub::RoleList, [](auto&) {}).roles());
+    if (has_role) role_ = Call(&Stub::RoleGet, [this](auto& request) { request.set_role(name_); });
+    if (has_user && has_name(Call(&Stub::UserGet, named).roles())) return;
+    const auto is_asked_for = [&args](const Permission& one) {
+      return one.range_end() == base::PrefixEnd(one.key()) &&
+             (std::ranges::count(args.write, one.key()) > 0 ||
+              (one.permtype() == Permission::READ && std::ranges::count(args.read, one.key()) > 0));
+    };
+    if (!std::ranges::all_of(role_.perm(), is_asked_for)) {
+      status_.Update(absl::FailedPreconditionError(fmt::format(
+          "the role {0} already has permissions. Choose another name, or give them to this service "
+          "with `user add {0} --no-password` and `user grant-role {0} {0}`",
+          name_)));
+    }
+    if (!has_user) {
+      Call(&Stub::UserAdd, [this](auto& request) {
+        request.set_name(name_);
+        request.mutable_options()->set_no_password(true);
+      });
+    }
+    if (!has_role) Call(&Stub::RoleAdd, named);
+    Call(&Stub::UserGrantRole, [this](auto& request) {
+      request.set_user(name_);
+      request.set_role(name_);
+    });
+    has_changed = true;
+  }
+
+  void Grant(const std::string& prefix, Permission::Type type) {
+    const std::string end = base::PrefixEnd(prefix);
+    for (const Permission& one : role_.perm()) {
+      if (one.key() != prefix || one.range_end() != end) continue;
+      if (one.permtype() == type || one.permtype() == Permission::READWRITE) return;
+      type = Permission::READWRITE;
+    }
+    Call(&Stub::RoleGrantPermission, [&](auto& request) {
+      request.set_name(name_);
+      request.mutable_perm()->set_key(prefix);
+      request.mutable_perm()->set_range_end(end);
+      request.mutable_perm()->set_permtype(type);
+    });
+    has_changed = true;
+  }
+
+  const Common& common_;
+  const std::string& name_;
+  absl::Status status_;
+  etcdserverpb::AuthRoleGetResponse role_;
+};
+
+absl::Status LogInFrom(const std::string& dir, Common& common) {
+  ClientOptions options = {.endpoints = common.endpoints, .tls = common.tls};
+  absl::Status status = options.UseServiceDir(dir);
+  common.endpoints = options.endpoints;
+  common.tls = options.tls;
+  return status;
+}
+
+absl::Status CheckServiceArgs(const ServiceArgs& args) {
+  if (args.name == "root") return absl::InvalidArgumentError("a service cannot be named root");
+  if (args.read.empty() && args.write.empty())
+    return absl::InvalidArgumentError("name its keys with --read PREFIX or --write PREFIX");
+  return CheckCertifiedName(args.name);
+}
+
+}  // namespace
+
+void DeclareService(CLI::App& app, ServiceArgs& args) {
+  const auto check = [](const std::string& text) -> std::string {
+    if (text.starts_with("--")) return "its value is missing";
+    return text.empty() ? "it is empty" : base::DescribeStrayCharacters(text);
+  };
+  app.add_option("--service-dir", args.login_dir,
+                 "Take the endpoints and certificates from this directory of `service add` or "
+                 "`certs`, instead of from the environment")
+      ->type_name("DIR")
+      ->check(check)
+      ->take_last();
+  CLI::App* const add = app.add_subcommand("service", "Give services access to a secure cluster")
+                            ->require_subcommand(1)
+                            ->add_subcommand("add",
+                                             "Create a service's user, role and certificate, or "
+                                             "add permissions; logs in as DIR/clients/root");
+  add->add_option("DIR", args.certs.dir, "The directory that holds the cluster's CAs")
+      ->required()
+      ->check(check);
+  add->add_option("NAME", args.name, "The name of the service, its user and its role")->required();
+  for (CLI::Option* const option :
+       {add->add_option("--read", args.read, "It may read this prefix; can be repeated"),
+        add->add_option("--write", args.write,
+                        "It may read and write this prefix; can be repeated")})
+    option->type_name("PREFIX")->check(check)->allow_extra_args(false);
+  add->add_option("--days", args.certs.days, "How long a new certificate is valid, up to 3650")
+      ->check(CLI::Range(1, ClusterDirectory::kCaDays).description(""))
+      ->capture_default_str();
+}
+
+bool ApplyServiceDir(const CLI::App& app, const ServiceArgs& args, Common& common) {
+  if (args.login_dir.empty() && !app.got_subcommand("service")) return false;
+  const auto keep_if_typed = [&app](const char* name, auto& value) {
+    if (std::ranges::count(app.parse_order(), app.get_option(name)) == 0) value.clear();
+  };
+  keep_if_typed("--endpoints", common.endpoints);
+  keep_if_typed("--cacert", common.tls.ca_file);
+  keep_if_typed("--cert", common.tls.cert_file);
+  keep_if_typed("--key", common.tls.key_file);
+  if (args.login_dir.empty()) return true;
+  if (const absl::Status status = LogInFrom(args.login_dir, common); !status.ok())
+    throw CLI::ValidationError(std::string(base::Message(status)));
+  common.program += " --service-dir " + base::ShellWord(args.login_dir);
+  return true;
+}
+
+ExitCode AddService(const Common& common, const ServiceArgs& args, Io io) {
+  if (const absl::Status status = CheckServiceArgs(args); !status.ok())
+    return Complain(status, io.err);
+  auto directory = OpenClusterDirectory(args.certs);
+  if (!directory.ok()) return Complain(directory.status(), io.err);
+  const std::filesystem::path clients = std::filesystem::path(args.certs.dir) / "clients";
+  const std::string path = clients / args.name;
+  Common root = common;
+  ServiceAccount account(root, args.name);
+  absl::Status status = directory->Distribute();
+  if (status.ok() && !root.tls.given()) status = LogInFrom(clients / "root", root);
+  if (status.ok()) status = internal::TlsFiles(root.tls).Read().problem;
+  if (status.ok()) status = account.Create(args);
+  std::error_code ignored;
+  const bool is_new = !std::filesystem::exists(path + "/client.crt", ignored);
+  if (status.ok() && is_new) status = directory->IssueClient(args.name);
+  if (!status.ok()) return Complain(status, io.err);
+  if (common.json) {
+    const nlohmann::json result = {{"service_dir", path},
+                                   {"changed", is_new || account.has_changed}};
+    io.out << result.dump(-1, ' ', false, nlohmann::json::error_handler_t::replace) << "\n";
+  } else if (is_new) {
+    io.out << path << ": copy this directory to the service, and set service_dir to it\n";
+  } else {
+    io.out << path << (account.has_changed ? ": has new permissions" : ": is unchanged")
+           << "; to renew its certificate, use `certs client`\n";
+  }
+  return kOk;
+}
+
+}  // namespace holdfast::ctl

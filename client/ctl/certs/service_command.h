@@ -1,0 +1,27 @@
+// Implements `holdfastctl service add`, which gives a service its user, role and certificate, and
+// the option --service-dir, which uses the result.
+#pragma once
+
+#include <string>
+#include <vector>
+
+#include "client/ctl/certs/certs_command.h"
+
+namespace holdfast::ctl {
+
+struct ServiceArgs {
+  std::string login_dir = {};  // The value of --service-dir.
+  CertsArgs certs = {};
+  std::string name = {};
+  std::vector<std::string> read = {};
+  std::vector<std::string> write = {};
+};
+
+void DeclareService(CLI::App& app, ServiceArgs& args);
+// Call it after parsing. If the command line names a directory, that replaces the cluster and the
+// identity which the environment selects, and the result is true. Throws a CLI11 error.
+bool ApplyServiceDir(const CLI::App& app, const ServiceArgs& args, Common& common);
+// Adds only what is missing, so it is safe to repeat.
+ExitCode AddService(const Common& common, const ServiceArgs& args, Io io);
+
+}  // namespace holdfast::ctl

@@ -1,0 +1,135 @@
+#include "client/ctl/clients/doctor_command.h"
+
+#include <algorithm>
+#include <future>
+#include <thread>
+
+#include <fmt/format.h>
+#include <nlohmann/json.hpp>
+
+#include "base/strings.h"
+#include "base/user_text.h"
+#include "client/ctl/remote/admin.h"
+#include "holdfast/overview.grpc.pb.h"
+
+namespace holdfast::ctl {
+namespace {
+
+constexpr ExitCode kHasProblems = kNotFound;
+// A mirror learns within a second that its first report is wanted.
+constexpr int kWaitsForReports = 6;
+constexpr std::chrono::milliseconds kWaitForReports{500};
+
+using Diagnosed = absl::StatusOr<v1::OverviewResponse>;
+
+Diagnosed DiagnoseAt(const std::string& text, const Common& common) {
+  const auto endpoint = EndpointOf(text, common.tls);
+  if (!endpoint.ok()) return endpoint.status();
+  v1::OverviewRequest request;
+  request.set_diagnose(true);
+  for (int waits = 0;; ++waits) {
+    v1::OverviewResponse overview;
+    const absl::Status status =
+        AskEndpoint(common, *endpoint, common.timeout, [&](const auto& channel, auto* context) {
+          return v1::Overview::NewStub(channel)->Get(context, request, &overview);
+        });
+    if (!status.ok() && !absl::IsUnimplemented(status)) return status;
+    if (overview.clients_denied()) return absl::PermissionDeniedError("doctor needs the role root");
+    if (!overview.has_diagnosis())
+      return absl::UnimplementedError("doctor needs a member of Holdfast 0.15.0 or later");
+    if (overview.diagnosis().unreported() == 0 || waits == kWaitsForReports) return overview;
+    std::this_thread::sleep_for(kWaitForReports);
+  }
+}
+
+// In a partition, the member that reaches the most others knows the most.
+int64_t MembersReached(const Diagnosed& overview) {
+  return overview.ok() ? std::ranges::count_if(overview->members(), &v1::MemberOverview::has_state)
+                       : -1;
+}
+
+// Adds what only the caller can see: an endpoint that is of no use to it, although the members
+// have not reported that one as down.
+void CheckEndpoint(const std::string& endpoint, const Diagnosed& response,
+                   v1::OverviewResponse& best) {
+  if (response.ok()
+          ? response->header().cluster_id() == best.header().cluster_id()
+          : absl::IsUnimplemented(response.status()) || MembersReached(best) < best.members_size())
+    return;
+  v1::Diagnosis::Problem& problem = *best.mutable_diagnosis()->add_problems();
+  problem.set_kind("endpoint");
+  problem.set_subject(base::EscapeForMessage(endpoint));
+  problem.set_text(fmt::format("{} cannot be used from here ({})", problem.subject(),
+                               response.ok()
+                                   ? "it belongs to another cluster"
+                                   : base::EscapeForMessage(base::Message(response.status()))));
+  problem.set_advice("Check its port and certificate, or correct your endpoints from this list");
+  problem.set_command("holdfastctl member list");
+}
+
+std::string DiagnosisJson(const v1::Diagnosis& diagnosis) {
+  using nlohmann::json;
+  json all = {{"problems", json::array()}, {"outlook", json::array()}, {"gaps", json::array()}};
+  for (const auto& one : diagnosis.problems()) {
+    all["problems"].push_back({{"kind", one.kind()},
+                               {"subject", one.subject()},
+                               {"text", one.text()},
+                               {"advice", one.advice()},
+                               {"command", one.command()}});
+  }
+  for (const auto& one : diagnosis.outlook()) {
+    all["outlook"].push_back({{"service", one.service()},
+                              {"prefix", one.prefix()},
+                              {"count", one.count()},
+                              {"survives", one.survives()},
+                              {"ended_by", one.ended_by()},
+                              {"text", one.text()}});
+    if (one.survives() == "limited") all["outlook"].back()["seconds"] = one.seconds();
+  }
+  for (const std::string& gap : diagnosis.gaps()) all["gaps"].push_back(gap);
+  return all.dump(-1, ' ', false, json::error_handler_t::replace) + "\n";
+}
+
+std::string DiagnosisText(const v1::Diagnosis& diagnosis) {
+  std::string text = diagnosis.problems().empty() ? "No problems found.\n" : "";
+  for (const auto& one : diagnosis.problems())
+    text += fmt::format("{}: {}. {}: {}\n", one.kind(), one.text(), one.advice(), one.command());
+  text += "\nIf all members failed now:\n";
+  for (const auto& one : diagnosis.outlook()) text += fmt::format("  {}.\n", one.text());
+  text += "  Any client without a mirror or an agent would fail at once.\n";
+  for (const std::string& gap : diagnosis.gaps()) text += fmt::format("Not examined: {}.\n", gap);
+  return text;
+}
+
+}  // namespace
+
+ExitCode RunDoctor(const Common& common, Io io) {
+  const size_t count = common.endpoints.size();
+  if (count == 0) return Complain(absl::InvalidArgumentError("--endpoints is empty"), io.err);
+  std::vector<std::future<Diagnosed>> asked(count);
+  std::vector<Diagnosed> responses(count);
+  for (size_t i = 0; i < count; ++i)
+    asked[i] = std::async(std::launch::async, DiagnoseAt, common.endpoints[i], common);
+  for (size_t i = 0; i < count; ++i) responses[i] = asked[i].get();
+  Diagnosed best = *std::ranges::max_element(responses, {}, MembersReached);
+  ExitCode failure = kUnavailable;
+  for (size_t i = 0; i < count; ++i) {
+    if (best.ok()) {
+      CheckEndpoint(common.endpoints[i], responses[i], *best);
+    } else if (const ExitCode code =
+                   Complain(About(common.endpoints[i], responses[i].status()), io.err);
+               code == kRefused || code == kUsage) {
+      failure = code;
+    }
+  }
+  if (!best.ok()) return failure;
+  constexpr std::string_view kProgram = "holdfastctl";
+  for (auto& one : *best->mutable_diagnosis()->mutable_problems()) {
+    if (one.command().starts_with(kProgram))
+      one.mutable_command()->replace(0, kProgram.size(), common.program);
+  }
+  io.out << (common.json ? DiagnosisJson : DiagnosisText)(best->diagnosis());
+  return best->diagnosis().problems().empty() ? kOk : kHasProblems;
+}
+
+}  // namespace holdfast::ctl

@@ -1,0 +1,70 @@
+// Remembers the certificates of connected clients, and the clients that were rejected lately, for
+// `holdfastctl doctor`. Thread-safe. It must be owned by a shared_ptr.
+#pragma once
+
+#include <list>
+#include <map>
+#include <memory>
+#include <mutex>
+#include <string>
+#include <string_view>
+#include <tuple>
+#include <vector>
+
+#include "base/runtime.h"
+
+namespace holdfast::server {
+
+inline std::string HostOfPeer(std::string_view peer) {
+  return std::string(peer.substr(0, peer.rfind(':')));
+}
+
+class ClientAccess : public std::enable_shared_from_this<ClientAccess> {
+ public:
+  // A library that is rejected tries again within this time.
+  static constexpr absl::Duration kRejectionKeptFor = absl::Minutes(3);
+  // Further clients are not recorded until an entry has expired.
+  static constexpr size_t kRejectionsMax = 500;
+  static constexpr size_t kNameBytesMax = 64;
+
+  struct Connection {
+    std::string name;
+    std::string peer;
+    absl::Time expires;
+    absl::Duration opened_at;
+  };
+  struct Client {
+    std::string credential;  // As in Checkup.Rejection.
+    std::string name;
+    std::string host;
+    bool operator<(const Client& other) const {
+      return std::tie(credential, name, host) < std::tie(other.credential, other.name, other.host);
+    }
+  };
+  struct Rejection {
+    std::string why;
+    uint32_t count = 0;
+    absl::Duration last_at;
+  };
+
+  explicit ClientAccess(base::Runtime* runtime) : runtime_(runtime) {}
+
+  // Lists a connection until the result is destroyed.
+  std::shared_ptr<void> AddConnection(std::string_view name, std::string peer, absl::Time expires);
+  // An empty `rejection` means that the credential was accepted, which clears earlier rejections.
+  void RecordCheck(std::string credential, std::string_view name, std::string_view peer,
+                   std::string_view rejection);
+
+  std::vector<Connection> connections() const;
+  std::map<Client, Rejection> rejections();
+
+ private:
+  void Expire();
+
+  base::Runtime* const runtime_;
+  mutable std::mutex mutex_;
+  std::list<Connection> connections_;       // Guarded by mutex_.
+  std::map<Client, Rejection> rejections_;  // Guarded by mutex_.
+};
+
+}  // namespace holdfast::server

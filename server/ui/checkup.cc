@@ -1,0 +1,250 @@
+// Examines one member and lists its clients, for diagnosis.h.
+#include <fmt/format.h>
+
+#include <algorithm>
+#include <cmath>
+#include <map>
+#include <set>
+
+#include "base/shell_line.h"
+#include "base/user_text.h"
+#include "server/apply/state_machine.h"
+#include "server/request/client_access.h"
+#include "server/ui/client_census.h"
+#include "server/ui/diagnosis.h"
+
+namespace holdfast::server {
+namespace {
+
+constexpr double kUsedShareMax = 0.8;
+constexpr double kConnectionsShareMax = 0.9;
+constexpr size_t kCertificateNamesMax = 1000;
+// A command's connection is shorter, and a mirror has begun to watch by then.
+constexpr absl::Duration kLastingConnection = absl::Seconds(10);
+
+// A problem that a member has while a metric is above 0.
+struct MetricAlarm {
+  std::string_view metric, label, kind, text, advice, command;
+};
+constexpr std::string_view kReadLog = "journalctl -u holdfastd -n 50";
+constexpr std::string_view kRestartMember = "sudo systemctl restart holdfastd";
+constexpr MetricAlarm kMetricAlarms[] = {
+    {"holdfast_peers_relayed", "", "link-cut", "reaches another member only through a third",
+     "Open the route between the peer ports in this list", "holdfastctl member list"},
+    {"holdfast_store_contested", "", "contested",
+     "belongs to a new store whose source is still running",
+     "Stop it, or if it is to replace its source (docs/run/two-stores.md), run",
+     "holdfastctl store keep"},
+    {"holdfast_tls_reload_failing", "", "tls-file",
+     "cannot load a TLS file, and would fail to restart", "Repair the file that its log names",
+     kReadLog},
+    {"holdfast_audit_failing", "", "audit-log", "cannot write its audit log",
+     "Remove the cause that its log names", kReadLog},
+    {"holdfast_exposed", "clients_without_auth", "open-port",
+     "lets any client on the network read and write every key",
+     "Create users (docs/run/auth.md), and then run", "holdfastctl auth enable"},
+    {"holdfast_exposed", "plain_passwords", "open-port", "accepts passwords without encryption",
+     "Make all its listen-client-urls https:// (docs/run/tls.md), and run there", kRestartMember},
+    {"holdfast_exposed", "plain_peers", "open-port",
+     "lets any machine on the network act as a member",
+     "Give it peer certificates and only https:// peer URLs (docs/run/tls.md), and run there",
+     kRestartMember},
+};
+
+class MemberExaminer {
+ public:
+  MemberExaminer(const MetricsRegistry& metrics, std::string_view name, Problems* problems)
+      : metrics_(metrics), name_(base::EscapeForMessage(name)), problems_(problems) {}
+
+  double Value(std::string_view metric, std::string_view label = "") const {
+    for (const MetricSample& sample : metrics_.Read(metric)) {
+      if (label.empty() || LabelOf(sample) == label) return sample.value;
+    }
+    return 0;
+  }
+
+  void CheckMember() const {
+    for (const MetricAlarm& alarm : kMetricAlarms) {
+      if (Value(alarm.metric, alarm.label) > 0)
+        Add(alarm.kind, alarm.text, alarm.advice, alarm.command);
+    }
+    const double used =
+        Value("holdfast_quota_used_bytes") / Value("etcd_server_quota_backend_bytes");
+    const bool is_paused = Value("holdfast_paused_for_space") > 0;
+    if (is_paused || used > kUsedShareMax) {
+      Add("low-space",
+          is_paused
+              ? "has paused, because its disk is short of space"
+              : fmt::format("has used {:.0f} % of its quota or disk", 100 * std::min(used, 1.0)),
+          "Grow the disk or quota-backend-bytes. Or delete keys, and give up the history",
+          "holdfastctl compact --all");
+    }
+    if (Value("process_open_fds") > kConnectionsShareMax * Value("holdfast_client_fds_max")) {
+      Add("connections", "has nearly reached its limit on connections",
+          "Raise LimitNOFILE and max-client-connections, and run there", kRestartMember);
+    }
+    const std::vector<MetricSample> files = metrics_.Read("holdfast_tls_expiry_seconds");
+    const auto first = std::ranges::min_element(files, {}, &MetricSample::value);
+    if (first != files.end() && absl::Seconds(first->value) < kCertificateWarning) {
+      Add("member-certificate",
+          fmt::format("has a certificate in {} that {}", base::EscapeForMessage(LabelOf(*first)),
+                      ExpiryText(absl::Seconds(first->value))),
+          "For a CA, see docs/run/tls.md. Otherwise renew it, and copy the files to the member",
+          "holdfastctl certs member DIR " + base::ShellWord(name_));
+    }
+  }
+
+  void CheckPrefixes() const {
+    std::map<MetricLabels, double> limits;
+    for (const MetricSample& limit : metrics_.Read("holdfast_prefix_limit"))
+      limits[limit.labels] = limit.value;
+    for (const MetricSample& use : metrics_.Read("holdfast_prefix_use")) {
+      const double limit = limits[use.labels];
+      if (limit == 0 || use.value < kUsedShareMax * limit) continue;
+      const std::string prefix = LabelOf(use);
+      const std::string& resource = use.labels.back().second;
+      // The label of a prefix with unusual bytes is escaped, so it would name other keys.
+      const bool is_exact = prefix.find('\\') == std::string::npos;
+      AddProblem(
+          {"prefix-limit", prefix,
+           fmt::format("{} has {:.0f} of at most {:.0f} {}", prefix, use.value, limit, resource),
+           "Delete keys, or raise the limit",
+           base::ShellLine(
+               "holdfastctl rule limit", is_exact ? prefix : "PREFIX",
+               fmt::format("--max-{} {:.0f}", resource, 2 * std::max(limit, use.value)))},
+          problems_);
+    }
+    for (const MetricSample& overdue : metrics_.Read("holdfast_rollout_overdue_seconds")) {
+      if (overdue.value == 0) continue;
+      const std::string prefix = LabelOf(overdue);
+      AddProblem({"rollout-stuck", prefix,
+                  fmt::format("the next step of the rollout of {} is {} overdue", prefix,
+                              RoughDuration(absl::Seconds(overdue.value))),
+                  "`rollout status` shows what it waits for. Provide that, or drop the change",
+                  base::ShellLine("holdfastctl rollout halt", prefix, "")},
+                 problems_);
+    }
+  }
+
+ private:
+  static std::string LabelOf(const MetricSample& sample) {
+    return sample.labels.empty() ? "" : sample.labels.front().second;
+  }
+  void Add(std::string_view kind, std::string_view text, std::string_view advice,
+           std::string_view command) const {
+    AddProblem({kind, name_, fmt::format("member {} {}", name_, text), advice, command}, problems_);
+  }
+
+  const MetricsRegistry& metrics_;
+  const std::string name_;
+  Problems* const problems_;
+};
+
+auto AllMirrorWatches(ClientTable& clients) {
+  return clients.watches().Select([](const std::string&) { return true; }, /*prompt=*/0, {});
+}
+
+void AddAccessToCheckup(const MemberContext& member, ClientTable& clients, v1::Checkup* checkup) {
+  std::set<std::string> mirror_peers;
+  for (const auto& [prefix, peers] : AllMirrorWatches(clients)) {
+    for (const auto& [peer, count] : peers) mirror_peers.insert(peer);
+  }
+  clients.Visit([&](const auto&, std::string_view peer, auto) { mirror_peers.emplace(peer); });
+  std::vector<ClientAccess::Connection> connections = member.access->connections();
+  std::ranges::sort(connections, {}, &ClientAccess::Connection::expires);
+  std::map<std::string_view, v1::Checkup::Certificate*> by_name;
+  for (const ClientAccess::Connection& one : connections) {
+    if (by_name.size() == kCertificateNamesMax && !by_name.contains(one.name)) continue;
+    v1::Checkup::Certificate*& certificate = by_name[one.name];
+    if (certificate == nullptr) {
+      certificate = checkup->add_certificates();
+      certificate->set_name(one.name);
+      certificate->set_host(HostOfPeer(one.peer));
+      certificate->set_seconds_left(absl::ToInt64Seconds(one.expires - member.runtime->WallTime()));
+    }
+    if (mirror_peers.contains(one.peer)) certificate->set_has_mirror(true);
+    if (member.runtime->Now() - one.opened_at > kLastingConnection)
+      certificate->set_lasting(certificate->lasting() + 1);
+  }
+  for (const auto& [client, known] : member.access->rejections()) {
+    v1::Checkup::Rejection* const rejection = checkup->add_rejections();
+    rejection->set_name(client.name);
+    rejection->set_host(client.host);
+    rejection->set_credential(client.credential);
+    rejection->set_why(known.why);
+    rejection->set_count(known.count);
+  }
+}
+
+// Returns the part of a report that the clients of a service usually have in common.
+v1::ReportRequest CommonPartOf(const v1::ReportRequest& report) {
+  v1::ReportRequest common;
+  common.set_name(report.name());
+  for (v1::PrefixReport& mirror : *common.mutable_prefixes() = report.prefixes()) {
+    mirror.clear_revision();
+    mirror.clear_records();
+    mirror.clear_bytes();
+    mirror.clear_limits();
+  }
+  return common;
+}
+
+}  // namespace
+
+void AddClientsToCheckup(ClientTable& clients, absl::Duration now, v1::Checkup* checkup) {
+  constexpr size_t kTagAndLengthBytes = 4;
+  size_t bytes = checkup->ByteSizeLong();
+  std::map<std::string, int> indexes;
+  std::set<std::string> reporting_peers;
+  clients.VisitRemembered([&](const v1::ReportRequest& report, const std::string& peer,
+                              const ClientTable::Presence& presence) {
+    reporting_peers.insert(peer);
+    if (checkup->is_truncated()) return;
+    v1::ReportRequest common = CommonPartOf(report);
+    const auto [index, is_new] =
+        indexes.try_emplace(common.SerializeAsString(), checkup->reports_size());
+    v1::Checkup::Client client;
+    client.set_id(Fnv1a(report.client_id()));
+    client.set_report(index->second);
+    client.set_heard_ms_ago(absl::ToInt64Milliseconds(presence.heard_ago));
+    client.set_known_seconds(absl::ToInt64Seconds(presence.known_for));
+    client.set_is_connected(presence.is_connected);
+    client.set_has_left(presence.has_left);
+    client.set_host(HostOfPeer(peer));
+    bytes += kTagAndLengthBytes + client.ByteSizeLong() +
+             (is_new ? kTagAndLengthBytes + index->first.size() : 0);
+    if (bytes > kCensusBytesMax) return checkup->set_is_truncated(true);
+    if (is_new) *checkup->add_reports() = std::move(common);
+    *checkup->add_clients() = std::move(client);
+  });
+  std::set<std::string> unreported;
+  for (const auto& [prefix, peers] : AllMirrorWatches(clients)) {
+    for (const auto& [peer, count] : peers) {
+      if (reporting_peers.contains(peer)) continue;
+      unreported.insert(prefix);
+      checkup->set_unreported(checkup->unreported() + count);
+    }
+  }
+  clients.watches().Select([&](const std::string& prefix) { return unreported.contains(prefix); },
+                           /*prompt=*/1, now);
+}
+
+v1::Checkup TakeCheckup(const MemberContext& member, const MetricsRegistry& metrics,
+                        ClientTable& clients) {
+  v1::Checkup checkup;
+  const std::optional<MemberAttributes> self = member.machine->member(member.ids.self.value);
+  const MemberExaminer examiner(
+      metrics, self.has_value() ? self->name : fmt::format("{:x}", member.ids.self.value),
+      checkup.mutable_problems());
+  examiner.CheckMember();
+  if (examiner.Value("etcd_server_is_leader") > 0) examiner.CheckPrefixes();
+  if (const double backup = examiner.Value("holdfast_backup_last_success_timestamp_seconds");
+      backup > 0)
+    checkup.set_backup_age_seconds(
+        std::abs(absl::ToUnixSeconds(member.runtime->WallTime()) - static_cast<int64_t>(backup)));
+  if (member.access != nullptr) AddAccessToCheckup(member, clients, &checkup);
+  AddClientsToCheckup(clients, member.runtime->Now(), &checkup);
+  return checkup;
+}
+
+}  // namespace holdfast::server

@@ -1,0 +1,299 @@
+// Finds the problems of clients, and how long each service would survive an outage (diagnosis.h).
+#include <fmt/format.h>
+
+#include <algorithm>
+#include <array>
+#include <map>
+#include <set>
+#include <tuple>
+#include <utility>
+
+#include "base/shell_line.h"
+#include "base/user_text.h"
+#include "server/ui/diagnosis.h"
+
+namespace holdfast::server {
+namespace {
+
+// A client reports at least every 45 seconds.
+constexpr absl::Duration kVanishedAfter = absl::Minutes(1);
+// A client that has reported for a shorter time may be a job, and one that has appeared within this
+// time of another runs beside it.
+constexpr absl::Duration kEstablishedAfter = absl::Seconds(10);
+// A person who mistypes a password is not locked out.
+constexpr uint32_t kLockedOutAfter = 4;
+
+struct KnownClient {
+  const v1::Checkup::Client* newest = nullptr;
+  const v1::ReportRequest* report = nullptr;
+  absl::Duration known_for;
+
+  absl::Duration heard_ago() const { return absl::Milliseconds(newest->heard_ms_ago()); }
+  bool IsGone() const { return !newest->is_connected() || heard_ago() > kVanishedAfter; }
+};
+
+// A client moves between members, so its newest report at any of them counts.
+std::map<std::string, std::vector<KnownClient>> ClientsByName(
+    const std::vector<v1::Checkup>& checkups) {
+  std::map<uint64_t, KnownClient> by_id;
+  for (const v1::Checkup& checkup : checkups) {
+    for (const v1::Checkup::Client& client : checkup.clients()) {
+      if (std::cmp_greater_equal(client.report(), checkup.reports_size())) continue;
+      KnownClient& known = by_id[client.id()];
+      known.known_for = std::max(known.known_for, absl::Seconds(client.known_seconds()));
+      if (known.newest != nullptr && known.newest->heard_ms_ago() <= client.heard_ms_ago())
+        continue;
+      known.newest = &client;
+      known.report = &checkup.reports(static_cast<int>(client.report()));
+    }
+  }
+  std::map<std::string, std::vector<KnownClient>> by_name;
+  for (const auto& [id, client] : by_id) by_name[client.report->name()].push_back(client);
+  return by_name;
+}
+
+// Leaves out the clients that have closed, and those whose place a newer one has taken.
+std::vector<KnownClient> WithoutReplaced(std::vector<KnownClient> clients) {
+  std::ranges::sort(clients, {}, &KnownClient::known_for);
+  std::multiset<absl::Duration> successors;
+  std::vector<KnownClient> remaining;
+  for (const KnownClient& client : clients) {
+    const auto too_old =
+        successors.upper_bound(std::max(client.heard_ago(), client.known_for - kEstablishedAfter));
+    if ((client.newest->has_left() || client.IsGone()) && too_old != successors.begin()) {
+      successors.erase(std::prev(too_old));
+    } else if (!client.newest->has_left()) {
+      remaining.push_back(client);
+    }
+    successors.insert(client.known_for);
+  }
+  return remaining;
+}
+
+class ClientExaminer {
+ public:
+  explicit ClientExaminer(absl::Duration outage) : outage_(outage) {}
+
+  void CheckClient(const KnownClient& client) {
+    const std::string& name = client.report->name();
+    const Who who = {name.empty() ? "unnamed" : name, client.newest->host()};
+    if (client.heard_ago() <= kVanishedAfter) {
+      for (const v1::PrefixReport& mirror : client.report->prefixes()) {
+        if (!client.IsGone()) CheckMirror(who, mirror);
+        Forecast(who.name, mirror, client.heard_ago());
+      }
+    } else if (client.known_for - client.heard_ago() >= kEstablishedAfter) {
+      Add(who, {"vanished", "",
+                fmt::format("has not reported for {}, and has no successor",
+                            RoughDuration(client.heard_ago())),
+                "Unless you have stopped it, start it or check its network and its log, until this "
+                "lists it",
+                "holdfastctl clients"});
+    }
+  }
+
+  void CheckRejections(const std::vector<v1::Checkup>& checkups) {
+    std::map<std::tuple<std::string, std::string, std::string>, uint32_t> counts;
+    for (const v1::Checkup& checkup : checkups) {
+      for (const v1::Checkup::Rejection& one : checkup.rejections()) {
+        uint32_t& count = counts[{one.credential(), one.name(), one.host()}];
+        if (count >= kLockedOutAfter || (count += one.count()) < kLockedOutAfter) continue;
+        const Who who = {one.name().empty() ? "a client" : one.name(), one.host()};
+        const std::string text = "is rejected again and again: " + one.why();
+        const std::string user = one.name().empty() ? "NAME" : one.name();
+        if (one.credential() == "certificate") {
+          Add(who, {"locked-out", one.why(), text,
+                    "Stop it, or if it should have access, give it a new certificate",
+                    base::ShellLine("holdfastctl certs client DIR", user, "")});
+        } else if (one.credential() == "password") {
+          Add(who, {"locked-out", one.why(), text, "Give it the current password, or set a new one",
+                    base::ShellLine("holdfastctl user passwd", user, "")});
+        } else {
+          Add(who, {"locked-out", one.why(), text,
+                    "Stop it, or if it should have access, give it a user",
+                    base::ShellLine("holdfastctl service add DIR", user, "--read PREFIX")});
+        }
+      }
+    }
+  }
+
+  void CheckCertificates(const std::vector<v1::Checkup>& checkups) {
+    std::map<std::string, std::vector<const v1::Checkup::Certificate*>> by_name;
+    for (const v1::Checkup& checkup : checkups) {
+      for (const auto& one : checkup.certificates()) by_name[one.name()].push_back(&one);
+    }
+    for (const auto& [name, all] : by_name) {
+      const auto* const first = std::ranges::min(all, {}, &v1::Checkup::Certificate::seconds_left);
+      if (const absl::Duration left = absl::Seconds(first->seconds_left());
+          left < kCertificateWarning) {
+        Add({name, first->host()},
+            {"client-certificate", "", "is connected with a certificate that " + ExpiryText(left),
+             "Renew it, copy the files, and reload or restart the client",
+             base::ShellLine("holdfastctl certs client DIR", name, "")});
+      }
+      if (name != "root" && std::ranges::any_of(all, &v1::Checkup::Certificate::lasting) &&
+          std::ranges::none_of(all, &v1::Checkup::Certificate::has_mirror))
+        outlook_[{kNo, name, "", ""}].lasts = absl::ZeroDuration();
+    }
+  }
+
+  void Finish(v1::Diagnosis* diagnosis) {
+    for (auto& [key, group] : problems_) {
+      v1::Diagnosis::Problem& problem = *diagnosis->add_problems() = group.first[0];
+      problem.set_text(fmt::format(
+          "{} at {}{} {}", problem.subject(), group.host,
+          group.count > 1 ? fmt::format(" (and {} more)", group.count - 1) : "", problem.text()));
+    }
+    std::vector<std::pair<OutlookKey, OutlookGroup>> lines(outlook_.begin(), outlook_.end());
+    std::ranges::stable_sort(lines, {}, [](const auto& line) { return line.second.lasts; });
+    if (std::ssize(lines) > kOutlookLinesMax) {
+      diagnosis->add_gaps(
+          fmt::format("{} more lines of the outlook", lines.size() - kOutlookLinesMax));
+      lines.resize(kOutlookLinesMax);
+    }
+    for (const auto& [key, group] : lines) Describe(key, group, diagnosis->add_outlook());
+  }
+
+ private:
+  struct Who {
+    std::string name;
+    std::string host;
+  };
+  struct ProblemGroup {
+    Problems first;
+    std::string host;
+    int count = 0;
+  };
+  enum Survival { kNo, kLimited, kUnknown, kUnlimited };
+  // With the service, the prefix, and the event that would end it.
+  using OutlookKey = std::tuple<Survival, std::string, std::string, std::string>;
+  struct OutlookGroup {
+    int count = 0;
+    absl::Duration lasts = absl::InfiniteDuration();
+  };
+
+  // The findings of one service share a line if they have the same kind and `subject`.
+  void Add(const Who& who, Finding finding) {
+    ProblemGroup& group =
+        problems_[{std::string(finding.kind), who.name, std::string(finding.subject)}];
+    if (group.count++ > 0) return;
+    group.host = who.host;
+    finding.subject = who.name;
+    AddProblem(finding, &group.first);
+  }
+
+  void CheckMirror(const Who& who, const v1::PrefixReport& mirror) {
+    const std::string prefix = base::EscapeForMessage(mirror.prefix());
+    const auto add = [&](std::string_view kind, const std::string& text, std::string_view advice,
+                         std::string_view command, std::string_view options = "") {
+      // A command with a truncated prefix would affect other keys too.
+      const bool is_whole = mirror.prefix().size() < ClientTable::kPrefixBytesMax;
+      Add(who, {kind, prefix, text, advice,
+                base::ShellLine(command, is_whole ? mirror.prefix() : "PREFIX", options)});
+    };
+    const std::string held = fmt::format("holds revision {} of {} back ({})",
+                                         mirror.refused_revision(), prefix, mirror.refused_why());
+    if (mirror.denied()) {
+      add("locked-out", "may not read " + prefix, "If it should, grant that to its role",
+          "holdfastctl role grant-permission ROLE read", "--prefix");
+    } else if (mirror.awaits_accept()) {
+      add("held", held, "If the change was a mistake, use `undo`. If it was intended",
+          "holdfastctl accept");
+    } else if (mirror.refused_revision() != 0) {
+      add("held", held, "Correct the data, or `undo` the revision that broke it, from this list",
+          "holdfastctl history");
+    } else if (!mirror.problem().empty()) {
+      add("client-error", fmt::format("has a problem with {} ({})", prefix, mirror.problem()),
+          "Remove the cause on its machine, or `undo` the revision that broke it, from this list",
+          "holdfastctl history");
+    } else if (outage_ == absl::ZeroDuration() &&
+               (mirror.link() == "stale" || mirror.link() == "expired")) {
+      Add(who,
+          {"stale", prefix, "gets no updates of " + prefix,
+           "Check its log and its network, until this shows it as live", "holdfastctl clients"});
+    }
+    if (mirror.overridden())
+      add("override", "serves an override of " + prefix,
+          "Write the change to the cluster, and then run there",
+          "holdfastctl cache override DIR --clear --prefix");
+    if (mirror.disk_failing()) {
+      Add(who,
+          {"no-disk-cache", "", "cannot write its disk cache, which a restart in an outage needs",
+           "Give it a disk_dir with free space, for example by running there",
+           "sudo install -d -m 700 -o USER DIR"});
+    }
+  }
+
+  void Forecast(const std::string& name, const v1::PrefixReport& mirror, absl::Duration heard_ago) {
+    const v1::PrefixReport::Outage& terms = mirror.outage();
+    absl::Duration lasts = absl::InfiniteDuration();
+    if (terms.has_max_age_ms()) {
+      // If the data was fresh at the report, it has aged only since the cluster lost its quorum.
+      const absl::Duration age = terms.age_ms() > 0
+                                     ? absl::Milliseconds(terms.age_ms()) + heard_ago
+                                     : std::min(outage_, heard_ago + absl::Seconds(10));
+      lasts = std::max(absl::Milliseconds(terms.max_age_ms()) - age, absl::ZeroDuration());
+    }
+    if (mirror.source() == "default" || mirror.link() == "expired") lasts = absl::ZeroDuration();
+    const Survival survival = lasts == absl::ZeroDuration() ? kNo
+                              : !mirror.has_outage()        ? kUnknown
+                              : terms.has_max_age_ms()      ? kLimited
+                                                            : kUnlimited;
+    const char* const ended_by = terms.memory_only() || mirror.disk_failing() ? "restart"
+                                 : terms.needs_proof()                        ? "reboot"
+                                                                              : "";
+    OutlookGroup& group = outlook_[{survival, name, base::EscapeForMessage(mirror.prefix()),
+                                    survival == kNo ? "" : ended_by}];
+    group = {group.count + 1, std::min(group.lasts, lasts)};
+  }
+
+  static void Describe(const OutlookKey& key, const OutlookGroup& group,
+                       v1::Diagnosis::Outlook* line) {
+    const auto& [survival, name, prefix, ended_by] = key;
+    line->set_service(name);
+    line->set_prefix(prefix);
+    line->set_count(group.count);
+    line->set_survives(std::array{"no", "limited", "unknown", "unlimited"}.at(survival));
+    line->set_ended_by(ended_by);
+    if (survival == kLimited) line->set_seconds(absl::ToInt64Seconds(group.lasts));
+    if (group.count == 0)
+      return line->set_text(name + " would not survive, because it has no mirror");
+    const std::string fate =
+        survival == kNo ? "would not survive, because it has no usable data of " + prefix
+        : survival == kUnknown
+            ? "has a library before 0.15.0, which does not report its policy for " + prefix
+            : fmt::format("would serve {} {}", prefix,
+                          survival == kLimited ? "for " + RoughDuration(group.lasts)
+                                               : "without a time limit");
+    line->set_text(fmt::format("{} ({} mirror{}) {}{}", name, group.count,
+                               group.count == 1 ? "" : "s", fate,
+                               ended_by.empty() ? "" : ", but not after a " + ended_by));
+  }
+
+  const absl::Duration outage_;
+  std::map<std::tuple<std::string, std::string, std::string>, ProblemGroup> problems_;
+  std::map<OutlookKey, OutlookGroup> outlook_;
+};
+
+}  // namespace
+
+void DiagnoseClients(const std::vector<v1::Checkup>& checkups, absl::Duration outage,
+                     v1::Diagnosis* diagnosis) {
+  ClientExaminer examiner(outage);
+  for (auto& [name, clients] : ClientsByName(checkups)) {
+    for (const KnownClient& client : WithoutReplaced(std::move(clients)))
+      examiner.CheckClient(client);
+  }
+  examiner.CheckRejections(checkups);
+  examiner.CheckCertificates(checkups);
+  examiner.Finish(diagnosis);
+  for (const v1::Checkup& checkup : checkups)
+    diagnosis->set_unreported(diagnosis->unreported() + checkup.unreported());
+  if (diagnosis->unreported() > 0)
+    diagnosis->add_gaps(
+        fmt::format("connected mirrors that have not reported yet ({})", diagnosis->unreported()));
+  if (std::ranges::any_of(checkups, &v1::Checkup::is_truncated))
+    diagnosis->add_gaps("some clients, because a member has too many");
+}
+
+}  // namespace holdfast::server

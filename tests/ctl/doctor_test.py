@@ -1,0 +1,325 @@
+#!/usr/bin/env python3
+"""Causes problems on real processes. `doctor` must name each alone, and its advice must cure it.
+
+doctor_test.py BUILD_DIR [TEST...]     (built: holdfastd, holdfastctl, holdfast-agent, holdfast_c)
+"""
+
+import json
+import random
+import shutil
+import signal
+import struct
+import sys
+
+from ctl.changes_base import Changes
+from ctl.served_test import LIBRARY
+from ctl.shell import ANN, REFUSED, ROOT, UNAVAILABLE, USAGE, main, read_until
+from harness.programs import BEFORE_0_13, NEW, needs_old_releases, old_program
+from harness.waiting import PATIENCE, eventually
+
+
+class Doctor(Changes):
+    login = ""
+
+    def sound(self, *flags):
+        self.start_cluster("abc", *flags)
+        return self.back_up()
+
+    def back_up(self):
+        self.endpoints = ",".join(member.url for member in self.members)
+        self.ctl(f"{self.login} put /c/a 1")
+        self.ctl(f"{self.login} backup backups")
+        self.names()
+        return self.members
+
+    def diagnosis(self):
+        process = self.start(f"{self.login} doctor -w json")
+        out, said = process.communicate(timeout=PATIENCE)
+        self.assertIn(process.returncode, (0, 1), said)
+        found = json.loads(out)
+        self.assertEqual(process.returncode, int(bool(found["problems"])))
+        return found
+
+    def names(self, *wanted, patience=PATIENCE):
+        """Waits until the problems are exactly these, as "KIND SUBJECT". Returns the first."""
+        def check():
+            problems = self.diagnosis()["problems"]
+            self.assertCountEqual([f"{one['kind']} {one['subject']}".strip() for one in problems], wanted, problems)
+            return problems[0] if problems else True
+        return eventually(check, tolerate=AssertionError, patience=patience, interval=0.5)
+
+    def follow(self, problem, **placeholders):
+        command = problem["command"].removeprefix("holdfastctl ")
+        for name, value in placeholders.items():
+            self.assertIn(name, command)
+            command = command.replace(name, value)
+        self.ctl(command, PASSWORD="sesame-r") if "--user" in command else self.ctl(command)
+
+    def service(self, name="shop", client=None, **policy):
+        options = dict(name=name, endpoints=[self.members[0].url], disk_dir=f"{name}.cache",
+                       prefixes=[dict(prefix="/c/", startup_wait="60s", **policy)]) | (client or {})
+        self.write("service.py", f"import holdfast\nclient = holdfast.Client(**{options!r})\n"
+                                 "print('ready', flush=True)\ninput()\nclient.close()".encode())
+        process = self.spawn(f"{sys.executable} -B service.py", LIBRARY, stderr=None)
+        read_until(process.stdout.fileno(), "ready\n")
+        return process
+
+    def with_clock(self, member):
+        """Returns a function that sets how many hours the member's clock is ahead."""
+        clock = self.folder / f"{member.name}.clock"
+        clock.write_bytes(bytes(8))
+        member.env = {"LD_PRELOAD": str(NEW.parent / "libholdfast_wall_clock.so"), "TEST_WALL_AHEAD_FILE": str(clock)}
+
+        def set_clock(hours):
+            with clock.open("r+b") as file:
+                file.write(struct.pack("q", hours * 3600))
+        return set_clock
+
+
+class Members(Doctor):
+    def test_the_quorum_and_the_last_member(self):
+        a, b, c = self.sound()
+        self.assertRegex(self.ctl("doctor"), r"^No problems found\.\n")
+        self.service(policy="fail-closed", max_age="1h")
+        c.kill()
+        self.names("member-down c")
+        eventually(lambda: a.metrics().get('holdfast_problems{kind="member-down"}') == 1)
+        b.kill()
+        self.names("no-quorum", "member-down b", "member-down c")
+        eventually(lambda: [one for one in self.diagnosis()["outlook"] if 3400 < one["seconds"] < 3600])
+        b.start()
+        c.start()
+        self.names()
+        self.endpoints += "," + (dead := self.address())
+        self.names(f"endpoint {dead}")
+        self.endpoints = dead
+        self.ctl("doctor", UNAVAILABLE)
+
+    def test_too_few_voters_and_one_site(self):
+        self.new_cluster("abc")
+        for member, site in zip(self.members, "xyz"):
+            member.flags.append(f"--site={site}")
+        self.start_members()
+        c = self.back_up()[2]
+        self.ctl(f"member demote {int(c.id()):x}")
+        self.names("few-voters")
+        self.settle()
+        self.ctl(f"member promote {int(c.id()):x}")
+        self.names()
+        c.stop()
+        c.start(NEW, "--site=x")
+        self.names("site x")
+
+    def test_clocks_and_backups(self):
+        clocks = [self.with_clock(member) for member in self.new_cluster("abc")]
+        self.endpoints = self.start_members()[0].url
+        self.follow(self.names("backup"), DIR="backups")
+        self.back_up()
+        clocks[1](-24)
+        self.assertIn("behind", self.names("clock b")["text"])
+        clocks[1](0)
+        self.names()
+        for clock in clocks:
+            clock(2)
+        self.follow(self.names("backup"), DIR="backups")
+        self.names()
+
+    @needs_old_releases
+    def test_versions(self):
+        self.new_cluster("abc")
+        a, b, c = self.start_members(NEW, NEW, old_program(BEFORE_0_13))
+        self.endpoints = f"{a.url},{c.url}"
+        self.ctl(f"--endpoints {a.url} backup backups")
+        self.assertIn("c runs 0.12.0", self.names("versions")["text"])
+        self.assertIn("0.15.0 or later", self.ctl(f"--endpoints {c.url} doctor", REFUSED))
+        c.stop()
+        c.start()
+        self.names()
+
+    def test_an_open_port(self):
+        c = self.sound()[2]
+        c.stop()
+        c.start(NEW, "--listen-peer-urls=http://0.0.0.0:" + c.peer.rpartition(":")[2])
+        self.assertIn("act as a member", self.names("open-port c")["text"])
+        c.stop()
+        c.start()
+        self.names()
+
+    def test_space(self):
+        c = self.sound()[2]
+        for number in range(3):
+            self.put(f"large{number}", random.Random(number).randbytes(1 << 20))
+        self.settle()
+        c.stop()
+        c.start(NEW, "--quota-backend-bytes=1000000")
+        problem = self.names("no-space c", "low-space c")
+        c.stop()
+        c.start()
+        self.settle()
+        self.follow(problem)
+        self.names()
+
+    def test_a_limit_and_a_stuck_rollout(self):
+        self.sound()
+        self.ctl("rule limit \"/it's full/\" --max-keys 1")
+        self.put("/it's full/a", "1")
+        self.follow(self.names("prefix-limit /it's full/"))
+        self.ctl("rule set /c/ --staged --step-time 1s")
+        self.ctl("put --staged --no-wait /c/a 2")
+        self.follow(self.names("rollout-stuck /c/"))
+        self.names()
+
+
+class Clients(Doctor):
+    def test_the_outlook(self):
+        self.sound()
+        self.service("web", policy="latest")
+        self.service("web", policy="latest")
+        self.service("login", policy="fail-closed", max_age="4h")
+        self.service("tool", policy="latest", memory_only=True)
+        eventually(lambda: sum(one["count"] for one in self.diagnosis()["outlook"]) == 4)
+        self.assertEqual(self.ctl("doctor").splitlines()[3:6], [
+            "  login (1 mirror) would serve /c/ for 4h, but not after a reboot.",
+            "  tool (1 mirror) would serve /c/ without a time limit, but not after a restart.",
+            "  web (2 mirrors) would serve /c/ without a time limit."])
+
+    def test_a_hold_an_override_and_a_missing_cache(self):
+        self.sound()
+        self.service()
+        self.put("/c/large", "x" * 5000)
+        self.follow(self.names("held shop"))
+        self.names()
+        self.ctl("cache override shop.cache --prefix /c/ --put /c/a=2")
+        self.follow(self.names("override shop"), DIR="shop.cache")
+        self.names()
+        self.write("blocked", b"")
+        self.service("bare", {"disk_dir": "blocked/cache"})
+        self.names("no-disk-cache bare")
+        (self.folder / "blocked").unlink()
+        self.names()
+
+    def test_a_vanished_client(self):
+        self.sound()
+        frozen, closed = self.service(), self.service("closed")
+        # Only a client that has reported twice is known to be more than a short job.
+        for is_reached in (lambda ms: ms > 11_000, lambda ms: ms < 11_000):
+            eventually(lambda: [one for one in self.json("clients")["clients"]
+                                if one["name"] == "shop" and is_reached(one["heard_ms_ago"])], interval=1)
+        closed.communicate(b"\n")
+        frozen.send_signal(signal.SIGSTOP)
+        self.names("vanished shop", patience=2 * PATIENCE)
+        frozen.kill()
+        self.service()
+        self.names()
+
+    def test_a_lost_permission_and_an_old_password(self):
+        self.sound()
+        self.enable()
+        self.login = ROOT
+        self.assertIn("role root", self.ctl(f"{ANN} doctor", REFUSED))
+        self.ctl("--user ann:typo get app/k", REFUSED)
+        self.ctl(f"{ROOT} role grant-permission app read /c/ --prefix")
+        self.names()
+        self.write("password", b"sesame-a")
+        self.service(client={"credentials": {"user": "ann", "password_file": "password"}})
+        self.ctl(f"{ROOT} role revoke-permission app /c/ --prefix")
+        self.follow(self.names("locked-out shop"), ROLE="app")
+        self.names()
+        self.ctl(f"{ROOT} user passwd ann --new-user-password sesame-b")
+        self.assertIn("password is wrong", self.names("locked-out ann")["text"])
+        self.write("password", b"sesame-b")
+        self.names()
+
+
+class Secured(Doctor):
+    def setUp(self):
+        super().setUp()
+        self.ctl("certs init p a=10.0.0.1 b=10.0.0.2 c=10.0.0.3")
+        p = self.folder / "p"
+        for member in self.new_cluster("abc", "--client-cert-auth", f"--root-password-file={p}/root.password"):
+            own = p / "members" / member.name
+            member.scheme, member.certificate = "https", (p / "clients/root/client.crt", p / "clients/root/client.key")
+            member.flags += [f"--cert-file={own}/server.crt", f"--key-file={own}/server.key",
+                             f"--trusted-ca-file={own}/client-ca.crt", f"--client-crl-file={own}/client-ca.crl"]
+        self.start_members()
+        self.deliver("root")
+        self.login = "--service-dir root"
+        self.back_up()
+
+    def deliver(self, name):
+        """Copies a client's directory, and gives it the test's ports."""
+        shutil.copytree(self.folder / "p/clients" / name, self.folder / name, dirs_exist_ok=True)
+        self.write(f"{name}/endpoints", "".join(member.url + "\n" for member in self.members).encode())
+
+    def add_service(self, words, code=0):
+        return self.ctl(f"service add p {words} --endpoints {self.endpoints}", code)
+
+    def shop(self):
+        self.deliver("shop")
+        return self.service(client={"service_dir": "shop"})
+
+    def test_one_directory_is_all_that_a_service_needs(self):
+        self.add_service("shop --read /c/ --write /own/")
+        self.assertEqual((self.folder / "p/clients/shop/endpoints").read_text().split(),
+                         [f"https://10.0.0.{i}:2379" for i in (1, 2, 3)])
+        self.deliver("shop")
+        self.assertFalse(json.loads(self.add_service("shop --read /c/ --read /own/ -w json"))["changed"])
+        self.assertEqual(*((self.folder / path / "client.crt").read_text() for path in ("shop", "p/clients/shop")))
+        as_root = dict(CERT="root/client.crt", KEY="root/client.key", USER="root:typo", ENDPOINTS=self.address())
+        self.assertEqual(self.ctl("--service-dir shop get /c/a", **as_root), "/c/a\n1\n")
+        self.assertIn("permission denied", self.ctl("--service-dir shop put /c/a 2", REFUSED, **as_root))
+        self.ctl("--service-dir shop put /own/a 2")
+        self.write("agent.json", json.dumps(dict(name="agent", service_dir="shop", disk_dir=f"{self.folder}/cache",
+                                                 listen=[{"address": f"unix://{self.folder}/socket"}], prefixes=[{"prefix": "/c/"}])).encode())
+        agent = self.spawn("holdfast-agent --config agent.json", stderr=None)
+        self.addCleanup(lambda: (agent.terminate(), agent.wait()))
+        self.spawn("holdfastctl --service-dir root watch /c/")
+        self.add_service("plain --read /c/")
+        self.deliver("plain")
+        self.spawn("holdfastctl --service-dir plain watch /c/")
+        eventually(lambda: [(one["service"], one["survives"]) for one in self.diagnosis()["outlook"]]
+                   == [("plain", "no"), ("agent", "unlimited")], interval=1)
+        bench = self.spawn("holdfast-bench put --service-dir root --clients 1 --duration 100ms")
+        output = bench.communicate(timeout=PATIENCE)
+        self.assertEqual(bench.returncode, 0, output)
+
+    def test_bad_input_changes_nothing(self):
+        self.ctl(f"{self.login} role add admin")
+        self.ctl(f"{self.login} role grant-permission admin readwrite / --prefix")
+        self.assertIn("already has permissions", self.add_service("admin --read /c/", REFUSED))
+        for words in ("shop", "root --read /c/", "../x --read /c/", "shop --read ''", "shop --read= /c/", "shop --read --write /c/"):
+            self.add_service(words, USAGE)
+        self.assertEqual(self.ctl(f"{self.login} user list"), "root\n")
+        self.assertEqual([path.name for path in (self.folder / "p/clients").iterdir()], ["root"])
+        self.assertIn("`endpoints`", self.ctl("--service-dir p status", USAGE))
+        self.assertIn("own certificates", self.ctl("--service-dir root --cacert root/ca.crt status", USAGE))
+        for encoding in ("utf-8-sig", "utf-16"):
+            self.write("root/endpoints", f"\r\n {self.members[0].url} \r\n\r\n".encode(encoding))
+            self.ctl(f"{self.login} get /c/a")
+
+    def test_certificates_that_expire(self):
+        self.ctl("certs member p b --days 3")
+        self.follow(self.names("member-certificate b"), DIR="p")
+        self.add_service("shop --read /c/ --days 3")
+        shop = self.shop()
+        self.follow(self.names("client-certificate shop"), DIR="p")
+        shop.kill()
+        self.shop()
+        self.names()
+
+    def test_a_revoked_certificate_and_a_deleted_user(self):
+        self.add_service("shop --read /c/")
+        self.shop()
+        self.ctl("certs revoke p p/issued/clients/shop")
+        problem = self.names("locked-out shop")
+        self.assertIn("revoked", problem["text"])
+        self.follow(problem, DIR="p")
+        self.deliver("shop")
+        self.names()
+        self.ctl(f"{self.login} user delete shop")
+        self.follow(self.names("locked-out shop"), DIR="p", PREFIX="/c/")
+        self.names()
+
+
+if __name__ == "__main__":
+    main()

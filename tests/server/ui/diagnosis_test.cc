@@ -1,0 +1,137 @@
+// Tests the parts of the diagnosis that depend on time or on the number of clients.
+// tests/ctl/doctor_test.py causes the problems on real processes.
+#include "server/ui/diagnosis.h"
+
+#include <fmt/format.h>
+#include <gmock/gmock.h>
+#include <google/protobuf/text_format.h>
+#include <gtest/gtest.h>
+
+#include "server/peers/peer_calls.h"
+
+namespace holdfast::server {
+namespace {
+
+using ::testing::ElementsAre;
+using ::testing::HasSubstr;
+using ::testing::IsEmpty;
+
+class ClientDiagnosis : public ::testing::Test {
+ protected:
+  static void Report(ClientTable& member, const std::string& id, const std::string& fields = "") {
+    v1::ReportRequest report;
+    ASSERT_TRUE(google::protobuf::TextFormat::ParseFromString(fields, &report));
+    report.set_client_id(id);
+    if (report.name().empty()) report.set_name("shop");
+    ASSERT_TRUE(member.Take(report, "10.100.100.100:5000").ok());
+  }
+  void RunFor(int minutes, ClientTable& member, const std::vector<std::string>& ids) {
+    for (int i = 0; i < 2 * minutes; ++i) {
+      for (const std::string& id : ids) Report(member, id);
+      clock_.Advance(absl::Seconds(30));
+    }
+  }
+  std::vector<v1::Checkup> Checkups() {
+    std::vector<v1::Checkup> checkups(2);
+    AddClientsToCheckup(a_, {}, &checkups.front());
+    AddClientsToCheckup(b_, {}, &checkups.back());
+    return checkups;
+  }
+  v1::Diagnosis Examine(absl::Duration outage = {}) {
+    v1::Diagnosis diagnosis;
+    DiagnoseClients(Checkups(), outage, &diagnosis);
+    return diagnosis;
+  }
+  template <class Lines>
+  static std::vector<std::string> Texts(const Lines& lines) {
+    std::vector<std::string> texts;
+    texts.reserve(lines.size());
+    for (const auto& line : lines) texts.push_back(line.text());
+    return texts;
+  }
+  std::vector<std::string> Found() { return Texts(Examine().problems()); }
+
+  base::FakeClock clock_;
+  ClientTable a_{&clock_, {}};
+  ClientTable b_{&clock_, {}};
+};
+
+TEST_F(ClientDiagnosis, EachVanishedClientNeedsItsOwnSuccessor) {
+  RunFor(5, a_, {"1", "2", "3"});
+  RunFor(5, a_, {"1"});
+  EXPECT_THAT(Found(), ElementsAre(HasSubstr("(and 1 more) has not reported for 5m")));
+  Report(b_, "4");
+  EXPECT_THAT(Found(), ElementsAre(HasSubstr("shop at 10.100.100.100 has not reported")));
+  Report(b_, "5");
+  EXPECT_THAT(Found(), IsEmpty());
+}
+
+TEST_F(ClientDiagnosis, AVanishedClientIsForgotten) {
+  RunFor(1, a_, {"1"});
+  RunFor(14, a_, {});
+  EXPECT_EQ(Found().size(), 1);
+  RunFor(1, a_, {});
+  EXPECT_THAT(Found(), IsEmpty());
+}
+
+TEST_F(ClientDiagnosis, AClientThatMovesAndThenClosesHasNotVanished) {
+  RunFor(5, a_, {"1"});
+  RunFor(5, b_, {"1"});
+  EXPECT_THAT(Found(), IsEmpty());
+  Report(b_, "1", "leaving: true");
+  RunFor(5, b_, {});
+  EXPECT_THAT(Found(), IsEmpty());
+}
+
+TEST_F(ClientDiagnosis, JobsAndOverlappingDeploymentsAreNoProblem) {
+  Report(a_, "job", "name: 'cron'");
+  for (int i = 0; i < 30; ++i) {
+    RunFor(1, a_, {fmt::to_string(i), fmt::to_string(i + 1)});
+    EXPECT_THAT(Found(), IsEmpty()) << i;
+  }
+}
+
+TEST_F(ClientDiagnosis, TheOutlookListsTheWeakestFirstAndCountsDown) {
+  Report(a_, "1",
+         "prefixes { prefix: 'a' outage {} } prefixes { prefix: 'b' outage { max_age_ms: 90000 } } "
+         "prefixes { prefix: 'c' source: 'default' outage {} }");
+  Report(b_, "2", "name: 'old' prefixes { prefix: 'd' }");
+  clock_.Advance(absl::Seconds(20));
+  EXPECT_THAT(
+      Texts(Examine().outlook()),
+      ElementsAre(HasSubstr("no usable data of c"), HasSubstr("b for 90s"),
+                  HasSubstr("does not report its policy"), HasSubstr("a without a time limit")));
+  EXPECT_EQ(Examine(absl::Seconds(15)).outlook(1).seconds(), 75);
+  Report(a_, "1", "prefixes { prefix: 'b' outage { max_age_ms: 90000 age_ms: 60000 } }");
+  clock_.Advance(absl::Seconds(29));
+  EXPECT_EQ(Examine().outlook(0).seconds(), 1);
+  clock_.Advance(absl::Seconds(1));
+  EXPECT_EQ(Examine().outlook(0).survives(), "no");
+}
+
+TEST_F(ClientDiagnosis, AStaleMirrorIsAProblemOfItsOwnOnlyWithAQuorum) {
+  Report(a_, "1", "prefixes { prefix: 'a' link: 'stale' }");
+  EXPECT_THAT(Found(), ElementsAre(HasSubstr("gets no updates of a")));
+  EXPECT_EQ(Examine(absl::Minutes(1)).problems_size(), 0);
+}
+
+TEST_F(ClientDiagnosis, AFullTableFitsOneMessageAndOneLine) {
+  for (size_t i = 0; i < ClientTable::Options().clients; ++i)
+    Report(a_, fmt::to_string(i),
+           fmt::format("prefixes {{ revision: {} refused_revision: 99999 }}", i));
+  clock_.Advance(absl::Seconds(30));
+  EXPECT_LT(Checkups().front().ByteSizeLong(), kPeerRpcBytesMax);
+  EXPECT_THAT(Found(), ElementsAre(HasSubstr("(and 19999 more) holds")));
+}
+
+TEST_F(ClientDiagnosis, WhatDoesNotFitIsNamedAsAGap) {
+  for (int i = 0; i < 5000; ++i)
+    Report(a_, fmt::to_string(i), fmt::format("name: '{:0250}' prefixes {{ denied: true }}", i));
+  EXPECT_LT(Checkups().front().ByteSizeLong(), kPeerRpcBytesMax);
+  EXPECT_THAT(Diagnose({}, Checkups()).gaps(),
+              ElementsAre(HasSubstr("more lines"), HasSubstr("too many"),
+                          HasSubstr("more problems of the kind locked-out")));
+}
+
+}  // namespace
+}  // namespace holdfast::server
