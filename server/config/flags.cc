@@ -20,6 +20,7 @@ namespace holdfast::server {
 namespace {
 
 constexpr std::string_view kEtcdPrefix = "ETCD_";
+constexpr std::string_view kDefaultPrefix = "HOLDFAST_DEFAULT_";
 
 // Variables with our prefix that others set: the build script, users of holdfastctl, and a
 // container orchestrator for a service that is called holdfast.
@@ -213,6 +214,7 @@ absl::StatusOr<Settings> ReadEnvironment(const std::vector<std::string>& environ
     if (equals == std::string::npos || equals + 1 == entry.size()) continue;
     const std::string variable = entry.substr(0, equals);
     const std::string value = entry.substr(equals + 1);
+    if (variable.starts_with(kDefaultPrefix)) continue;
     if (!variable.starts_with(kVariablePrefix)) {
       WarnOfIgnored(variable, warnings);
       continue;
@@ -235,6 +237,40 @@ absl::StatusOr<Settings> ReadEnvironment(const std::vector<std::string>& environ
     }
   }
   return settings;
+}
+
+// The weakest layer, in which the image has its settings. The ordinary variable hides a default
+// even if it is empty.
+absl::StatusOr<Settings> ReadDefaults(const std::vector<std::string>& environment) {
+  Settings defaults;
+  for (const std::string& entry : environment) {
+    if (!entry.starts_with(kDefaultPrefix)) continue;
+    const size_t equals = entry.find('=');
+    const std::string name = entry.substr(0, equals).substr(kDefaultPrefix.size());
+    const std::string flag = NormalizeFlagName(name);
+    if (FindFlag(flag) == nullptr || NeedsTls(flag)) {
+      return absl::InvalidArgumentError(fmt::format("{}{} names no setting that takes a default",
+                                                    kDefaultPrefix, base::EscapeForMessage(name)));
+    }
+    const std::string value = entry.substr(equals + 1);
+    if (!value.empty() &&
+        std::ranges::count(environment, fmt::format("{}{}=", kVariablePrefix, name)) == 0)
+      defaults[flag] = {value, fmt::format("{}{}={}", kDefaultPrefix, name, Shown(flag, value))};
+  }
+  return defaults;
+}
+
+// The image of 0.14.0 ignored the file's data-dir. Its members must not start again without data.
+void KeepDataInDefaultDirectory(const Settings& defaults, Settings* file,
+                                std::vector<std::string>* warnings) {
+  const auto old = defaults.find("data-dir");
+  const auto named = file->find("data-dir");
+  if (old == defaults.end() || named == file->end() || !DataDir::IsInUse(old->second.value) ||
+      DataDir::IsInUse(named->second.value))
+    return;
+  warnings->push_back(fmt::format("{} has no effect until you move the data there from {}",
+                                  named->second.origin, old->second.origin));
+  file->erase(named);
 }
 
 absl::StatusOr<Settings> ReadFile(const std::string& path, TlsSides tls,
@@ -360,6 +396,8 @@ absl::StatusOr<CommandLine> ReadAll(const std::vector<std::string>& args,
   }
   absl::StatusOr<Settings> variables = ReadEnvironment(environment, tls, &line.warnings);
   if (!variables.ok()) return variables.status();
+  absl::StatusOr<Settings> defaults = ReadDefaults(environment);
+  if (!defaults.ok()) return defaults.status();
   std::string path = flags->config_file;
   if (const auto it = variables->find(kConfigFileFlag); path.empty() && it != variables->end()) {
     path = it->second.value;
@@ -370,8 +408,16 @@ absl::StatusOr<CommandLine> ReadAll(const std::vector<std::string>& args,
   if (!path.empty()) {
     absl::StatusOr<Settings> file = ReadFile(path, tls, &line.warnings);
     if (!file.ok()) return file.status();
+    if (!settings.contains("data-dir"))
+      KeepDataInDefaultDirectory(*defaults, &*file, &line.warnings);
     settings.merge(*file);
+    for (const auto& [name, hidden] : *file) {
+      const Setting& used = settings[name];
+      if (used.origin.starts_with(kVariablePrefix) && used.value != hidden.value)
+        line.warnings.push_back(fmt::format("{} overrides {}", used.origin, hidden.origin));
+    }
   }
+  settings.merge(*defaults);
   if (absl::Status status = Assign(settings, &line.config, &line.warnings); !status.ok()) {
     return status;
   }
