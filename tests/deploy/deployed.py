@@ -43,3 +43,10 @@ def manifests(source: str, name: str = "holdfast.yaml") -> dict[tuple[str, str],
     """Returns the Kubernetes objects of a manifest file, keyed by kind and name."""
     with open(os.path.join(source, "deploy/kubernetes", name), encoding="utf-8") as file:
         return {(part["kind"], part["metadata"]["name"]): part for part in yaml.safe_load_all(file)}
+
+
+def image_variables(source: str | os.PathLike) -> dict[str, str]:
+    """Returns the environment that the Containerfile sets."""
+    with open(os.path.join(source, "deploy/Containerfile"), encoding="utf-8") as file:
+        lines = re.findall(r"(?m)^ENV (.*)", file.read().replace("\\\n", ""))
+    return dict(word.split("=", 1) for line in lines for word in line.split())
