@@ -1,6 +1,6 @@
 // holdfastd: one member of a cluster.
 //
-// Exit codes: 0 stopped as asked, or removed from the cluster; 1 could not start, or print what was
+// Exit codes: 0 stopped as asked, removed or replaced; 1 could not start, or print what was
 // asked for, or stopped itself because the disk or the logic broke a promise; 2 wrong flags,
 // environment or configuration file.
 #include <fmt/format.h>
@@ -28,6 +28,7 @@
 #include "server/config/data_dir.h"
 #include "server/config/flags.h"
 #include "server/config/version.h"
+#include "server/members/store_replacement.h"
 #include "server/server.h"
 #include "wire/grpc/grpc_log.h"
 #include "wire/service_manager.h"
@@ -215,7 +216,11 @@ int Run(const CommandLine& line) {
       LOG_ERROR("cannot start: {}", base::Message(server.status()));
       manager.Notify("", fmt::format("cannot start: {}", base::Message(server.status())));
       base::FlushLog();
-      return signals.Leaving(kExitFailed);
+      // No retry can cure this, so the member exits as it did when it learned of it.
+      const bool replaced =
+          ReadReplacedMarker(line.config.data_dir).value_or(protocol::StoreId()).known() &&
+          server.status() == CheckNotReplaced(line.config.data_dir);
+      return signals.Leaving(replaced ? 0 : kExitFailed);
     }
     signals.Serving();
     manager.Notify("READY=1", fmt::format("serving clients on {}", (*server)->client_address()));
