@@ -2,6 +2,7 @@
 
 #include <fcntl.h>
 #include <sys/stat.h>
+#include <sys/wait.h>
 #include <unistd.h>
 
 #include <algorithm>
@@ -31,8 +32,28 @@ constexpr std::string_view kCheckStem = "..check-";
 constexpr size_t kFilesSyncedOneByOne = 64;
 
 absl::Status FilesError(std::string_view action, const std::string& path, int error) {
-  return absl::InternalError(fmt::format("cannot {} {}: {}", action, base::EscapeForMessage(path),
-                                         std::generic_category().message(error)));
+  return absl::InternalError(fmt::format(
+      "cannot {} {}: {}{}", action, base::EscapeForMessage(path),
+      std::generic_category().message(error),
+      error == EROFS ? " (under systemd, add it to ReadWritePaths= and restart the agent)" : ""));
+}
+
+// Like mkdir. A directory that inherits the setgid bit would lose it in a chmod, so it gets its
+// exact mode at once. That takes a child process, because all threads share the umask.
+int MakeTopDirectory(const std::string& path, mode_t mode) {
+  struct stat parent = {};
+  if (access(path.c_str(), F_OK) == 0 || stat(base::DirectoryOf(path).c_str(), &parent) != 0 ||
+      (parent.st_mode & S_ISGID) == 0)
+    return mkdir(path.c_str(), S_IRWXU);
+  const pid_t child = _Fork();  // It does not run gRPC's fork handlers.
+  if (child == 0) {
+    umask(0);
+    _exit(mkdir(path.c_str(), mode) == 0 ? 0 : errno);
+  }
+  int end = 0;
+  if (child < 0 || waitpid(child, &end, 0) < 0) return -1;
+  errno = WEXITSTATUS(end);
+  return end == 0 ? 0 : -1;
 }
 
 std::string TargetOfLink(const std::string& path) {
@@ -165,7 +186,7 @@ bool FileDirectory::Matches(const Files& files) const {
 absl::StatusOr<std::string> FileDirectory::Write(const Files& files, const std::string& stem,
                                                  const std::string& earlier,
                                                  std::vector<std::string>* created) const {
-  if (mkdir(path_.c_str(), S_IRWXU) == 0) {
+  if (MakeTopDirectory(path_, key_files::DirectoryModeFor(access_)) == 0) {
     if (absl::Status status = key_files::SetDirectoryAccess(path_, access_); !status.ok()) {
       rmdir(path_.c_str());
       return status;

@@ -35,12 +35,20 @@ absl::Status ForEachParent(std::string_view path, Visit visit) {
 constexpr auto kSameOwner = static_cast<uid_t>(-1);
 constexpr auto kSameGroup = static_cast<gid_t>(-1);
 
-bool SetFileAccess(int fd, const FileAccess& access) {
-  const bool names_owners = access.owner.has_value() || access.group.has_value();
+absl::Status SetFileAccess(int fd, const std::string& path, const FileAccess& access) {
+  struct stat info = {};
   // Set the mode first, because only its owner or root may change the mode of a file.
-  return fchmod(fd, access.mode) == 0 &&
-         (!names_owners ||
-          fchown(fd, access.owner.value_or(kSameOwner), access.group.value_or(kSameGroup)) == 0);
+  if (fd < 0 || fstat(fd, &info) != 0 ||
+      ((info.st_mode & ACCESSPERMS) != access.mode && fchmod(fd, access.mode) != 0))
+    return base::DiskError("set the mode of", base::EscapeForMessage(path, path.size()), errno);
+  if ((!access.owner.has_value() && !access.group.has_value()) ||
+      fchown(fd, access.owner.value_or(kSameOwner), access.group.value_or(kSameGroup)) == 0)
+    return absl::OkStatus();
+  if (errno != EPERM)
+    return base::DiskError("set the owner of", base::EscapeForMessage(path, path.size()), errno);
+  return absl::PermissionDeniedError(
+      "cannot set the owner or group of the files: another owner needs root, and a group needs "
+      "membership in it (under systemd, SupplementaryGroups= and a restart)");
 }
 
 }  // namespace
@@ -90,14 +98,8 @@ mode_t DirectoryModeFor(const FileAccess& access) {
 
 absl::Status SetDirectoryAccess(const std::string& directory, const FileAccess& access) {
   const base::OwnedFd fd(open(directory.c_str(), O_RDONLY | O_DIRECTORY | O_NOFOLLOW | O_CLOEXEC));
-  struct stat info = {};
-  // The umask must not decide who can read the files. Keep the setgid bit, which passes the group
-  // on to new files.
-  const bool ok =
-      fd.valid() && fstat(fd.get(), &info) == 0 &&
-      SetFileAccess(fd.get(), {.mode = (info.st_mode & S_ISGID) | DirectoryModeFor(access),
-                               .group = access.group});
-  return ok ? absl::OkStatus() : base::DiskError("set the mode and group of", directory, errno);
+  return SetFileAccess(fd.get(), directory,
+                       {.mode = DirectoryModeFor(access), .group = access.group});
 }
 
 KeyFileReader::KeyFileReader(const std::string& directory, const FileAccess& access)
@@ -146,7 +148,7 @@ absl::Status WriteKeyFiles(const std::string& directory, std::string_view prefix
     if (!made.insert(parent).second) return absl::OkStatus();
     if (mkdirat(root.get(), std::string(parent).c_str(), S_IRWXU) != 0)
       return failed("create", parent);
-    return SetDirectoryAccess(record_created(parent), access);
+    return absl::OkStatus();
   };
   for (const KeyFile& file : files) {
     const std::string name(*PathOfKey(prefix, file.key));
@@ -159,9 +161,15 @@ absl::Status WriteKeyFiles(const std::string& directory, std::string_view prefix
     const base::OwnedFd fd(openat(root.get(), name.c_str(), O_WRONLY | O_CREAT | O_EXCL | O_CLOEXEC,
                                   S_IRUSR | S_IWUSR));
     if (!fd.valid()) return failed("create", name);
-    if (!SetFileAccess(fd.get(), access)) return failed("set the mode and owner of", name);
-    status = base::WriteAll(fd.get(), record_created(name), file.value, base::DiskError);
+    const std::string path = record_created(name);
+    status = SetFileAccess(fd.get(), path, access);
+    if (status.ok()) status = base::WriteAll(fd.get(), path, file.value, base::DiskError);
     if (!status.ok()) return status;
+  }
+  // This comes last, because the directories' setgid bit has to pass the group on first.
+  for (const std::string_view parent : made) {
+    if (absl::Status status = SetDirectoryAccess(record_created(parent), access); !status.ok())
+      return status;
   }
   return absl::OkStatus();
 }

@@ -48,8 +48,8 @@ struct FileAccess {
 // stays owned by this process's user, and no other user may modify it, so the files' owner cannot
 // redirect a later write.
 mode_t DirectoryModeFor(const FileAccess& access);
-// Gives an existing directory that mode and the group of `access`, and keeps its setgid bit. Fails
-// if `directory` is a symbolic link.
+// Gives an existing directory that mode and the group of `access`. A change of the mode clears the
+// setgid bit, which an unprivileged service cannot keep. Fails if `directory` is a symbolic link.
 absl::Status SetDirectoryAccess(const std::string& directory, const FileAccess& access);
 
 // Compares the files in a directory with expected values. The directory need not exist.
