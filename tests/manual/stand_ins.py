@@ -63,11 +63,14 @@ def journalctl(*args):
 
 def settings_of(name):
     settings = {}
-    for path in (f"/usr/lib/systemd/system/{name}", f"/etc/systemd/system/{name}",
+    instance = name.partition("@")[2].rpartition(".")[0]
+    template = name.replace(f"@{instance}", "@")
+    for path in (f"/usr/lib/systemd/system/{template}", f"/etc/systemd/system/{name}",
                  *sorted(glob.glob(f"/etc/systemd/system/{name}.d/*.conf"))):
         if os.path.exists(path):
             for key, values in service_manager.unit(path).items():
                 for value in values:  # An empty value clears the list.
+                    value = value.replace("%i", instance or "%i")
                     settings[key] = [*settings.get(key, []), value] if value else []
     return settings
 
@@ -155,7 +158,7 @@ def start_instance(name):
 
 
 def start(name):
-    if "@" in name:
+    if "@" in name and settings_of(f"{name}.service").get("Type") != ["notify"]:
         return start_instance(name)
     if pid_of(name, "supervisor"):
         return
@@ -208,6 +211,7 @@ def systemctl(*args):
         elif verb == "reload" and main:
             settings = settings_of(f"{name}.service")
             for line in settings["ExecReload"]:
+                line = line.replace("$MAINPID", str(main))
                 with journal(name).open("a") as log:
                     if subprocess.call([*as_user(settings["User"][-1]), *shlex.split(line)],
                                        env={"MAINPID": str(main), "PATH": os.environ["PATH"]},
