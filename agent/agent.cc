@@ -5,11 +5,13 @@
 
 #include <algorithm>
 #include <climits>
+#include <fstream>
 #include <mutex>
 #include <utility>
 
 #include <fmt/format.h>
 
+#include "base/memory_limit.h"
 #include "base/steady.h"
 #include "base/strings.h"
 #include "base/user_text.h"
@@ -108,6 +110,20 @@ absl::Status Agent::TakeOverFrom(const Predecessor& predecessor) {
   if (absl::Status status = AwaitMirrors(*state); !status.ok()) return status;
   RestoreEventBuffers(*state);
   authorizer_.Restore(*state, asked);
+  return AwaitFirstFiles();
+}
+
+// Fails a reload whose new directories cannot be written, because a start would not become ready.
+// The old process limits this wait (Agent H4).
+absl::Status Agent::AwaitFirstFiles() {
+  for (const auto& mirror : mirrors_.all()) {
+    FileKeeper* const files = mirror->files();
+    if (files == nullptr || files->has_version()) continue;
+    files->Resume();
+    while (!files->has_version() && files->IsUpdating()) runtime_->Sleep(kAgentPollInterval);
+    if (const std::string problem = files->problem(); !problem.empty() && !files->has_version())
+      return absl::FailedPreconditionError(problem);
+  }
   return absl::OkStatus();
 }
 
@@ -175,7 +191,29 @@ uint32_t Agent::CountConnections() const {
   return callers;
 }
 
+// The new process grows as large as this one, and holds its data twice while it loads. Each process
+// also holds the recent events twice more, as a message and as its bytes.
+absl::Status Agent::CheckReloadFits() {
+  const std::optional<size_t> limit = base::CgroupHardMemory();
+  if (!limit.has_value()) return absl::OkStatus();
+  size_t needed = 4 * ExportEventBuffers(/*for_disk=*/false).ByteSizeLong();
+  for (const auto& mirror : mirrors_.all()) needed += mirror->impl().status().bytes;
+  malloc_trim(0);
+  size_t mapped = 0;
+  size_t resident = 0;
+  size_t of_files = 0;
+  std::ifstream("/proc/self/statm") >> mapped >> resident >> of_files;
+  needed += 2 * (resident - of_files) * getpagesize();
+  if (needed <= *limit) return absl::OkStatus();
+  constexpr size_t kMebibyte = size_t{1} << 20;
+  return absl::ResourceExhaustedError(
+      fmt::format("it needs about {} MiB, and the memory limit is {} MiB: raise the limit, or "
+                  "restart the agent instead",
+                  needed / kMebibyte, *limit / kMebibyte));
+}
+
 absl::StatusOr<pid_t> Agent::GracefulReload(SuccessorOptions options) {
+  if (absl::Status status = CheckReloadFits(); !status.ok()) return status;
   if (engine_.mirrors() != nullptr) engine_.mirrors()->WriteCopies();
   mirrors_.EnableFileUpdates(false);  // Two agents must not write the files at once.
   options.descriptors = listening_;

@@ -11,6 +11,7 @@
 
 #include <atomic>
 #include <memory>
+#include <string>
 #include <vector>
 
 #include "absl/status/status.h"
@@ -41,6 +42,8 @@ class Agent {
   // shutdown. After an error, the process has to exit.
   absl::Status Serve(const Predecessor& predecessor);
 
+  std::string MissingFiles() const { return mirrors_.MissingFiles(); }
+
   // Performs a graceful reload: starts a new agent process, passes it the sockets and this agent's
   // state, and returns its pid (rule H1 in docs/internals/agent.md). `options` has the command and
   // environment of the new process. After success, the caller only has to call Stop. After an
@@ -54,6 +57,8 @@ class Agent {
  private:
   absl::Status TakeOverFrom(const Predecessor& predecessor);
   absl::Status AwaitMirrors(const v1::AgentEstate& state);
+  absl::Status AwaitFirstFiles();
+  absl::Status CheckReloadFits();
   void RestoreEventBuffers(const v1::AgentEstate& state);
   v1::AgentEstate ExportEventBuffers(bool for_disk);
   AgentMirror* MirrorFor(const v1::AgentEstate::Ring& buffer) const;

@@ -1,5 +1,7 @@
 #include "agent/command_line.h"
 
+#include <climits>
+
 #include <CLI/CLI.hpp>
 
 namespace holdfast::agent {
@@ -14,8 +16,9 @@ void DeclareFlags(CLI::App& app, CommandLine& line) {
       "the agent.\n\n"
       "Exit codes:\n"
       "  0  success, or stopped by a signal\n"
-      "  1  could not start\n"
-      "  2  invalid flags or configuration file");
+      "  1  could not start or reload\n"
+      "  2  invalid flags or configuration file\n"
+      "  4  the result of --reload is unknown");
   app.set_version_flag("--version", "holdfast-agent " HOLDFAST_VERSION);
   app.add_option("--config", line.config, "Configuration file (JSON with comments)")
       ->type_name("FILE")
@@ -27,9 +30,15 @@ void DeclareFlags(CLI::App& app, CommandLine& line) {
   CLI::Option* const check =
       app.add_flag("--check-config", line.check_config,
                    "Check the configuration file and the files that it refers to, then exit");
-  app.add_flag("--dump", line.dump,
-               "Print the configuration and the state of the running agent, then exit")
-      ->excludes(check);
+  CLI::Option* const dump =
+      app.add_flag("--dump", line.dump,
+                   "Print the configuration and the state of the running agent, then exit")
+          ->excludes(check);
+  app.add_option("--reload", line.reload,
+                 "Reload the running agent that has this process id, and exit with the result")
+      ->type_name("PID")
+      ->check(CLI::Range(1, INT_MAX).description(""))
+      ->excludes(check, dump);
 }
 
 }  // namespace holdfast::agent

@@ -19,6 +19,8 @@ struct CommandLine {
   bool check_config = false;
   // Print the configuration and the state of the running agent, and then exit.
   bool dump = false;
+  // Reload the agent that has this pid, and exit with the result. 0 if the flag is not given.
+  int reload = 0;
 };
 
 // Registers the flags with `app`, which stores their values in `line`. `line` must outlive `app`.

@@ -21,6 +21,7 @@
 #include "agent/command_line.h"
 #include "agent/start/first_process.h"
 #include "agent/start/inheritance.h"
+#include "agent/start/reload_request.h"
 #include "agent/start/sockets.h"
 #include "base/command_line.h"
 #include "base/log.h"
@@ -36,6 +37,8 @@ namespace {
 
 constexpr int kExitFailed = 1;
 constexpr int kExitUsage = 2;
+constexpr int kExitUnknown = 4;
+constexpr timespec kFilesPollInterval = {.tv_sec = 0, .tv_nsec = 100'000'000};
 constexpr absl::Duration kDuplicateSignalWindow = absl::Seconds(1);
 
 int PrintError(const absl::Status& why, int exit_code) {
@@ -43,13 +46,25 @@ int PrintError(const absl::Status& why, int exit_code) {
   return exit_code;
 }
 
-// Implements --check-config and --dump. Returns the exit code.
-int CheckOrDumpConfig(const CommandLine& line) {
+int ReloadRunningAgent(pid_t agent, const Config& config) {
+  const pid_t before = Directory::ReadPid(config.client.disk_dir);
+  const absl::Status result = RequestReload(base::Runtime::System(), agent);
+  if (result.ok()) return 0;
+  // Under systemd, 0.14.0 does not respond. It exits once its successor has the directory.
+  const pid_t successor = Directory::ReadPid(config.client.disk_dir);
+  if (absl::IsAborted(result) && successor > 0 && successor != before && kill(successor, 0) == 0)
+    return 0;
+  return PrintError(result, absl::IsDeadlineExceeded(result) ? kExitUnknown : kExitFailed);
+}
+
+// Implements --check-config, --reload and --dump. Returns the exit code.
+int RunCommand(const CommandLine& line) {
   const absl::StatusOr<Config> config = LoadConfig(line.config);
   if (!config.ok()) return PrintError(config.status(), kExitUsage);
-  if (line.check_config) {
+  if (!line.dump) {
     const absl::Status named = CheckReferencedFiles(*config);
     if (!named.ok()) return PrintError(named, kExitUsage);
+    if (line.reload != 0) return ReloadRunningAgent(line.reload, *config);
     std::cout << line.config << " is valid\n";
     return 0;
   }
@@ -81,6 +96,9 @@ class AgentProcess {
     for (const int number : {SIGTERM, SIGINT, SIGHUP, SIGUSR1, SIGUSR2, SIGRTMIN})
       sigaddset(&signals_, number);
     pthread_sigmask(SIG_BLOCK, &signals_, nullptr);
+    if (getpid() != 1) return;
+    successor_options_.environment.push_back(BecomeFirstProcess());
+    ForkUnderInit();
   }
 
   int Run() {
@@ -93,15 +111,16 @@ class AgentProcess {
       return FailStartup(status, kExitFailed);
     }
     serving_ = "serving on " + addresses;
-    // Notify the service manager first, so that it does not mistake the exit of the old process for
-    // the exit of the service's main process.
-    manager_.Notify(fmt::format("READY=1\nMAINPID={}", getpid()), serving_);
+    // A predecessor of 0.14.0 is about to exit, so the service needs a new main process first.
+    if (predecessor_.exists() && !has_first_process_)
+      manager_.Notify(fmt::format("MAINPID={}", getpid()));
+    NotifyReady(serving_);
     LOG_INFO("holdfast-agent {}, pid {}: ready to serve on {}", HOLDFAST_VERSION, getpid(),
              addresses);
     if (has_first_process_) ExitWithFirstProcess(runtime_);
     predecessor_.ReportReady();
     const pid_t successor = AwaitStopOrReload();
-    if (successor != 0 && supervises_) {
+    if (successor != 0 && !has_first_process_) {
       return SuperviseSuccessors(runtime_, successor, successor_options_.command,
                                  [this] { Stop(); });
     }
@@ -129,6 +148,16 @@ class AgentProcess {
   void Stop() {
     agent_->Stop();
     LOG_INFO("pid {} has stopped", getpid());
+    RespondToReload(reload_request_, absl::OkStatus());
+  }
+
+  // The service has started once its files exist (Agent H7). It must not be killed while it waits
+  // for them, because it serves its other prefixes.
+  void NotifyReady(const std::string& status) {
+    const std::string missing = starting_ ? agent_->MissingFiles() : "";
+    starting_ = !missing.empty();
+    starting_ ? manager_.Notify("EXTEND_TIMEOUT_USEC=60000000", missing)
+              : manager_.Notify("READY=1", status);
   }
 
   static bool IsStopSignal(int signal_number) {
@@ -136,7 +165,9 @@ class AgentProcess {
   }
 
   absl::Status Start(Config config) {
-    if (const absl::Status named = CheckReferencedFiles(config); !named.ok()) {
+    if (absl::Status named = CheckReferencedFiles(config); !named.ok()) {
+      // An incomplete agent is better than none, but not better than the one that is running.
+      if (predecessor_.exists()) return named;
       LOG_WARN("{}", base::Message(named));
     }
     auto directory = Directory::Acquire(config.client.disk_dir, std::move(inheritance_.lock));
@@ -161,7 +192,10 @@ class AgentProcess {
   // graceful reload, and 0 after a stop signal.
   pid_t AwaitStopOrReload() {
     for (;;) {
-      const int signal_number = sigwaitinfo(&signals_, nullptr);
+      if (starting_) NotifyReady(serving_);
+      siginfo_t info = {};
+      const int signal_number =
+          sigtimedwait(&signals_, &info, starting_ ? &kFilesPollInterval : nullptr);
       if (IsStopSignal(signal_number)) {
         LOG_INFO("received {}: stopping", strsignal(signal_number));
         manager_.Notify("STOPPING=1", "stopping");
@@ -171,38 +205,34 @@ class AgentProcess {
       manager_.Notify("RELOADING=1", "starting a new agent process");
       const absl::StatusOr<pid_t> successor = Reload();
       if (successor.ok()) {
+        reload_request_ = info;
         FinishReload(*successor);
         return *successor;
       }
       const std::string text = fmt::format("reload failed: {}", base::Message(successor.status()));
       LOG_ERROR("{}; this agent keeps running with its previous configuration", text);
-      manager_.Notify(fmt::format("READY=1\nMAINPID={}", getpid()), serving_ + "; " + text);
+      NotifyReady(serving_ + "; " + text);
+      RespondToReload(info, absl::UnknownError(text));
     }
   }
 
   absl::StatusOr<pid_t> Reload() {
-    // The new process decides whether the file is valid, because it may be a newer release with
-    // more fields. However, it would start even if a check program or a password file is missing,
-    // so check those here.
-    const absl::StatusOr<Config> config = LoadConfig(line_.config);
-    if (config.ok()) {
-      if (absl::Status named = CheckReferencedFiles(*config); !named.ok()) return named;
-    }
     SuccessorOptions options = successor_options_;
     if (inheritance_.managed) options.environment.push_back(fmt::format("{}=1", kManagedVariable));
-    if (supervises_) options.environment.push_back(BecomeFirstProcess());
+    if (starting_) options.environment.push_back(fmt::format("{}=1", kStartingVariable));
+    if (!has_first_process_) options.environment.push_back(BecomeFirstProcess());
     return agent_->GracefulReload(std::move(options));
   }
 
   void FinishReload(pid_t successor) {
     if (has_first_process_) NotifyFirstProcess(successor);
     LOG_INFO("handed over to pid {}", successor);
-    if (supervises_) return;
+    if (!has_first_process_) return;
     // Forward the signals that arrived during the reload. They were meant for the agent, whichever
     // process that is.
     const timespec no_wait = {};
-    for (int pending = 0; (pending = sigtimedwait(&signals_, nullptr, &no_wait)) > 0;) {
-      kill(successor, pending);
+    for (siginfo_t pending = {}; sigtimedwait(&signals_, &pending, &no_wait) > 0;) {
+      sigqueue(successor, pending.si_signo, pending.si_value);
     }
   }
 
@@ -211,10 +241,11 @@ class AgentProcess {
   // The order of these members matters: a new process must inherit the service manager's
   // environment variable, but not the variables that describe this process's descriptors.
   InheritedDescriptors inheritance_ = InheritedDescriptors::Take();
-  const SuccessorOptions successor_options_;
-  // systemd follows MAINPID, so under systemd the first process need not stay as a supervisor.
-  const bool has_first_process_ = inheritance_.predecessor.valid() && FirstProcess() != 0;
-  const bool supervises_ = !inheritance_.predecessor.valid() && getenv("NOTIFY_SOCKET") == nullptr;
+  SuccessorOptions successor_options_;
+  const bool has_first_process_ =
+      getpid() == 1 || (inheritance_.predecessor.valid() && FirstProcess() != 0);
+  bool starting_ = inheritance_.starting;
+  siginfo_t reload_request_{};  // The signal that made this process hand over, if any.
   server::ServiceManager manager_;
   Predecessor predecessor_{std::move(inheritance_.predecessor)};
   sigset_t signals_{};
@@ -232,7 +263,7 @@ int Main(int argc, char** argv) {
     std::optional<int> exit_code;
     try {
       base::ParseCommandLine(app, {argv + 1, argv + argc});
-      if (line.check_config || line.dump) exit_code = CheckOrDumpConfig(line);
+      if (line.check_config || line.dump || line.reload != 0) exit_code = RunCommand(line);
     } catch (const CLI::ParseError& error) {
       exit_code = app.exit(error) == 0 ? 0 : kExitUsage;
     }

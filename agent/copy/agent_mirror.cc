@@ -325,6 +325,15 @@ AgentMirrors::AgentMirrors(base::Runtime* runtime, const Config& config, interna
   for (const auto& mirror : mirrors_) mirror->Attach(engine->mirrors()->Find(mirror->prefix()));
 }
 
+std::string AgentMirrors::MissingFiles() const {
+  std::string text;
+  for (const auto& mirror : mirrors_) {
+    if (mirror->files() != nullptr && !mirror->files()->has_version())
+      text += "no files for " + base::EscapeForMessage(mirror->prefix()) + " yet\n";
+  }
+  return text;
+}
+
 void AgentMirrors::EnableFileUpdates(bool enable) {
   for (const auto& mirror : mirrors_) {
     if (mirror->files() != nullptr) enable ? mirror->files()->Resume() : mirror->files()->Pause();

@@ -172,6 +172,8 @@ class AgentMirrors {
   // Combines the observed_store() of all mirrors. It reports the incarnation of a mirror that is
   // following the cluster, if there is one, and the sum of their update counts.
   ObservedStore observed_store() const;
+  // Returns a line for each prefix whose files have never been written.
+  std::string MissingFiles() const;
   // Resumes or pauses the writing of files for all prefixes. It is paused at first. Pausing blocks
   // until one attempt to write the latest data has ended.
   void EnableFileUpdates(bool enable);

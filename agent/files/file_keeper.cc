@@ -198,6 +198,7 @@ absl::Status FileKeeper::Update(DesiredFiles desired) {
   const absl::Duration limit = runtime_.Now() + kReloadDelaysMax * config_.reload_delay;
   for (;;) {
     if (absl::Status status = WriteFiles(desired); !status.ok()) return status;
+    has_version_ = true;
     const bool reloads = !config_.reload.empty() && directory_.IsReloadDue();
     std::optional<DesiredFiles> next = reloads ? AwaitQuietPeriod(limit) : std::nullopt;
     if (!next.has_value()) break;

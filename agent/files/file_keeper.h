@@ -6,6 +6,7 @@
 // This class is thread-safe. Its own thread writes the files and runs the reload command.
 #pragma once
 
+#include <atomic>
 #include <cstdint>
 #include <functional>
 #include <mutex>
@@ -71,6 +72,8 @@ class FileKeeper {
   std::string problem() const;
   // Returns true until the result for the latest data has been reported.
   bool IsUpdating() const;
+  // Returns true once this process or an earlier one has written the files.
+  bool has_version() const { return has_version_; }
 
  private:
   struct DesiredFiles {
@@ -94,6 +97,7 @@ class FileKeeper {
   const FilesConfig& config_;
   const FileDirectory directory_;
   const std::function<void(const absl::Status&)> report_;
+  std::atomic<bool> has_version_ = directory_.HasFiles();
 
   // Only the keeper's own thread uses these.
   bool has_served_keys_ = false;

@@ -124,6 +124,7 @@ server::HttpResponse Readiness(const AgentContext& agent) {
     if (mirror->impl().has_data()) continue;
     missing += fmt::format("no data for {} yet\n", base::EscapeForMessage(mirror->prefix()));
   }
+  missing += agent.mirrors.MissingFiles();
   if (missing.empty()) return {.body = "ok\n" + Warnings(agent)};
   return {.status = kServiceUnavailable, .body = missing + Warnings(agent)};
 }
@@ -174,6 +175,11 @@ std::string DumpText(const AgentContext& agent, uint32_t callers) {
       "agent {}, pid {}: {} connections, {} watches on mirrors, {} requests forwarded\n",
       HOLDFAST_VERSION, getpid(), callers, agent.mirrors.hub().watches(),
       agent.members.forwarded_calls());
+  // The process that prints the settings may have another memory limit than this one.
+  for (const auto& mirror : agent.mirrors.all()) {
+    text += fmt::format("max_bytes in force for {}: {}\n", base::EscapeForMessage(mirror->prefix()),
+                        mirror->impl().policy().max_bytes());
+  }
   agent.engine.dispatcher().DumpTo(&text);
   if (agent.engine.mirrors() != nullptr) text += agent.engine.mirrors()->Dump();
   return text;

@@ -14,6 +14,7 @@
 
 #include <fmt/format.h>
 
+#include "base/check.h"
 #include "base/log.h"
 #include "base/user_text.h"
 
@@ -21,6 +22,8 @@ namespace holdfast::agent {
 namespace {
 
 constexpr char kSupervisedPidVariable[] = "HOLDFAST_AGENT_STANDS_IN_FOR";
+// Not the agent's name, or pkill would signal it twice.
+constexpr char kKeeperName[] = "holdfast-keeper";
 constexpr int kKilledBySignal = 128;  // Added to the signal number, as shells do.
 constexpr timespec kSupervisorPollInterval = {.tv_sec = 0, .tv_nsec = 50'000'000};
 
@@ -46,7 +49,7 @@ pid_t ForwardSignal(pid_t agent, const timespec* timeout, bool wake_for_children
     number = sigtimedwait(&signals, &info, timeout);
   }
   if (number == SIGRTMIN) return info.si_pid == agent ? info.si_value.sival_int : agent;
-  if (number > 0 && number != SIGCHLD) kill(agent, number);
+  if (number > 0 && number != SIGCHLD) sigqueue(agent, number, info.si_value);
   return agent;
 }
 
@@ -78,6 +81,15 @@ int AwaitLastSuccessor(pid_t agent) {
 std::string BecomeFirstProcess() {
   prctl(PR_SET_CHILD_SUBREAPER, 1);
   return fmt::format("{}={}", kFirstProcessVariable, getpid());
+}
+
+void ForkUnderInit() {
+  const pid_t agent = fork();
+  CHECK(agent >= 0);
+  setenv(kFirstProcessVariable, "1", /*replace=*/1);
+  if (agent == 0) return;
+  prctl(PR_SET_NAME, kKeeperName);
+  _exit(AwaitLastSuccessor(agent));
 }
 
 int SuperviseSuccessors(base::Runtime* runtime, pid_t successor,
@@ -112,7 +124,7 @@ int SuperviseSuccessors(base::Runtime* runtime, pid_t successor,
 std::optional<int> ResumeSupervising() {
   const pid_t agent = PidIn(kSupervisedPidVariable);
   if (agent == 0) return std::nullopt;
-  prctl(PR_SET_NAME, "holdfast-keeper");  // Not the agent's name, or pkill would signal it twice.
+  prctl(PR_SET_NAME, kKeeperName);
   return AwaitLastSuccessor(agent);
 }
 

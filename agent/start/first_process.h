@@ -24,6 +24,11 @@ inline constexpr char kFirstProcessVariable[] = "HOLDFAST_AGENT_FIRST_PID";
 // kFirstProcessVariable for the successor's environment.
 std::string BecomeFirstProcess();
 
+// Process 1 inherits the orphans of check and reload commands, and has to reap them. It therefore
+// supervises from the start, and this function returns only in its child, which runs the agent.
+// REQUIRES: there is no other thread, and signals are blocked as for SuperviseSuccessors.
+void ForkUnderInit();
+
 // The first process calls this after a graceful reload. It runs `stop`, which shuts down its own
 // agent, on another thread while it forwards signals to `successor`. Then it re-executes this
 // binary, with `command` as its argv, to free the process's memory, and waits for the last

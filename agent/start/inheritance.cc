@@ -4,6 +4,10 @@
 #include <sys/stat.h>
 
 #include <cstdlib>
+#include <cstring>
+#include <string>
+
+#include <fmt/format.h>
 
 #include "base/user_text.h"
 
@@ -11,6 +15,8 @@ namespace holdfast::agent {
 namespace {
 
 constexpr int kFirstInherited = 3;
+// The inodes of the service manager's sockets, as in "[12][34]". All successors inherit it.
+constexpr char kManagerSocketsVariable[] = "HOLDFAST_AGENT_MANAGER_SOCKETS";
 
 // Reads and unsets the variable. Returns 0 if it is missing or not a number.
 int TakeNumber(const char* variable) {
@@ -22,6 +28,14 @@ int TakeNumber(const char* variable) {
 
 }  // namespace
 
+bool IsFromServiceManager(const base::OwnedFd& socket) {
+  struct stat info = {};
+  fstat(socket.get(), &info);
+  const char* const inodes = getenv(kManagerSocketsVariable);
+  if (inodes == nullptr) return info.st_uid != geteuid();  // 0.14.0 did not set the variable.
+  return strstr(inodes, fmt::format("[{}]", info.st_ino).c_str()) != nullptr;
+}
+
 InheritedDescriptors InheritedDescriptors::Take() {
   const int from_predecessor = TakeNumber(kInheritsVariable);
   const int from_manager = TakeNumber("LISTEN_FDS");
@@ -32,6 +46,8 @@ InheritedDescriptors InheritedDescriptors::Take() {
                                           : 0;
   InheritedDescriptors inherited;
   inherited.managed = TakeNumber(kManagedVariable) > 0 || (from_predecessor == 0 && count > 0);
+  inherited.starting = TakeNumber(kStartingVariable) > 0 || from_predecessor == 0;
+  std::string inodes;
   for (int fd = kFirstInherited; fd - kFirstInherited < count; ++fd) {
     struct stat info = {};
     if (fstat(fd, &info) != 0) break;
@@ -42,8 +58,10 @@ InheritedDescriptors InheritedDescriptors::Take() {
       inherited.lock = base::OwnedFd(fd);
     } else {
       inherited.sockets.emplace_back(fd);
+      inodes += fmt::format("[{}]", info.st_ino);
     }
   }
+  if (from_predecessor == 0) setenv(kManagerSocketsVariable, inodes.c_str(), /*replace=*/1);
   return inherited;
 }
 

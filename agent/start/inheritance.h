@@ -14,11 +14,17 @@ namespace holdfast::agent {
 inline constexpr char kInheritsVariable[] = "HOLDFAST_AGENT_INHERITS";
 // This variable is set for all successors of an agent that got sockets from a service manager.
 inline constexpr char kManagedVariable[] = "HOLDFAST_AGENT_MANAGED";
+// This variable is set if the previous agent had not yet told the service manager that it is ready.
+inline constexpr char kStartingVariable[] = "HOLDFAST_AGENT_STARTING";
+
+// Returns true if this agent or an earlier one got `socket` from a service manager.
+bool IsFromServiceManager(const base::OwnedFd& socket);
 
 struct InheritedDescriptors {
   // The listening sockets. Empty if none were inherited.
   std::vector<base::OwnedFd> sockets;
   bool managed = false;       // A service manager may have created the sockets.
+  bool starting = false;      // The service has not been reported as ready yet.
   base::OwnedFd predecessor;  // The channel to the previous agent, if valid.
   base::OwnedFd lock;         // The previous agent's lock on its directory, if valid.
 

@@ -16,6 +16,7 @@
 #include <fmt/format.h>
 
 #include "absl/strings/str_replace.h"
+#include "agent/start/inheritance.h"
 #include "base/strings.h"
 
 namespace holdfast::agent {
@@ -168,7 +169,7 @@ absl::StatusOr<std::vector<server::ListenSockets>> OpenSockets(
     if (its != listeners.end()) {
       fcntl(socket.get(), F_SETFL, fcntl(socket.get(), F_GETFL) | O_NONBLOCK);
       inherited[its - listeners.begin()].push_back(socket.Release());
-    } else if (!by_predecessor) {
+    } else if (!by_predecessor || IsFromServiceManager(socket)) {
       return absl::FailedPreconditionError(fmt::format(
           "the service manager passed a socket on {}, which is not in \"listen\": add it there",
           bound.Address()));

@@ -21,7 +21,7 @@ namespace holdfast::agent {
 // the socket and chosen them.
 //
 // A socket of the previous agent that is no longer configured is closed. Such a socket from a
-// service manager is an error, because its callers would wait forever.
+// service manager is an error, also in a reload, because its callers would wait forever.
 absl::StatusOr<std::vector<server::ListenSockets>> OpenSockets(
     const std::vector<ListenerConfig>& listeners, std::vector<base::OwnedFd> given,
     bool by_predecessor, bool managed);

@@ -12,6 +12,7 @@ install(FILES holdfast-agent.sysusers RENAME holdfast-agent.conf
         DESTINATION lib/sysusers.d COMPONENT holdfast_agent)
 install(SCRIPT install_unit.cmake
         CODE "holdfast_install_unit(holdfast-agent.service agent.json)"
+        CODE "holdfast_install_unit(holdfast-agent@.service agent.json)"
         CODE "holdfast_install_unit(holdfast-agent.socket agent.json)" COMPONENT holdfast_agent)
 
 install(FILES holdfast-backup@.service holdfast-backup@.timer

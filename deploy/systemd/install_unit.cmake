@@ -12,7 +12,7 @@ function(holdfast_install_unit unit_name settings_name)
 
   file(READ "${here}/${unit_name}" unit)
   string(REPLACE "/usr/bin/" "${CMAKE_INSTALL_PREFIX}/bin/" unit "${unit}")
-  string(REPLACE "/etc/holdfast/${settings_name}" "${settings}" unit "${unit}")
+  string(REPLACE "/etc/holdfast/" "${etc}/holdfast/" unit "${unit}")
   message(STATUS "Installing: $ENV{DESTDIR}${unit_file}")
   file(WRITE "$ENV{DESTDIR}${unit_file}" "${unit}")
   if(NOT EXISTS "$ENV{DESTDIR}${settings}")

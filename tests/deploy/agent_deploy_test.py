@@ -112,11 +112,10 @@ class Systemd(WithAMember):
     def reload_and_check(self) -> None:
         old, before = self.agent.main, len(self.agent.notifications)
         self.assertTrue(self.reload())
-        self.assertEqual(self.agent.wait_for("RELOADING").sender, old)
-        ready = self.agent.wait_for("READY")
-        self.assertNotEqual(ready.sender, old, ready)
-        self.assertEqual(self.agent.main, ready.sender)
-        self.assertEqual(self.agent.exit_code(old), 0)
+        replaced = self.agent.wait_for("RELOADING").sender
+        self.serving = self.agent.wait_for("READY").sender
+        self.assertNotEqual(self.serving, replaced)
+        self.assertEqual(self.agent.main, old)
         self.assertEqual([name for notice in self.agent.notifications[before:] for name in ("RELOADING", "STOPPING", "READY")
                           if name in notice.fields], ["RELOADING", "READY"])
 
@@ -158,7 +157,7 @@ class Systemd(WithAMember):
             self.reload_and_check()
             self.assertEqual([read(address, KEY).value() for address in (self.served, tcp)], ["200", "200"])
         # If a process sent STOPPING after a reload had replaced it, systemd would stop the service.
-        last = self.agent.main
+        last = self.serving
         self.assertEqual(self.agent.stop(), 0)
         self.start()
         self.assertLessEqual({notice.sender for notice in self.agent.notifications if "STOPPING" in notice.fields}, {last})
@@ -177,7 +176,7 @@ class Systemd(WithAMember):
         self.assertFalse(self.reload())
         # This file is valid, but the new process never becomes ready with it (Agent H2).
         self.write_settings(self.settings.replace('"latest"', '"latest", "check": ["/bin/false"]'))
-        self.assertTrue(self.reload())
+        self.assertFalse(self.reload())
         self.agent.wait_for("RELOADING")
         ready = self.agent.wait_for("READY")
         self.assertEqual((ready.sender, self.agent.main), (first, first))

@@ -155,10 +155,11 @@ class Agent(service_manager.Service):
         self.start(self._machine.command(*self._words(*self._unit["ExecStart"])), {"NOTIFY_SOCKET": "/run/agent.notify"}, self._socket)
         self.wait_for("READY")
 
-    def reload_unit(self) -> None:
+    def reload_unit(self) -> int:
+        """Returns the process that serves afterwards."""
         for line in self._unit["ExecReload"]:
             self._machine.run(*self._words(line))
-        self.wait_for("READY")
+        return self.wait_for("READY").sender
 
     def close(self) -> None:
         super().close()
@@ -286,7 +287,7 @@ class Packages(unittest.TestCase):
         program, calls = machine.path("/bin/systemctl"), machine.path("/root/told")
         os.rename(program, f"{program}.real")
         with open(program, "w", encoding="ascii") as file:
-            file.write(f'#!/bin/sh\ncase "$*" in *is-active*) exit {0 if active else 3} ;; esac\necho "$*" >>/root/told\n')
+            file.write(f'#!/bin/sh\ncase "$*" in *is-active*) exit {0 if active else 3} ;; *list-units*) exit ;; esac\necho "$*" >>/root/told\n')
         os.chmod(program, 0o755)
         os.makedirs(machine.path("/run/systemd/system"))
         with open(calls, "w+", encoding="utf-8") as file:
@@ -303,7 +304,8 @@ class Packages(unittest.TestCase):
         calls, _ = self.systemctl_calls("apt-get", "install", "-y", "/root/old.deb", active=False)
         self.assertEqual((calls, glob.glob(machine.path("/etc/systemd/system/*/holdfast-agent.*"))), ([], []), "installing starts it")
         self.assertFalse(os.path.exists(machine.path("/usr/bin/holdfastd")))
-        self.assertEqual(machine.run("systemd-analyze", "verify", "holdfast-agent.service", "holdfast-agent.socket"), "")
+        self.assertEqual(machine.run("systemd-analyze", "verify", "holdfast-agent.service", "holdfast-agent.socket",
+                                     "holdfast-agent@web.service"), "")
         self.assertEqual(machine.run("stat", "-c", "%U:%G %a", AGENT_FILE, CACHES),
                          "root:holdfast-agent 640\nholdfast-agent:holdfast-agent 700\n")
 
@@ -339,14 +341,14 @@ class Packages(unittest.TestCase):
         self.assertEqual(self.systemctl_calls(*upgrade, active=True)[0], ["reload holdfast-agent.service"])
         old = agent.main
         self.assertTrue(os.readlink(f"/proc/{old}/exe").endswith(" (deleted)"))
-        agent.reload_unit()
-        self.assertTrue(os.path.samefile(f"/proc/{agent.main}/exe", machine.path("/usr/bin/holdfast-agent")), agent.log())
-        self.assertEqual(agent.exit_code(old), 0)
+        new = agent.reload_unit()
+        self.assertTrue(os.path.samefile(f"/proc/{new}/exe", machine.path("/usr/bin/holdfast-agent")), agent.log())
+        self.assertEqual(agent.main, old)
         self.assertEqual(read(agent.address, "/config/limits").value(), "200")
         self.assertEqual(agent.stop(), 0)
 
         calls, output = self.systemctl_calls("apt-get", "remove", "-y", "holdfast-agent", active=True)
-        self.assertEqual(calls, ["stop holdfast-agent.socket holdfast-agent.service"])
+        self.assertEqual(calls, ["stop holdfast-agent.socket holdfast-agent.service holdfast-agent@*.service"])
         self.assertIn(f"the disk caches stay in {CACHES}", output)
         self.assertTrue(os.listdir(machine.path(f"{CACHES}/copies")))
         self.assertIn(f"deleting the disk caches: {CACHES}/", machine.run("apt-get", "purge", "-y", "holdfast-agent"))
@@ -384,6 +386,7 @@ class Packages(unittest.TestCase):
                 command = json.loads(rest)
             else:
                 self.assertIn(word, ("FROM", "VOLUME", "EXPOSE"))
+        self.assertTrue(os.path.getsize(machine.path("/etc/ssl/certs/ca-certificates.crt")))
         uid, gid = user.split(":")
         environment = {name: value.replace("0.0.0.0", address(0)) for name, value in environment.items()}
         environment["HOLDFAST_LISTEN_PEER_URLS"] = f"http://{address(0)}:2380"
