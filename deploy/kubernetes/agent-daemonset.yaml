@@ -1,5 +1,6 @@
 # An agent on every node: kubectl apply -n NAMESPACE -f agent-daemonset.yaml
 # Set the image name and the prefixes first. docs/run/agent.md explains how a pod reaches the agent.
+# Its hostPath volumes need a namespace with the Pod Security Standard "privileged".
 
 # Agents read this at startup. To apply a change: kubectl rollout restart daemonset/holdfast-agent
 apiVersion: v1
@@ -50,6 +51,7 @@ spec:
         runAsNonRoot: true
         runAsUser: 2479
         runAsGroup: 2479
+        seccompProfile: {type: RuntimeDefault}
       initContainers:
         # The kubelet creates a hostPath owned by root, and fsGroup does not apply to it.
         - name: directories

@@ -36,6 +36,8 @@ spec:
     spec:
       # 30 s for the service to stop, and then 13 s for the agent.
       terminationGracePeriodSeconds: 45
+      securityContext:
+        seccompProfile: {type: RuntimeDefault}
       initContainers:
         - name: holdfast-agent
           image: REGISTRY/holdfast:0.14.0
@@ -76,6 +78,11 @@ spec:
         # Point the service's etcd client at 127.0.0.1:2379.
         - name: service
           image: REGISTRY/YOUR-SERVICE
+          # A restricted namespace requires these. Remove them if your image has to run as root.
+          securityContext:
+            runAsNonRoot: true
+            allowPrivilegeEscalation: false
+            capabilities: {drop: [ALL]}
       volumes:
         - name: agent-settings
           configMap: {name: example-agent}

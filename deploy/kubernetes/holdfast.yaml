@@ -1,5 +1,6 @@
 # A Holdfast cluster of three members: kubectl apply -n NAMESPACE -f holdfast.yaml
 # Set the image name and the volume size first. See docs/run/install.md#on-kubernetes.
+# It has no TLS, authentication or backups. The chart in deploy/helm has all three.
 
 # Gives each member a DNS name, whether or not it is ready. Members must find each other before they
 # can become ready, and they serve stale reads without a leader. Give libholdfast these names:
@@ -17,7 +18,8 @@ spec:
     - {name: client, port: 2379}
     - {name: peer, port: 2380}
 ---
-# Routes to any ready member. This is for etcd clients that take a single address.
+# Routes to any ready member. This is for etcd clients that take a single address. No member is
+# ready without a quorum, so clients that need stale reads then use holdfast-peers:2379.
 apiVersion: v1
 kind: Service
 metadata:
@@ -74,6 +76,7 @@ spec:
         runAsGroup: 2379
         fsGroup: 2379
         fsGroupChangePolicy: OnRootMismatch
+        seccompProfile: {type: RuntimeDefault}
       containers:
         - name: holdfastd
           image: REGISTRY/holdfast:0.14.0
