@@ -14,6 +14,7 @@ import ssl
 import subprocess
 import sys
 import threading
+import time
 import unittest
 from collections.abc import Iterator
 from pathlib import Path
@@ -30,6 +31,7 @@ PATCHES = Path(__file__).resolve().parents[2] / "deploy/kubernetes/kubeadm"
 ETCD = shutil.which("etcd")
 # Kubernetes refuses to advertise a loopback address. Nothing connects to this one (RFC 5737).
 ADVERTISED = "192.0.2.1"
+IDLE_SECONDS = 60  # The API server closes a connection that has been idle for 90 s.
 
 
 def kubeadm(folder: Path, phase: str, etcd: dict | None = None, patched: bool = False) -> None:
@@ -139,7 +141,7 @@ class ApiServer(Server):
         self.await_log("Serving securely")
         eventually(lambda: self.status_of("/readyz") == 200)
 
-    def start_controllers(self) -> None:
+    def write_kubeconfig(self) -> Path:
         config = self._folder / "kubeconfig"
         config.write_text(json.dumps({
             "apiVersion": "v1", "kind": "Config", "current-context": "test",
@@ -147,11 +149,21 @@ class ApiServer(Server):
                                                       "certificate-authority": f"{self._pki}/ca.crt"}}],
             "users": [{"name": "test", "user": {"token": self._token}}],
             "contexts": [{"name": "test", "context": {"cluster": "test", "user": "test"}}]}))
+        return config
+
+    def start_scheduler(self) -> None:
+        scheduler = Server()
+        self._test.addCleanup(scheduler.kill)
+        scheduler.run([KUBERNETES / "kube-scheduler", f"--kubeconfig={self._folder}/kubeconfig",
+                       "--secure-port=0", "--leader-elect=false"])
+
+    def start_controllers(self, *flags: str) -> None:
+        config = self.write_kubeconfig()
         manager = Server()
         self._test.addCleanup(manager.kill)
         manager.run([KUBERNETES / "kube-controller-manager", f"--kubeconfig={config}", "--secure-port=0",
                      "--kube-api-qps=200", "--kube-api-burst=200", f"--flex-volume-plugin-dir={self._folder}/flex",
-                     f"--service-account-private-key-file={self._pki}/sa.key"])
+                     f"--service-account-private-key-file={self._pki}/sa.key", *flags])
         eventually(lambda: self.status_of("/api/v1/namespaces/default/serviceaccounts/default") == 200)
 
     def _connect(self) -> http.client.HTTPSConnection:
@@ -161,7 +173,8 @@ class ApiServer(Server):
 
     def _send(self, connection, method: str, path: str, body: dict | None = None) -> http.client.HTTPResponse:
         connection.request(method, path, body and json.dumps(body),
-                           {"Authorization": "Bearer " + self._token, "Content-Type": "application/json"})
+                           {"Authorization": "Bearer " + self._token,
+                            "Content-Type": "application/" + ("merge-patch+json" if method == "PATCH" else "json")})
         return connection.getresponse()
 
     def status_of(self, path: str) -> int:
@@ -169,8 +182,9 @@ class ApiServer(Server):
             return self._send(connection, "GET", path).status
 
     def call(self, method: str, path: str, body: dict | None = None) -> dict:
-        if not hasattr(self._per_thread, "connection"):
+        if time.monotonic() >= getattr(self._per_thread, "usable_until", 0):
             self._per_thread.connection = self._connect()
+        self._per_thread.usable_until = time.monotonic() + IDLE_SECONDS
         response = self._send(self._per_thread.connection, method, path, body)
         decoded = json.load(response)
         if response.status >= 300:

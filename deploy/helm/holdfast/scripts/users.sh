@@ -1,0 +1,30 @@
+#!/bin/bash
+# users.sh [role ROLE [read PREFIX | readwrite PREFIX]... user USER]...
+# Gives each user its role. A role's name depends on its permissions, so a change grants a new role
+# before it deletes the old one. Roles that the chart did not create are left alone.
+set -euo pipefail
+ctl() { holdfastctl --timeout 60s "$@"; }
+
+users=$(ctl user list)
+roles=$(ctl role list)
+wanted=
+while (($#)); do
+  case $1 in
+    role)
+      role=$2
+      wanted+=$role$'\n'
+      grep -qxF "$role" <<<"$roles" || ctl role add "$role"
+      ;;
+    user)
+      grep -qxF "$2" <<<"$users" || ctl user add "$2" --no-password
+      ctl user grant-role "$2" "$role"
+      ;;
+    *) ctl role grant-permission --prefix -- "$role" "$1" "$2" ;;
+  esac
+  shift 2
+done
+while read -r role; do
+  if [[ $role =~ ^helm-.*-[0-9a-f]{16}$ ]] && ! grep -qxF "$role" <<<"$wanted"; then
+    ctl role delete "$role" </dev/null
+  fi
+done <<<"$roles"

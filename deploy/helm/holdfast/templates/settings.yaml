@@ -1,0 +1,53 @@
+{{- $name := .Release.Name }}
+{{- $peers := include "holdfast.peers" . }}
+{{- $cluster := list }}
+{{- range until (int .Values.members.count) }}
+{{- $cluster = printf "%s-%d=https://%s-%d.%s:2380" $name . $name . $peers | append $cluster }}
+{{- end }}
+{{- with (lookup "v1" "ConfigMap" .Release.Namespace (print $name "-settings")).data }}
+{{- if ne (len .) (len $cluster) }}
+{{- fail (printf "members.count cannot be changed: this cluster has %d members" (len .)) }}
+{{- end }}
+{{- end }}
+apiVersion: v1
+kind: ConfigMap
+metadata:
+  name: {{ $name }}-settings
+data:
+  {{- range until (int .Values.members.count) }}
+  {{- $pod := printf "%s-%d" $name . }}
+  {{- $own := dict
+    "name" $pod
+    "data-dir" "/var/lib/holdfast/data"
+    "listen-client-urls" "https://0.0.0.0:2379"
+    "listen-peer-urls" "https://0.0.0.0:2380"
+    "listen-metrics-urls" "http://0.0.0.0:2381"
+    "advertise-client-urls" (printf "https://%s.%s:2379" $pod $peers)
+    "initial-advertise-peer-urls" (printf "https://%s.%s:2380" $pod $peers)
+    "initial-cluster" (join "," $cluster)
+    "initial-cluster-state" $.Values.members.state
+    "root-password-file" "/etc/holdfast/root-password/password"
+    "cert-file" "/etc/holdfast/server/tls.crt"
+    "key-file" "/etc/holdfast/server/tls.key"
+    "trusted-ca-file" "/etc/holdfast/server/ca.crt"
+    "client-cert-auth" true
+    "peer-cert-file" "/etc/holdfast/peer/tls.crt"
+    "peer-key-file" "/etc/holdfast/peer/tls.key"
+    "peer-trusted-ca-file" "/etc/holdfast/peer/ca.crt" }}
+  {{- range $key, $value := $.Values.members.settings }}
+  {{- if or (hasKey $own $key) (eq $key "force-new-cluster") }}
+  {{- fail (printf "members.settings cannot have %s, which the chart manages" $key) }}
+  {{- end }}
+  {{- $_ := set $own $key $value }}
+  {{- end }}
+  {{ $pod }}.toml: |
+    {{- range $key, $value := $own }}
+    {{ $key }} = {{ toJson $value }}
+    {{- end }}
+  {{- end }}
+---
+apiVersion: v1
+kind: ConfigMap
+metadata:
+  name: {{ $name }}-scripts
+data: {{- (.Files.Glob "scripts/*").AsConfig | nindent 2 }}

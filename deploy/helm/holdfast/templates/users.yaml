@@ -1,0 +1,54 @@
+{{- if or (hasKey .Values.clients "root") (hasKey .Values.clients "agent") }}
+{{- fail "clients cannot have the names root and agent, which the chart uses" }}
+{{- end }}
+{{- $mirrored := list }}
+{{- range .Values.agent.prefixes }}
+{{- $mirrored = append $mirrored .prefix }}
+{{- end }}
+{{- $users := set (deepCopy .Values.clients) "agent" (dict "read" $mirrored) }}
+{{- $run := list .Values .Chart.Version .Release.Revision | toJson | sha256sum | trunc 8 }}
+{{- $labels := include "holdfast.labels" (list . "users") }}
+{{- if not .Values.members.paused }}
+# This is not a hook, because an upgrade must also work without a quorum.
+apiVersion: batch/v1
+kind: Job
+metadata:
+  name: {{ .Release.Name }}-users-{{ $run }}
+  labels: {{ $labels }}
+spec:
+  backoffLimit: 1000
+  template:
+    metadata:
+      labels: {{ $labels }}
+    spec:
+      {{- include "holdfast.pod" . | nindent 6 }}
+      securityContext: {fsGroup: 2379}
+      restartPolicy: OnFailure
+      # The job of an earlier upgrade must not undo the work of this one.
+      terminationGracePeriodSeconds: 1
+      containers:
+        - name: users
+          command: [bash, /etc/holdfast/scripts/users.sh]
+          args:
+            {{- range $user, $permissions := $users }}
+            - role
+            - helm-{{ $user }}-{{ toJson $permissions | sha256sum | trunc 16 }}
+            {{- range $kind, $prefixes := $permissions }}
+            {{- range $prefixes }}
+            - {{ $kind }}
+            {{- /* Kubernetes would expand $(NAME). */}}
+            - {{ replace "$" "$$" . | toJson }}
+            {{- end }}
+            {{- end }}
+            - user
+            - {{ quote $user }}
+            {{- end }}
+          {{- include "holdfast.admin" . | nindent 10 }}
+          resources: {{ toJson .Values.backup.resources }}
+          volumeMounts:
+            - {name: scripts, mountPath: /etc/holdfast/scripts, readOnly: true}
+            - {name: root, mountPath: /etc/holdfast/root, readOnly: true}
+      volumes:
+        - {name: scripts, configMap: {name: {{ .Release.Name }}-scripts}}
+        - {name: root, secret: {secretName: {{ .Release.Name }}-client-root, defaultMode: 0440}}
+{{- end }}

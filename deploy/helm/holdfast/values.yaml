@@ -1,0 +1,69 @@
+# The settings of the chart. docs/run/helm.md has the procedures.
+
+image:
+  # Required: where you have pushed the image of deploy/Containerfile.
+  repository: ""
+  # By default, the chart's appVersion.
+  tag: ""
+  # The names of Secrets.
+  pullSecrets: []
+
+# Part of the names in the server certificate.
+clusterDomain: cluster.local
+
+members:
+  # 1, 3, 5 or 7, each on a node of its own. It cannot be changed later.
+  count: 3
+  # Set this to `existing` once the cluster runs. Otherwise members that have all lost their
+  # volumes start a new, empty cluster.
+  state: new
+  # New pods wait for you instead of starting. This is for a forced recovery or a restore.
+  paused: false
+  # More settings of holdfastd, such as {quota-backend-bytes: 8G}.
+  settings: {}
+  # Kubernetes does not let you change these later. An empty class means the default one.
+  storage: {size: 20Gi, class: ""}
+  # DoNotSchedule enforces an even spread, and needs a zone label on the nodes.
+  zoneSpread: ScheduleAnyway
+  resources:
+    requests: {cpu: "1", memory: 1Gi}
+  nodeSelector: {}
+  tolerations: []
+
+tls:
+  # With false, you provide the Secrets. `helm template` and Argo CD need that.
+  generate: true
+  # How long new certificates are valid. The two CAs are valid for ten years.
+  days: 730
+  # Raise this number to renew all certificates except those of the CAs.
+  serial: 1
+
+# Each client gets a user, permissions on these prefixes, and a Secret with its certificate:
+#   edge: {read: [/config/], readwrite: [/jobs/]}
+clients: {}
+
+backup:
+  every: 5m
+  keepDays: 14
+  storage: {size: 50Gi, class: ""}
+  resources:
+    requests: {cpu: 50m, memory: 128Mi}
+
+agent:
+  # As in agent.json. The user `agent` may read exactly these prefixes.
+  prefixes:
+    - {prefix: /config/, policy: latest}
+  # The mirrors may use up to half of the memory limit.
+  resources:
+    requests: {cpu: 50m, memory: 128Mi}
+    limits: {memory: 512Mi}
+  # Runs an agent on every node, in this namespace, which must allow hostPath volumes.
+  daemonSetNamespace: ""
+
+networkPolicy:
+  # Admits only members to the peer port.
+  enabled: true
+  # Who may reach the client port and the metrics port, as the `from` of a NetworkPolicy. An empty
+  # list admits everyone. The chart's own pods are always admitted.
+  clients: []
+  metrics: []

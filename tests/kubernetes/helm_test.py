@@ -1,0 +1,271 @@
+#!/usr/bin/env python3
+"""Tests the chart and the manifests against a real control plane. `./dev kubernetes` runs this.
+
+helm_test.py BUILD_DIR KUBERNETES_BIN_DIR [TEST...]  (built: holdfastd, holdfastctl, holdfast-agent)
+"""
+
+import base64
+import json
+import os
+import re
+import shlex
+import subprocess
+import sys
+import tempfile
+import textwrap
+import tomllib
+import unittest
+from pathlib import Path
+
+import yaml
+
+from harness.programs import NEW
+from harness.waiting import PATIENCE, eventually
+from kubernetes.control_plane import KUBERNETES, ApiError, ApiServer, Store, kubeadm
+from kubernetes.nodes import HERE, ZONES, Nodes
+
+SOURCE = HERE.parents[1]
+MEMBERS = ["holdfast-0", "holdfast-1", "holdfast-2"]
+SERVICE = "holdfast.default.svc"
+ODD_PREFIX = "-a b/$(HOLDFAST_KEY)$$'\"`x`{{ . }}é/"
+# When the first process exits, all others are killed. It is a shell, because it must reap orphans.
+NAMESPACES = ["unshare", "--net", "--pid", "--kill-child", "--mount-proc", "bash", "-ec",
+              'ip link set lo up; mount -t tmpfs run /run; "$@"; exit', "-"]
+
+
+def blocks(heading: str) -> list[str]:
+    section = re.search(rf"(?ms)^## {heading}\n.*?^## ", (SOURCE / "docs/run/helm.md").read_text())[0]
+    return [textwrap.dedent(block) for block in re.findall(r"(?s)```sh\n(.*?) *```", section)]
+
+
+class Values(unittest.TestCase):
+    def render(self, *words: str) -> subprocess.CompletedProcess:
+        return subprocess.run([KUBERNETES / "helm", "template", "kv", SOURCE / "deploy/helm/holdfast",
+                               "--set=image.repository=holdfast", *words], env={}, capture_output=True, text=True)
+
+    def test_a_wrong_value_is_named(self) -> None:
+        for value, named in (("image.repository=", "image.repository"), ("members.count=2", "count"),
+                             ("member.count=3", "member"), ("backup.every=soon", "every"),
+                             ("clients.root.read={/}", "root"), ("clients.A B.read={/}", "A B"),
+                             ("clients.a.raed={/}", "raed"), ("clients.a.read[0]=", "read"),
+                             ("members.settings.client-cert-auth=false", "client-cert-auth"),
+                             ("members.settings.force-new-cluster=true", "force-new-cluster")):
+            with self.subTest(value):
+                done = self.render("--set", value)
+                self.assertEqual(done.returncode, 1)
+                self.assertIn(named, done.stderr)
+
+    def test_settings_arrive_as_they_are_written(self) -> None:
+        settings = {"quota-backend-bytes": 8589934592, "ui": False, "audit-log": ODD_PREFIX + "\nname = 1"}
+        done = self.render("--set=members.count=5", "--set-json=members.settings=" + json.dumps(settings))
+        [files] = [one["data"] for one in yaml.safe_load_all(done.stdout) if one["metadata"]["name"] == "kv-settings"]
+        self.assertLessEqual((settings | {"name": "kv-4"}).items(), tomllib.loads(files["kv-4.toml"]).items())
+
+    def test_with_your_own_secrets_the_result_is_repeatable(self) -> None:
+        first, second = (self.render("--set=tls.generate=false").stdout for _ in range(2))
+        self.assertIn("kind: StatefulSet", first)
+        self.assertNotIn("kind: Secret", first)
+        self.assertEqual(first, second)
+
+
+class WithApiServer(unittest.TestCase):
+    def setUp(self) -> None:
+        self.folder = Path(self.enterContext(tempfile.TemporaryDirectory()))
+        kubeadm(self.folder, "certs all")
+        store = Store(self, self.folder)
+        store.start()
+        self.api = ApiServer(self, self.folder)
+        self.api.start(store)
+        self.api.start_controllers("--leader-elect=false", "--controllers=*,-node-lifecycle-controller")
+        (self.folder / "deploy").symlink_to(SOURCE / "deploy")
+        kubectl = shlex.join(map(str, [sys.executable, HERE / "kubectl.py", KUBERNETES / "kubectl", self.folder / "pods"]))
+        self.functions = f'kubectl() {{ {kubectl} "$@"; }}\n'
+        self.sh("kubectl label namespace default pod-security.kubernetes.io/enforce=restricted")
+
+    def sh(self, script: str, *words: str, given: str = "") -> str:
+        done = subprocess.run(
+            ["timeout", str(3 * PATIENCE), "bash", "-ec", self.functions + script, "-", *words], input=given,
+            cwd=self.folder, capture_output=True, text=True,
+            env={"PATH": f"{KUBERNETES}:{NEW.parent}:/usr/bin:/usr/sbin", "HOME": str(self.folder),
+                 "KUBECONFIG": f"{self.folder}/kubeconfig", "IMAGE": "holdfast"})
+        self.assertEqual(done.returncode, 0, f"{script}\n{done.stdout[-2000:]}{done.stderr[-2000:]}")
+        return done.stdout
+
+
+class Manifests(WithApiServer):
+    def test_they_apply_over_the_last_release_and_their_pods_are_admitted(self) -> None:
+        release = tomllib.loads((SOURCE / "tests/last_release/differences.toml").read_text())["release"]
+        self.sh("kubectl create namespace privileged")
+        eventually(lambda: self.api.status_of("/api/v1/namespaces/privileged/serviceaccounts/default") == 200)
+        for name, namespace in (("holdfast", "default"), ("agent-sidecar", "default"), ("agent-daemonset", "privileged")):
+            path = f"deploy/kubernetes/{name}.yaml"
+            new = (SOURCE / path).read_text()
+            for text in (subprocess.check_output(["git", "-C", SOURCE, "show", f"{release}:{path}"], text=True), new):
+                self.sh(f"kubectl apply --validate=strict -n {namespace} -f -", given=text)
+        eventually(lambda: sorted(pod["metadata"]["name"].split("-")[0] for pod in self.api.call("GET", "/api/v1/pods")["items"])
+                   [-4:] == ["example", "holdfast", "holdfast", "holdfast"])
+        agent = {"metadata": {"name": "agent"}, "spec": list(yaml.safe_load_all(new))[-1]["spec"]["template"]["spec"]}
+        self.api.call("POST", "/api/v1/namespaces/privileged/pods", agent)
+        with self.assertRaisesRegex(ApiError, "hostPath"):
+            self.api.call("POST", "/api/v1/namespaces/default/pods", agent)
+
+
+@unittest.skipUnless("HELM_TEST_ISOLATED" in os.environ, "it needs root, for namespaces")
+class Chart(WithApiServer):
+    def follow(self, *headings: str) -> None:
+        for heading in headings:
+            self.sh("".join(blocks(heading)))
+
+    def value(self, key: str = "/config/limits") -> str:
+        return self.sh('ctl get --print-value-only "$1"', key).strip()
+
+    def secrets(self) -> dict[str, dict]:
+        return {one["metadata"]["name"]: one["data"] for one in self.api.call("GET", "/api/v1/namespaces/default/secrets")["items"]
+                if one["metadata"]["name"].startswith("holdfast-")}
+
+    def as_client(self, secret: dict, *words: str) -> str:
+        """Runs holdfastctl in a pod, with the certificate of a Secret, against the Service."""
+        for name, text in secret.items():
+            (self.nodes.pod("holdfast-backup").volumes["drills"] / name).write_bytes(base64.b64decode(text))
+        return self.sh(f"kubectl exec deploy/holdfast-backup -- env HOLDFAST_ENDPOINTS=https://{SERVICE}:2379 "
+                       'HOLDFAST_CERT=/var/tmp/tls.crt HOLDFAST_KEY=/var/tmp/tls.key holdfastctl "$@" 2>&1 || true', *words)
+
+    def await_endpoints(self, *pods: str) -> None:
+        eventually(lambda: {address for address, name in self.nodes.names() if name == SERVICE}
+                   == {self.nodes.pod(name).address for name in pods}, f"the endpoints {pods}")
+
+    def await_agents(self, value: str) -> None:
+        get = "get /config/limits --consistency stale --print-value-only"
+        for command in ("kubectl exec deploy/example -c service -- holdfastctl",
+                        f"holdfastctl --endpoints unix://{self.folder}/c1/run/holdfast-agent.default.holdfast/agent.sock"):
+            eventually(lambda: self.sh(f"{command} {get}").strip() == value, command, interval=1)
+
+    def await_backup(self) -> None:
+        revision = json.loads(self.sh("ctl get /config/limits -w json"))["header"]["revision"]
+        eventually(lambda: list(self.nodes.pod("holdfast-backup").volumes["backups"].glob(f"backups/*-{int(revision):012}*.hfb")))
+
+    def await_pause(self) -> None:
+        eventually(lambda: all((self.nodes.pod(name).folder / "paused.exec").exists() for name in MEMBERS))
+
+    def test_the_manual_from_install_to_restore(self) -> None:
+        self.api.start_scheduler()
+        self.nodes = Nodes(self.api, self.folder)
+        self.nodes.start()
+        try:
+            for step in (self.install, self.add_clients, self.add_agents, self.renew, self.lose_the_quorum,
+                         self.force, self.restore, self.reinstall, self.lose_everything):
+                print(step.__name__, end=" ", flush=True)
+                step()
+        except AssertionError as error:
+            error.add_note(self.nodes.logs())
+            raise
+        finally:
+            self.nodes.close()
+
+    def install(self) -> None:
+        install, functions, check = blocks("Install")
+        self.sh(install)
+        self.functions += self.sh(functions + "declare -f; declare -p namespace")
+        before = self.secrets()
+        self.sh(check)
+        self.assertEqual(self.secrets(), before)
+        self.assertEqual({ZONES[self.nodes.pod(name).spec["nodeName"]] for name in MEMBERS}, set(ZONES.values()))
+        self.assertIn("cannot be changed", self.sh("! change --set members.count=5 2>&1"))
+        self.sh("""change --set backup.every=2s --set-json 'networkPolicy.clients=[{"podSelector":{}}]' --wait""")
+
+    def add_clients(self) -> None:
+        self.follow("Add a service")
+        self.sh('change --wait --wait-for-jobs --set-json "$1"', "clients.odd=" + json.dumps({"readwrite": [ODD_PREFIX]}))
+        edge, odd, peer = (self.secrets()[f"holdfast-{name}"] for name in ("client-edge", "client-odd", "peer"))
+        self.assertEqual(self.as_client(edge, "get", "/config/limits"), "/config/limits\n200\n")
+        self.assertIn("permission denied", self.as_client(edge, "put", "/config/limits", "0"))
+        self.assertIn("certificate", self.as_client(peer, "get", "/config/limits"))
+        self.assertEqual(self.as_client(odd, "put", "--", ODD_PREFIX + "k", "1"), "OK\n")
+        self.sh("helm rollback holdfast --wait --wait-for-jobs")
+        self.assertIn("permission denied", self.as_client(odd, "put", "--", ODD_PREFIX + "k", "2"))
+
+    def add_agents(self) -> None:
+        example = list(yaml.safe_load_all((SOURCE / "deploy/kubernetes/agent-sidecar.yaml").read_text()))[-1]
+        example["spec"]["replicas"] = 0
+        pod = example["spec"]["template"]["spec"]
+        del pod["initContainers"], pod["volumes"]
+        pod["securityContext"] |= {"runAsUser": 1000, "runAsGroup": 1000}
+        pod["containers"][0]["command"] = ["sleep", "infinity"]
+        self.api.call("POST", "/apis/apps/v1/namespaces/default/deployments", example)
+        self.follow("Add the agent")
+        self.sh("kubectl scale deployment example --replicas 1; kubectl rollout status deployment example")
+        self.await_agents("200")
+
+    def renew(self) -> None:
+        before = self.secrets()
+        self.follow("Renew certificates")
+        self.assertEqual({name for name, data in self.secrets().items() if data == before[name]},
+                         {"holdfast-ca-client", "holdfast-ca-member", "holdfast-root-password"})
+        new = base64.b64decode(self.secrets()["holdfast-server"]["tls.crt"]).decode()
+        eventually(lambda: new in self.sh(f"openssl s_client -connect {self.nodes.pod('holdfast-0').address}:2379 || true"), interval=1)
+
+    def lose_the_quorum(self) -> None:
+        # A member that is outside an existing quorum leaves the Service.
+        first, survivor, last = map(self.nodes.pod, MEMBERS)
+        self.sh(f"for end in sport dport; do ip -n {first.network} rule add $end 2380 blackhole; done")
+        self.await_endpoints(*MEMBERS[1:])
+        self.sh("ctl put /config/limits 300")
+        self.await_agents("300")
+        first.is_down = last.is_down = True
+        self.await_endpoints(survivor.name)
+        probes = survivor.syncs + 3
+        eventually(lambda: survivor.syncs >= probes)
+        edge = self.secrets()["holdfast-client-edge"]
+        self.assertIn("/config/limits\n300\n", self.as_client(edge, "get", "/config/limits", "--consistency=stale"))
+        self.assertIn("no leader", self.as_client(edge, "get", "/config/limits"))
+        self.await_agents("300")
+        with self.assertRaisesRegex(ApiError, "disruption budget"):
+            survivor.call("POST", f"pods/{survivor.name}/eviction",
+                          {"apiVersion": "policy/v1", "kind": "Eviction", "metadata": {"name": survivor.name}})
+
+    def end_the_pause(self, value: str) -> None:
+        self.follow("End the pause", "Restart the members")
+        self.assertEqual([len(self.nodes.pod(name).containers) for name in MEMBERS], [1, 1, 1])
+        self.assertEqual((self.sh("ctl member list").count("voter"), self.value()), (3, value))
+        self.sh(f"ctl put /config/limits {int(value) + 100}")
+        self.await_agents(str(int(value) + 100))
+        self.await_backup()
+
+    def force(self) -> None:
+        self.sh("kubectl delete pvc data-holdfast-0 --wait=false")
+        self.follow("Pause the members")
+        self.await_pause()
+        self.assertIn("has no data", self.sh("! paused holdfast-0 force 2>&1"))
+        self.assertIn("not the output", self.sh("! paused holdfast-1 join 2>&1"))
+        self.assertIn("tar", self.sh("! paused holdfast-1 restore 2>&1", given="not a backup"))
+        self.follow("Force a recovery")
+        self.assertTrue(list(self.nodes.pod("holdfast-2").volumes["data"].glob("data.old-*/member.json")))
+        self.end_the_pause("300")
+
+    def restore(self) -> None:
+        self.sh("kubectl delete pvc data-holdfast-1 data-holdfast-2 --wait=false")
+        self.follow("Pause the members", "Copy the backups")
+        self.await_pause()
+        self.follow("Restore a backup")
+        self.end_the_pause("400")
+        self.sh("kubectl delete pvc/data-holdfast-0 pod/holdfast-0; ready holdfast-0")
+        self.await_endpoints(*MEMBERS)
+
+    def reinstall(self) -> None:
+        root = self.secrets()["holdfast-client-root"]
+        self.sh("helm uninstall holdfast --wait --cascade foreground\n" + blocks("Install")[0])
+        self.assertEqual(self.as_client(root, "get", "/config/limits"), "/config/limits\n500\n")
+
+    def lose_everything(self) -> None:
+        self.sh("helm uninstall holdfast --wait --cascade foreground; kubectl delete pvc,secret --all\n"
+                + blocks("Install")[0].replace("--wait --wait-for-jobs", "--set members.paused=true"))
+        self.await_pause()
+        self.follow("Restore a backup")
+        self.assertEqual(self.value(), "400")
+
+
+if __name__ == "__main__":
+    if "HELM_TEST_ISOLATED" not in os.environ and subprocess.run([*NAMESPACES, "true"], capture_output=True).returncode == 0:
+        os.execvpe("unshare", [*NAMESPACES, *sys.orig_argv], os.environ | {"HELM_TEST_ISOLATED": "1"})
+    os.umask(0o022)
+    unittest.main(argv=[sys.argv[0], "-v", *sys.argv[3:]])
