@@ -117,6 +117,8 @@ class ThisTree(unittest.TestCase):
         tags = {tag for path in SOURCE.glob("deploy/kubernetes/**/*.yaml")
                 for tag in find(path.parent, path.name, rf"/holdfast:({NUMBER})")}
         self.assertEqual(tags, {latest})
+        self.assertEqual(find(SOURCE, "deploy/helm/holdfast/Chart.yaml", r"^(?:appV|v)ersion: (.*)"),
+                         [latest, latest])
 
     def test_the_packaged_settings_are_those_of_the_last_release(self) -> None:
         # Operators edit these files. If one changes, even in a comment, dpkg interrupts their
