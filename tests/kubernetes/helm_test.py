@@ -251,13 +251,19 @@ class Chart(WithApiServer):
         self.sh("kubectl delete pvc/data-holdfast-0 pod/holdfast-0; ready holdfast-0")
         self.await_endpoints(*MEMBERS)
 
+    def uninstall(self) -> None:
+        self.sh("helm uninstall holdfast")
+        eventually(lambda: "pod/holdfast-" not in self.sh("kubectl get pods -A -o name"), interval=1)
+
     def reinstall(self) -> None:
         root = self.secrets()["holdfast-client-root"]
-        self.sh("helm uninstall holdfast --wait --cascade foreground\n" + blocks("Install")[0])
+        self.uninstall()
+        self.sh(blocks("Install")[0])
         self.assertEqual(self.as_client(root, "get", "/config/limits"), "/config/limits\n500\n")
 
     def lose_everything(self) -> None:
-        self.sh("helm uninstall holdfast --wait --cascade foreground; kubectl delete pvc,secret --all\n"
+        self.uninstall()
+        self.sh("kubectl delete pvc,secret --all\n"
                 + blocks("Install")[0].replace("--wait --wait-for-jobs", "--set members.paused=true"))
         self.await_pause()
         self.follow("Restore a backup")
