@@ -184,6 +184,7 @@ std::string StartingText(const Config& config) {
 }
 
 int Run(const CommandLine& line) {
+  const bool is_supervised = getenv("NOTIFY_SOCKET") != nullptr;
   // Both live as long as the thread that watches: for ever.
   static ServiceManager manager;
   static Signals signals(&manager);
@@ -216,8 +217,9 @@ int Run(const CommandLine& line) {
       LOG_ERROR("cannot start: {}", base::Message(server.status()));
       manager.Notify("", fmt::format("cannot start: {}", base::Message(server.status())));
       base::FlushLog();
-      // No retry can cure this, so the member exits as it did when it learned of it.
+      // systemd would retry for ever. Scripts rely on the exit code of a failed start.
       const bool replaced =
+          is_supervised &&
           ReadReplacedMarker(line.config.data_dir).value_or(protocol::StoreId()).known() &&
           server.status() == CheckNotReplaced(line.config.data_dir);
       return signals.Leaving(replaced ? 0 : kExitFailed);
