@@ -103,7 +103,7 @@ class Members(Doctor):
         c = self.back_up()[2]
         self.ctl(f"member demote {int(c.id()):x}")
         self.names("few-voters")
-        self.settle()
+        self.await_applied(self.members[0].put("new"))
         self.ctl(f"member promote {int(c.id()):x}")
         self.names()
         c.stop()
@@ -189,7 +189,7 @@ class Clients(Doctor):
         self.put("/c/large", "x" * 5000)
         self.follow(self.names("held shop"))
         self.names()
-        self.ctl("cache override shop.cache --prefix /c/ --put /c/a=2")
+        self.ctl("cache override shop.cache --prefix /c/ --put /c/a=2 --note test")
         self.follow(self.names("override shop"), DIR="shop.cache")
         self.names()
         self.write("blocked", b"")
@@ -293,9 +293,9 @@ class Secured(Doctor):
         self.assertEqual([path.name for path in (self.folder / "p/clients").iterdir()], ["root"])
         self.assertIn("`endpoints`", self.ctl("--service-dir p status", USAGE))
         self.assertIn("own certificates", self.ctl("--service-dir root --cacert root/ca.crt status", USAGE))
-        for encoding in ("utf-8-sig", "utf-16"):
+        for encoding, code in ("utf-8-sig", 0), ("utf-16", USAGE):
             self.write("root/endpoints", f"\r\n {self.members[0].url} \r\n\r\n".encode(encoding))
-            self.ctl(f"{self.login} get /c/a")
+            self.assertIn("save it as UTF-8" if code else "/c/a", self.ctl(f"{self.login} get /c/a", code))
 
     def test_certificates_that_expire(self):
         self.ctl("certs member p b --days 3")

@@ -76,13 +76,16 @@ class RangeStream(AgentTest):
             return "OK"
         return finish
 
-    def test_writes_and_a_compaction_do_not_show(self):
-        lists = {name: self.begin(address) for name, address in self.paths.items()}
+    def test_writes_do_not_show_and_a_compaction_ends_the_list(self):
+        lists, late = ({name: self.begin(address) for name, address in self.paths.items()} for _ in range(2))
         self.store.ask("DeleteRange", **span("/config/078"))
         self.store.put("/config/079", "new")
         revision = self.store.put("/config/080", "new")
-        holdfastctl("--endpoints", self.member.client, "compact", str(revision))
         self.assertEqual({name: finish() for name, finish in lists.items()}, dict.fromkeys(lists, "OK"))
+        holdfastctl("--endpoints", self.member.client, "compact", str(revision))
+        # This is the error of a compacted page, after which Kubernetes lists again.
+        self.assertEqual({name: finish() for name, finish in late.items()},
+                         {"member": "OUT_OF_RANGE", "mirror": "OK", "forwarded": "OUT_OF_RANGE"})
 
     def test_a_killed_member_leaves_no_short_list(self):
         lists = {name: self.begin(address) for name, address in self.paths.items()}
