@@ -1,0 +1,198 @@
+"""Runs the portable archive. `./dev archive --try` and `./dev archive arm64 --try` run this.
+
+archive_test.py ARCHIVE SYSTEM TEST...
+  SYSTEM supplies glibc and libgcc_s, and nothing else. It is a conda environment with glibc 2.34
+  for BareRoot, and the cross-build's sysroot for Emulated.
+
+It needs root, and runs in namespaces of its own, so its fixed ports are free.
+"""
+
+import hashlib
+import json
+import os
+import re
+import shutil
+import signal
+import subprocess
+import sys
+import tempfile
+import unittest
+from pathlib import Path
+
+from harness.server import Server
+from harness.waiting import PATIENCE, eventually
+
+ARCHIVE, SYSTEM = (Path(path).resolve() for path in sys.argv[1:3])
+PLACE = "srv/any where"
+GLIBC = "libc.so.6 libm.so.6 libpthread.so.0".split()
+
+
+def run(*command):
+    done = subprocess.run(command, text=True, capture_output=True, timeout=PATIENCE)
+    assert done.returncode == 0, f"{command}: {done.stdout}{done.stderr}"
+    return done.stdout.strip()
+
+
+class Unpacked(unittest.TestCase):
+    """A root that has only the archive, until a test adds glibc."""
+
+    emulator = ()
+
+    def setUp(self):
+        self.root = Path(self.enterContext(tempfile.TemporaryDirectory()))
+        run("mount", "-t", "tmpfs", "-o", "mode=755", "tmpfs", self.root)
+        self.addCleanup(run, "umount", "--lazy", self.root)
+        self.top = self.root / PLACE
+        for directory in (PLACE, "etc", "proc", "dev", "lib", "lib64", "var/tmp", "bin"):
+            (self.root / directory).mkdir(parents=True)
+        run("tar", "-xf", ARCHIVE, "-C", self.top, "--strip-components=1")
+        run("mount", "-t", "proc", "proc", self.root / "proc")
+        run("cp", "-a", "/dev/null", "/dev/urandom", self.root / "dev")
+        (self.root / "current").symlink_to(PLACE)
+
+    def command(self, program, *arguments):
+        return [shutil.which("chroot"), self.root, *self.emulator, f"/current/bin/{program}", *arguments]
+
+    def start(self, address, command):
+        server = Server(address)
+        server.run(command, {})
+        self.addCleanup(server.kill)
+        return server
+
+    def ctl(self, *arguments):
+        return run(*self.command("holdfastctl", *self.login, "--timeout=30s", *arguments))
+
+    def start_member(self, number):
+        return self.start(f"127.0.0.{number}:2381",
+                          self.command("holdfastd", f"--config-file=/prod/members/m{number}/holdfastd.toml"))
+
+    def start_cluster(self, hosts):
+        """Starts the production recipe's members, with TLS and auth, on 127.0.0.1 to .3."""
+        run(*self.command("holdfastctl", "certs", "init", "/prod",
+                          *(f"m{number}={host}" for number, host in enumerate(hosts, 1))))
+        for number in (1, 2, 3):
+            file = self.root / f"prod/members/m{number}/holdfastd.toml"
+            text = re.sub("/etc/holdfast|/var/lib/holdfast", f"/prod/members/m{number}", file.read_text())
+            file.write_text(re.sub(r"(?m)^(listen.*//)[\d.]+", rf"\g<1>127.0.0.{number}", text))
+        self.endpoints = [f"https://{host}:2379" for host in hosts]
+        self.tls = {f"{kind}_file": f"/prod/clients/root/{file}"
+                    for kind, file in (("ca", "ca.crt"), ("cert", "client.crt"), ("key", "client.key"))}
+        self.login = ["--endpoints", ",".join(self.endpoints), "--cacert", self.tls["ca_file"],
+                      "--cert", self.tls["cert_file"], "--key", self.tls["key_file"]]
+        members = [self.start_member(number) for number in (1, 2, 3)]
+        for member in members:
+            member.await_status("/readyz")
+        self.ctl("put", "/config/limits", "200")
+        self.assertEqual(members[0].metrics()["etcd_server_has_leader"], 1)
+        return members
+
+    def configure_agent(self, *ports, **fields):
+        (self.root / "agent.json").write_text(json.dumps({
+            "endpoints": self.endpoints, "tls": self.tls, "disk_dir": "/cache",
+            "listen": [{"address": f"127.0.0.1:{port}"} for port in ports],
+            "prefixes": [{"prefix": "/config/", "policy": "latest", **fields}]}))
+
+    def start_agent(self):
+        agent = self.start("127.0.0.1:2479", self.command("holdfast-agent", "--config", "/agent.json"))
+        agent.await_status("/readyz")
+        return agent
+
+    def read(self, port):
+        return run(*self.command("holdfastctl", f"--endpoints=127.0.0.1:{port}", "--timeout=30s", "get",
+                                 "/config/limits", "--print-value-only"))
+
+
+class Contents(Unpacked):
+    def test_units_licenses_and_checksum(self):
+        units = "".join(file.read_text() for file in self.top.glob("lib/systemd/system/*"))
+        self.assertEqual(set(re.findall(r"=-?(/\S*/bin/holdfast\S*)", units)),
+                         {"/opt/holdfast/bin/holdfastd", "/opt/holdfast/bin/holdfast-agent"})
+        for package in ("libssl3", "librocksdb7.8", "libstdc++6", "libbsd0", "libcli11-dev"):
+            self.assertIn("Copyright", (self.top / "licenses" / package).read_text())
+        self.assertEqual(Path(f"{ARCHIVE}.sha256").read_text().split(),
+                         [hashlib.sha256(ARCHIVE.read_bytes()).hexdigest(), ARCHIVE.name])
+
+    def test_install_rejects_an_unknown_part(self):
+        done = subprocess.run([self.top / "install", "sever"], text=True, capture_output=True)
+        self.assertEqual((done.returncode, done.stderr[:6]), (2, "usage:"))
+
+
+class BareRoot(Unpacked):
+    def setUp(self):
+        super().setUp()
+        for name in (*GLIBC, "ld-linux-x86-64.so.2"):
+            shutil.copy(SYSTEM / "x86_64-conda-linux-gnu/sysroot/lib64" / name, self.root / "lib64")
+        shutil.copy(SYSTEM / "lib/libgcc_s.so.1", self.root / "lib64")
+        self.assertIn("version 2.34", run("chroot", self.root, "/lib64/libc.so.6"))
+
+    def test_every_symbol_resolves_without_a_warning(self):
+        for program in ("holdfastd", "holdfastctl", "holdfast-agent"):
+            done = subprocess.run(self.command(program, "--version"), env={"LD_BIND_NOW": "1"},
+                                  text=True, capture_output=True)
+            self.assertEqual((done.returncode, done.stderr), (0, ""))
+            self.assertIn(ARCHIVE.name.split("-")[1], done.stdout)
+
+    def test_cluster_and_agent_with_dns_user_names_and_reloads(self):
+        (self.root / "etc/resolv.conf").write_text("nameserver 127.0.0.53\n")
+        (self.root / "etc/nsswitch.conf").write_text("passwd: files systemd\nhosts: files dns\n")
+        (self.root / "etc/passwd").write_text("web:x:1234:1234::/:/bin/false\n")
+        (self.root / "etc/group").write_text("readers:x:4321:\n")
+        self.start(None, [shutil.which("dnsmasq"), "--no-daemon", "--conf-file=/dev/null", "--no-resolv",
+                          "--no-hosts", "--local=/test/", "--bind-interfaces", "--listen-address=127.0.0.53",
+                          *(f"--host-record=m{n}.test,127.0.0.{n}" for n in (1, 2, 3))]).await_log("started")
+        self.start_cluster(["m1.test", "m2.test", "m3.test"])
+        self.ctl("backup", "/backup")
+        run(*self.command("holdfastctl", "snapshot", "drill", "/backup"))  # It must find holdfastd.
+
+        files = {"directory": "/files", "owner": "web", "group": "readers"}
+        self.configure_agent(2479, files=files)
+        agent = self.start_agent()
+        written = eventually(lambda: next(self.root.glob("files/**/limits"), None), "the file").stat()
+        self.assertEqual((written.st_uid, written.st_gid), (1234, 4321))
+        self.assertTrue(any(name.startswith("holdfast_agent_connections") for name in agent.metrics()))
+
+        # An upgrade moves the link to another directory, and reloads.
+        shutil.copytree(self.top, self.root / "next")
+        run("ln", "-sfn", "next", self.root / "current")
+        self.configure_agent(2479, 2480, files=files)
+        agent.process.send_signal(signal.SIGHUP)
+        Server("127.0.0.1:2480").await_status("/readyz")
+        self.assertEqual(self.read(2480), "200")
+        successor = run("pgrep", "-P", str(agent.process.pid))
+        self.assertIn("/next/lib/libgrpc", Path(f"/proc/{successor}/maps").read_text())
+        eventually(lambda: "keeper" in Path(f"/proc/{agent.process.pid}/comm").read_text(), "the old agent to leave")
+        agent.stop()
+
+        self.configure_agent(2479, files={**files, "owner": "nobody-here"})
+        with self.assertRaisesRegex(AssertionError, "nobody-here"):
+            run(*self.command("holdfast-agent", "--config", "/agent.json", "--check-config"))
+
+
+class Emulated(Unpacked):
+    emulator = ("/bin/qemu-aarch64",)
+
+    def test_cluster_survives_a_killed_member_and_an_agent_reads(self):
+        qemu = shutil.which("qemu-aarch64")
+        shutil.copy(qemu, self.root / "bin")
+        run("cp", "--parents", "-L", *re.findall(r"/\S+", run("ldd", qemu)), self.root)
+        for name in (*GLIBC, "ld-linux-aarch64.so.1", "libgcc_s.so.1"):
+            shutil.copy(SYSTEM / "usr/lib/aarch64-linux-gnu" / name, self.root / "lib")
+        first, *others = self.start_cluster(["127.0.0.1", "127.0.0.2", "127.0.0.3"])
+        first.kill()
+        for member in others:
+            member.await_status("/readyz")
+        self.ctl("put", "/config/limits", "300")
+        self.start_member(1).await_status("/readyz")
+        self.login[1] = self.endpoints[0]
+        self.assertEqual(self.ctl("get", "/config/limits", "--print-value-only"), "300")
+        self.configure_agent(2479)
+        self.start_agent()
+        self.assertEqual(self.read(2479), "300")
+
+
+if __name__ == "__main__":
+    if os.getpid() != 1:
+        os.execvp("unshare", ["unshare", "--net", "--pid", "--kill-child", "--mount-proc",
+                              sys.executable, "-B", *sys.argv])
+    run("ip", "link", "set", "lo", "up")
+    unittest.main(argv=[sys.argv[0], "-v", *sys.argv[3:]])
