@@ -1,0 +1,58 @@
+"""The role's work on the administration machine: admin.py COMMAND [NAME].
+
+`plan` reads the inventory's variables as JSON from standard input, and prints the plan. The other
+commands read that plan.
+"""
+
+import json
+import sys
+from pathlib import Path
+
+from cluster import Cluster, holdfastctl
+from directory import Directory
+from plan import Json, Problem, make_plan
+
+
+def doctor(plan: Json) -> str:
+    cluster = Cluster(Path(plan["dir"]))
+    try:
+        return cluster.run("doctor")
+    except Problem as report:
+        if plan["backup"]:
+            raise
+        # The operator's own backup job may not have run since the members started.
+        problems = json.loads(cluster.run("doctor", "-w", "json", codes=(0, 1)))["problems"]
+        if any(one["kind"] != "backup" for one in problems):
+            raise
+        return str(report)
+
+
+def main(command: str, name: str = "") -> None:
+    given = json.load(sys.stdin)
+    if command == "plan":
+        print(json.dumps(make_plan(given)))
+    elif command == "prepare":
+        Directory(given).prepare()
+    elif command == "record":
+        Directory(given).record()
+    elif command == "ready":
+        Cluster(Path(given["dir"])).await_ready(name, given["wait_seconds"])
+    elif command == "spare":
+        Cluster(Path(given["dir"])).await_spare(name)
+    elif command == "service":
+        grants = [f"--{kind}={prefix}" for kind, prefixes in given["services"][name].items()
+                  for prefix in prefixes]
+        result = holdfastctl("-w", "json", "service", "add", given["dir"], name, *grants)
+        if json.loads(result)["changed"]:
+            print(f"changed the service {name}")
+    elif command == "doctor":
+        print(doctor(given))
+    else:
+        raise Problem(f"There is no command {command}.")
+
+
+if __name__ == "__main__":
+    try:
+        main(*sys.argv[1:])
+    except (Problem, OSError) as problem:
+        sys.exit(str(problem))

@@ -1,0 +1,168 @@
+"""Makes the directory of `holdfastctl certs` match the plan, and prints a line for each change."""
+
+import base64
+import json
+import re
+import shutil
+import ssl
+import subprocess
+import tempfile
+import time
+from pathlib import Path
+
+from cluster import Cluster, holdfastctl, url, wait_for
+from plan import Json, require
+
+# These marks let a setting that leaves the inventory return to its earlier value.
+ADDED, OVERRIDDEN = "  # From the inventory.", "# The inventory overrides: "
+
+
+def values_of(text: str) -> dict[str, str]:
+    return dict(re.findall(r"""(?m)^ *([\w-]+) *= *("(?:\\.|[^"\\])*"|'.*?'|\[.*\]|\S+)""", text))
+
+
+def with_settings(text: str, settings: Json) -> str:
+    lines = [line.removeprefix(OVERRIDDEN) for line in text.splitlines()
+             if not line.endswith(ADDED)]
+    lines = [OVERRIDDEN + line if values_of(line).keys() & settings else line for line in lines]
+    lines += [f"{key} = {json.dumps(value, ensure_ascii=False)}{ADDED}"
+              for key, value in sorted(settings.items())]
+    return "\n".join(lines) + "\n"
+
+
+class Directory:
+    def __init__(self, plan: Json) -> None:
+        self._plan, self._path, self._members = plan, Path(plan["dir"]), plan["members"]
+
+    def _settings_file(self, name: str) -> Path:
+        return self._path / "members" / name / "holdfastd.toml"
+
+    def _write_settings(self, name: str, text: str) -> None:
+        file = self._settings_file(name)
+        text = with_settings(text, self._members[name]["settings"])
+        if text != file.read_text("utf-8"):
+            with tempfile.NamedTemporaryFile(dir=self._path, delete=False) as draft:
+                draft.write(text.encode())
+            Path(draft.name).replace(file)
+            print(f"changed the settings of {name}")
+
+    def _issue(self, command: str, *items: str) -> None:
+        holdfastctl("certs", command, self._path, *items, "--days", self._plan["certificate_days"])
+        print("issued certificates:", *items)
+
+    def _with_hosts(self, name: str) -> str:
+        return f"{name}={','.join(self._members[name]['hosts'])}"
+
+    def _check_machine(self, name: str) -> None:
+        """Keeps the role from overwriting another cluster's member, or edits made on a member."""
+        file, machine = self._settings_file(name), self._plan["machines"].get(name)
+        require(machine or file.exists(), f"The new member {name} has failed or was left out.")
+        if not machine or not (machine["has_data"] or machine["running"]):
+            return
+        require(file.exists(), f"{name} already holds a member, but {file} does not exist. "
+                "Set holdfast_dir to that cluster's directory, or restore it from your copy.")
+        installed = values_of(base64.b64decode(machine["settings"]).decode())
+        original = with_settings(file.read_text("utf-8"), {})
+        wanted = values_of(with_settings(original, self._members[name]["settings"]))
+        for key in ("name", "initial-cluster-token", "data-dir"):
+            require(installed.get(key) == wanted.get(key),
+                    f"{name} holds a member whose {key} is {installed.get(key)}, not "
+                    f"{wanted.get(key)}. Check the inventory and holdfast_dir.")
+        edited = [key for key, value in installed.items()
+                  if value not in (wanted.get(key), values_of(original).get(key))
+                  and not key.startswith("initial-cluster")]
+        require(machine["managed"] or not edited,
+                f"{name} has settings that {file} lacks: {', '.join(edited)}. Copy them there.")
+
+    def _newcomers(self) -> list[str]:
+        """Checks the inventory's members against the directory's, and returns the new ones."""
+        known = Cluster(self._path).hosts
+        new = [name for name in self._members if not self._settings_file(name).exists()]
+        require(len(new) <= 1, f"{', '.join(new)} are not in {self._path}/hosts. Use the names in "
+                "that file, and replace only one machine in each run.")
+        for name, member in self._members.items():
+            address = member["hosts"][0]
+            require(known.get(name, address).lower() == address,
+                    f"{name} has the address {known.get(name)}, not {address}. Set "
+                    "holdfast_address, or give a new machine a new name and holdfast_replaces.")
+            require(name in known or address not in known.values(),
+                    f"{name} has the address of a member, so it must keep that member's name.")
+        replaced = [self._members[name]["replaces"] for name in new]
+        for name, old in zip(new, replaced):
+            require(old in known and old not in self._members,
+                    f"{name} is not a member. Set its holdfast_replaces to the name of a member "
+                    "that you have removed from the inventory.")
+        missing = sorted(known.keys() - self._members.keys() - set(replaced))
+        require(not missing, f"The inventory lacks the member {', '.join(missing)}.")
+        return new
+
+    def _replace(self, name: str) -> None:
+        """Each step can be repeated, and only the last one makes the member known."""
+        cluster, old = Cluster(self._path), self._members[name]["replaces"]
+        peer = url(self._members[name]["hosts"][0], 2380)
+        ids = {one["peer_urls"][0]: one["id_hex"] for one in cluster.members()}
+        if peer not in ids:
+            old_peer = url(cluster.hosts[old], 2380)
+            require(old_peer in ids, f"The cluster has no member at {old_peer}.")
+            cluster.await_spare(old)
+            cluster.run("member", "replace", ids[old_peer], "--peer-urls", peer)
+        if (self._path / "members" / old).exists():
+            holdfastctl("certs", "revoke", self._path, self._path / "issued/members" / old)
+            shutil.rmtree(self._path / "members" / old)
+        print(f"{name} replaces {old}, whose certificates are revoked")
+        self._issue("member", self._with_hosts(name))
+
+    def _is_due(self, certificate: str, hosts: list[str]) -> bool:
+        file = self._path / certificate
+        if not file.exists():
+            return False
+
+        def ask(*question: str) -> str:
+            return subprocess.run(["openssl", "x509", "-noout", "-in", file, *question],
+                                  text=True, stdout=subprocess.PIPE, check=False).stdout.strip()
+
+        end = ask("-enddate").removeprefix("notAfter=")
+        require(end, f"{file} is damaged. Issue it again with `holdfastctl certs`.")
+        days_left = (ssl.cert_time_to_seconds(end) - time.time()) / 86400
+        return bool(self._plan["renew"] or days_left < self._plan["renew_days"] or any(
+            "NOT match" in ask("-checkip" if re.search(r":|^[\d.]+$", host) else "-checkhost", host)
+            for host in hosts))
+
+    def prepare(self) -> None:
+        exists = (self._path / "cluster-token").exists()
+        new = self._newcomers() if exists else []
+        for name in self._members:
+            self._check_machine(name)
+        if exists:
+            self._renew()
+        else:
+            self._issue("init", *map(self._with_hosts, self._members))
+        for name in new:
+            self._replace(name)
+        for name in self._members:
+            self._write_settings(name, self._settings_file(name).read_text("utf-8"))
+
+    def _renew(self) -> None:
+        for name, member in self._members.items():
+            # Without holdfast_names, a certificate keeps the names that it has.
+            names = member["hosts"][1:]
+            if self._is_due(f"members/{name}/server.crt", names):
+                self._issue("member", self._with_hosts(name) if names else name)
+        for name in ("root", *self._plan["services"]):
+            if self._is_due(f"clients/{name}/client.crt", []):
+                self._issue("client", name)
+
+    def record(self) -> None:
+        """Writes what a member needs in order to join the cluster again after losing its disk."""
+        cluster = Cluster(self._path)
+        wait_for(lambda: require(all(one["role"] in ("voter", "learner") and one["client_urls"]
+                                     for one in cluster.members()), "A member has not joined yet."),
+                 self._plan["wait_seconds"])
+        peers = ",".join(f"{name}={url(host, 2380)}" for name, host in cluster.hosts.items())
+        for name in self._members:
+            text = self._settings_file(name).read_text("utf-8")
+            for key, value in (("initial-cluster", peers), ("initial-cluster-state", "existing")):
+                line = f'{key} = "{value}"'
+                text, found = re.subn(rf"(?m)^{key} *=.*", line, text)
+                text += "" if found else line + "\n"
+            self._write_settings(name, text)

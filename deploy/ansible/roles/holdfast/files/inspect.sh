@@ -1,0 +1,12 @@
+# Prints what the role must know about a machine, as YAML. It changes nothing.
+settings=/etc/holdfast/holdfastd.toml
+pid=$(systemctl show --value --property MainPID holdfastd) || exit
+data=$(sed -n "s/^ *data-dir *= *[\"']\([^\"']*\).*/\1/p" $settings 2>/dev/null)
+holds() { "$@" >/dev/null 2>&1 && echo true || echo false; }
+echo "processor: $(uname -m)"
+echo "running: $(holds systemctl is-active holdfastd)"
+echo "program: '$(readlink "/proc/$pid/exe")'"
+echo "has_data: $(holds test -e "${data:-/var/lib/holdfast/data}/member.json")"
+echo "managed: $(holds grep /opt/holdfast/ /etc/systemd/system/holdfastd.service)"
+echo "pending: $(holds test -e "$pending")"
+echo "settings: '$(base64 -w0 $settings 2>/dev/null)'"

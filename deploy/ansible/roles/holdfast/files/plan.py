@@ -1,0 +1,123 @@
+"""Checks the inventory's variables, and turns them into the plan that the other steps read."""
+
+import os
+import pwd
+import re
+from pathlib import Path
+from typing import Any
+
+Json = dict[str, Any]
+
+NAME = re.compile(r"[A-Za-z0-9][A-Za-z0-9._@-]{0,63}")
+HOST = re.compile(r"[A-Za-z0-9:][A-Za-z0-9.:_-]*")
+OF_A_HOST = {"address": str, "names": list, "settings": dict, "replaces": str, "archive": str,
+             "service": str, "agent_settings": dict}
+NOT_SETTABLE = re.compile(r"name|initial-(cluster|advertise).*|force-new-cluster")
+OLD_CRON_FILE = Path("/etc/cron.d/holdfast-backup")
+OLD_CRON_JOB = ("*/5 * * * * {} . ~/prod/clients/root/env && "
+                "holdfastctl backup ~/prod-backup --keep 7")
+
+
+class Problem(Exception):
+    """Its text tells the operator what to do."""
+
+
+def require(condition: object, message: str) -> None:
+    if not condition:
+        raise Problem(message)
+
+
+def are_texts(value: object) -> bool:
+    return isinstance(value, list) and all(isinstance(one, str) and one for one in value)
+
+
+def cluster_plan(common: Json) -> Json:
+    plan = {name.removeprefix("holdfast_"): value for name, value in common.items()}
+    # `-e NAME=VALUE` makes every value a string.
+    for name in ("backup", "renew"):
+        text = str(plan[name]).lower()
+        require(text in ("true", "false", "yes", "no"), f"holdfast_{name} must be true or false.")
+        plan[name] = text in ("true", "yes")
+    for name in ("certificate_days", "renew_days", "wait_seconds"):
+        require(re.fullmatch("[1-9][0-9]*", str(plan[name])),
+                f"holdfast_{name} must be a positive whole number.")
+        plan[name] = int(plan[name])
+    require(plan["renew_days"] < plan["certificate_days"],
+            "holdfast_renew_days must be less than holdfast_certificate_days.")
+    plan["dir"] = os.path.normpath(os.path.expanduser(str(plan["dir"])))
+    require(re.fullmatch(r"/[^*?[$]+", plan["dir"]),
+            "holdfast_dir must be an absolute path without the characters * ? [ and $.")
+    require(isinstance(plan["services"], dict), "holdfast_services must be a dict, by name.")
+    for name, service in plan["services"].items():
+        require(NAME.fullmatch(name) and name != "root", f"A service cannot be named {name!r}.")
+        require(isinstance(service, dict) and set(service) <= {"read", "write"}
+                and all(map(are_texts, service.values())) and any(service.values()),
+                f"The service {name} takes lists of prefixes in `read` and `write`.")
+    return plan
+
+
+def check_variables(host: str, variables: Json, common: Json) -> None:
+    for name, value in variables.items():
+        if name in common:
+            require(value == common[name], f"{host}: set {name} only in the group `all`.")
+        elif name != "ansible_host":
+            short = name.removeprefix("holdfast_")
+            require(short in OF_A_HOST, f"{host}: the role has no variable {name}.")
+            require(isinstance(value, OF_A_HOST[short]),
+                    f"{host}: {name} must be a {OF_A_HOST[short].__name__}.")
+
+
+def member_plan(name: str, variables: Json) -> Json:
+    require(NAME.fullmatch(name) and name != "localhost", f"A member cannot be named {name!r}.")
+    hosts = [variables.get("holdfast_address", variables.get("ansible_host", name)),
+             *variables.get("holdfast_names", [])]
+    require(are_texts(hosts) and all(map(HOST.fullmatch, hosts)),
+            f"{name}: each of {hosts} must be an IP address or a DNS name.")
+    settings = variables.get("holdfast_settings", {})
+    for key, value in settings.items():
+        require(re.fullmatch("[a-z0-9-]+", key) and not NOT_SETTABLE.fullmatch(key),
+                f"{name}: holdfast_settings cannot set {key!r}.")
+        require(isinstance(value, (str, int, float)),
+                f"{name}: the setting {key} must be a string, a number, true or false.")
+    return {"hosts": [host.lower() for host in hosts], "settings": settings,
+            "replaces": variables.get("holdfast_replaces")}
+
+
+def agent_settings(host: str, variables: Json, services: Json) -> Json:
+    name = variables.get("holdfast_service", "")
+    require(name in services, f"{host}: holdfast_service must name one of holdfast_services.")
+    return {"service_dir": "/etc/holdfast/agent",
+            "listen": [{"address": "unix:/run/holdfast-agent/agent.sock"}],
+            "disk_dir": "/var/lib/holdfast-agent/copies",
+            "prefixes": [{"prefix": prefix, "policy": "latest"}
+                         for prefix in services[name].get("read", [])],
+            **variables.get("holdfast_agent_settings", {})}
+
+
+def backup_plan(directory: str) -> Json:
+    user = pwd.getpwuid(os.getuid())
+    script = Path(user.pw_dir, "holdfast-backup.sh")
+    advice = "Remove it, or set holdfast_backup to false and schedule the backups yourself."
+    require(not script.exists()
+            or f"/{Path(directory).name}/clients/" in script.read_text("utf-8"),
+            f"{script} does not back up the cluster of {directory}. {advice}")
+    require(not OLD_CRON_FILE.exists() or (
+        OLD_CRON_FILE.read_text("utf-8").strip() == OLD_CRON_JOB.format(user.pw_name)
+        and Path(directory) == Path(user.pw_dir, "prod")),
+        f"{OLD_CRON_FILE} is not the recipe's job for this cluster. {advice}")
+    return {"user": user.pw_name, "backup_script": str(script)}
+
+
+def make_plan(inventory: Json) -> Json:
+    hosts = inventory["hosts"]
+    require(len(inventory["members"]) >= 3,
+            "The group holdfast_members needs at least three hosts, so that one can restart.")
+    for host, variables in hosts.items():
+        check_variables(host, variables, inventory["common"])
+    plan = cluster_plan(inventory["common"])
+    plan["members"] = {name: member_plan(name, hosts[name]) for name in inventory["members"]}
+    require(len({one["hosts"][0] for one in plan["members"].values()}) == len(plan["members"]),
+            "Two members have the same address.")
+    plan["agents"] = {host: agent_settings(host, hosts[host], plan["services"])
+                      for host in inventory["agents"]}
+    return {**plan, **(backup_plan(plan["dir"]) if plan["backup"] else {})}

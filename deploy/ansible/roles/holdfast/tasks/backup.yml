@@ -1,0 +1,32 @@
+- name: Write the backup script, unless there is one
+  ansible.builtin.copy:
+    dest: "{{ hf_plan.backup_script }}"
+    content: |
+      {{ hf_login }}
+      holdfastctl backup {{ (hf_dir ~ '-backup') | quote }} --keep-days 14
+    force: false
+    mode: "0600"
+  vars: {ansible_become: false}
+
+# Members forget the last backup when they restart, so doctor would miss it after an upgrade.
+- name: Take a backup, and start the timer
+  ansible.builtin.shell: |
+    set -e
+    unit={{ ('holdfast-backup@' ~ hf_plan.user) | quote }}
+    {{ 'false' if hf_restarted else 'true' }} && systemctl --quiet is-enabled "$unit.timer" &&
+      systemctl --quiet is-active "$unit.timer" && exit
+    systemctl start "$unit.service" || { journalctl -u "$unit" -n 10 -o cat >&2; exit 1; }
+    systemctl enable --now "$unit.timer"
+    echo started
+  vars:
+    hf_restarted: >-
+      {{ groups.holdfast_members | map('extract', hostvars) | selectattr('hf_started', 'defined')
+         | map(attribute='hf_started') | select('changed') | list | length > 0 }}
+  become: true
+  register: hf_timer
+  changed_when: hf_timer.stdout != ''
+
+# The first step has checked that this file holds nothing else.
+- name: Remove the cron job of the recipe of 0.14.0
+  ansible.builtin.file: {path: /etc/cron.d/holdfast-backup, state: absent}
+  become: true

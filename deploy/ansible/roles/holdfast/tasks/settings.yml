@@ -1,0 +1,7 @@
+- name: Install the settings
+  ansible.builtin.copy:
+    src: "{{ hf_member_dir }}/holdfastd.toml"
+    dest: /etc/holdfast/holdfastd.toml
+    owner: root
+    group: holdfast
+    mode: "0640"

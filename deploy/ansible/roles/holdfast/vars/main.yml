@@ -1,0 +1,11 @@
+ansible_pipelining: true
+
+hf_dir: "{{ hostvars.localhost.hf_plan.dir }}"
+hf_member_dir: "{{ hf_dir }}/members/{{ inventory_hostname }}"
+hf_login: ". {{ (hf_dir ~ '/clients/root/env') | quote }}"
+# Commands run through a shell with quoted arguments, because the module `command` would expand
+# $NAME and ~ in them.
+hf_admin: "{{ ansible_playbook_python | quote }} -B {{ (role_path ~ '/files/admin.py') | quote }}"
+hf_plan_json: "{{ hostvars.localhost.hf_plan | to_json }}"
+# It exists from the moment that a member's files change until the member has started with them.
+hf_pending: /run/holdfastd-restart-pending

@@ -1,0 +1,71 @@
+# Makes a Holdfast cluster match the inventory (docs/run/ansible.md). The work alternates between
+# this machine and the others, so each play runs one step of the role.
+- name: Check the inventory
+  hosts: localhost
+  gather_facts: false
+  roles: [{role: holdfast, hf_step: check}]
+
+- name: Unpack the archive on each machine
+  hosts: "{{ ['holdfast_members'] + groups.holdfast_agents | default([]) }}"
+  gather_facts: false
+  become: true
+  roles: [{role: holdfast, hf_step: unpack}]
+
+- name: Prepare certificates and settings
+  hosts: localhost
+  gather_facts: false
+  roles: [{role: holdfast, hf_step: prepare}]
+
+- name: Distribute certificates
+  hosts: holdfast_members
+  gather_facts: false
+  become: true
+  roles: [{role: holdfast, hf_step: certificates}]
+
+- name: Start the members that do not run
+  hosts: holdfast_members
+  gather_facts: false
+  become: true
+  any_errors_fatal: true
+  roles: [{role: holdfast, hf_step: start}]
+
+# A member that is not ready goes first, because the others cannot be spared until it is.
+- name: Restart a changed member that is not ready
+  hosts: holdfast_members
+  gather_facts: false
+  become: true
+  serial: 1
+  roles: [{role: holdfast, hf_step: restart, when: hf_outdated and hf_readiness.rc != 0}]
+
+- name: Restart a changed member
+  hosts: holdfast_members
+  gather_facts: false
+  become: true
+  serial: 1
+  roles: [{role: holdfast, hf_step: restart, when: hf_outdated and hf_readiness.rc == 0}]
+
+- name: Record that the cluster exists
+  hosts: holdfast_members
+  gather_facts: false
+  become: true
+  strategy: linear
+  roles: [{role: holdfast, hf_step: record}]
+
+- name: Set up services and backups
+  hosts: localhost
+  gather_facts: false
+  roles:
+    - {role: holdfast, hf_step: services}
+    - {role: holdfast, hf_step: backup, when: holdfast_backup | bool}
+
+- name: Set up the agents, beginning with one
+  hosts: "{{ 'holdfast_agents' if 'holdfast_agents' in groups else '!all' }}"
+  gather_facts: false
+  become: true
+  serial: [1, 100%]
+  roles: [{role: holdfast, hf_step: agent}]
+
+- name: Check the cluster
+  hosts: localhost
+  gather_facts: false
+  roles: [{role: holdfast, hf_step: doctor}]

@@ -1,0 +1,241 @@
+"""Runs the Ansible role as an operator would, on empty machines. `./dev ansible` runs this.
+
+role_test.py BUILD_DIR ARCHIVE [TEST...]
+
+The set-up is read from docs/run/ansible.md. TakeOver needs 0.14.0's holdfastd and holdfastctl in
+HOLDFAST_OLD_RELEASES.
+"""
+
+import concurrent.futures
+import contextlib
+import json
+import os
+import re
+import shutil
+import subprocess
+import sys
+import textwrap
+import threading
+import time
+import unittest
+from pathlib import Path
+
+import yaml
+
+from harness.waiting import eventually
+from machines import BUILD, ROOTS, boot, isolate, shell
+
+SOURCE = Path(__file__).resolve().parents[2]
+OLD_PACKAGES = ROOTS / "0.14.0"
+
+
+def blocks(page, languages):
+    return [textwrap.dedent(text) for text in re.findall(rf"(?s)```(?:{languages})\n(.*?) *```", page)]
+
+
+INVENTORY, COMMANDS = blocks((SOURCE / "docs/run/ansible.md").read_text(), "yaml|sh")[:2]
+UNPACK, PLAYBOOK, _ = COMMANDS.splitlines()
+
+
+def say(text):
+    print(f"\nrole_test: {text}", flush=True)
+
+
+class Operator(unittest.TestCase):
+    maxDiff = None
+
+    @classmethod
+    def boot(cls, *names):
+        machines = boot(*names)
+        for machine in machines:
+            cls.addClassCleanup(machine.destroy)
+        return machines
+
+    @classmethod
+    def setUpClass(cls):
+        cls.admin, *cls.members = cls.boot("admin", "a", "b", "c")
+        cls.inventory = yaml.safe_load(INVENTORY)
+
+    def play(self, options="", fails_with=None):
+        """Returns the number of tasks that have changed something."""
+        (self.admin.home / "inventory.yml").write_text(json.dumps(self.inventory))
+        done = self.admin.attempt(f"{PLAYBOOK} {options}")
+        with open(BUILD / "machines/playbook.log", "a") as log:
+            log.write(f"{self.id()}\n{done.stdout}")
+        self.assertEqual(done.returncode != 0, bool(fails_with), done.stdout[-6000:])
+        self.assertTrue((fails_with or "") in done.stdout, done.stdout[-6000:])
+        return sum(map(int, re.findall(r" changed=(\d+)", done.stdout)))
+
+    def ctl(self, arguments):
+        return self.admin.run(f". prod/clients/root/env; holdfastctl {arguments}")
+
+    def starts(self, *machines, unit="holdfastd"):
+        return [one.run(f"systemctl show -p InvocationID -p ActiveState {unit}") for one in machines or self.members]
+
+    @classmethod
+    def await_agent(cls, value):
+        eventually(lambda: value == cls.members[0].attempt(
+            "sudo holdfastctl --endpoints unix:///run/holdfast-agent/agent.sock get /config/limits "
+            "--print-value-only").stdout.strip(), f"the agent to serve {value}")
+
+    @contextlib.contextmanager
+    def load(self):
+        """Four threads write through the library. Every write must succeed, and be there at the end."""
+        os.environ["HOLDFAST_LIBRARY"] = str(BUILD / "client/libholdfast.so")
+        sys.path.append(str(SOURCE / "client/python"))
+        import holdfast
+        root, stop = self.admin.home / "prod/clients/root", threading.Event()
+
+        def write(writer):
+            seconds = []
+            while not stop.wait(0.04):  # This sets the rate.
+                begin = time.monotonic()
+                client.put(f"/load/{writer}/{len(seconds)}", "x" * 100)
+                seconds.append(time.monotonic() - begin)
+            return seconds
+
+        with holdfast.Client(endpoints=[f"https://{one.address}:2379" for one in self.members],
+                             tls={"ca_file": f"{root}/ca.crt", "cert_file": f"{root}/client.crt",
+                                  "key_file": f"{root}/client.key"}) as client, \
+                concurrent.futures.ThreadPoolExecutor(4) as pool:
+            writers = [pool.submit(write, number) for number in range(4)]
+            try:
+                yield
+            finally:
+                stop.set()
+            seconds = [one for writer in writers for one in writer.result()]
+        self.assertGreater(len(seconds), 100)
+        self.assertEqual(len(self.ctl("get /load/ --prefix --keys-only").split()), len(seconds))
+        say(f"{len(seconds)} writes, none failed; the slowest took {max(seconds):.2f} s")
+
+
+class Life(Operator):
+    """The cases share one cluster, and each leaves it sound."""
+
+    @classmethod
+    def setUpClass(cls):
+        super().setUpClass()
+        (cls.admin.home / "inventory.yml").write_text(INVENTORY)
+        begin = time.monotonic()
+        cls.admin.run(COMMANDS)
+        cls.await_agent("200")
+        cls.seconds = time.monotonic() - begin
+        say(f"from empty machines to a reading service in {cls.seconds:.0f} s")
+
+    def test_1_the_cluster_is_secured_and_a_second_run_changes_nothing(self):
+        self.assertLess(self.seconds, 300)
+        self.assertIn("permission denied", self.admin.attempt(
+            ". prod/clients/edge/env; holdfastctl put /config/limits 0").stdout)
+        self.assertIn("certificate required", self.admin.attempt(
+            "curl -sS --http1.1 --cacert prod/client-ca/ca.crt https://10.0.0.1:2379/version").stdout)
+        self.admin.run("holdfastctl backup verify prod-backup; systemctl is-active holdfast-backup@ops.timer")
+        for member in self.members:
+            member.run("""test ! -r /etc/holdfast/peer.key; systemctl is-enabled holdfastd
+                sudo grep 'state = "existing"' /etc/holdfast/holdfastd.toml""")
+        before = self.starts()
+        self.assertEqual(self.play(), 0)
+        self.assertEqual(self.starts(), before)
+
+    def test_2_certificates_are_renewed_without_a_restart(self):
+        a = self.members[0]
+        certificate = a.root / "etc/holdfast/agent/client.crt"
+        before, old = self.starts() + self.starts(a, unit="holdfast-agent"), certificate.read_text()
+        self.play("-e holdfast_certificate_days=1000 -e holdfast_renew_days=800")
+        for member in self.members:
+            eventually(lambda: self.admin.run(
+                f"openssl s_client -connect {member.address}:2379 | openssl x509 -noout -checkend {900 * 86400}"),
+                "the new certificate", tolerate=AssertionError)
+        self.assertNotEqual(certificate.read_text(), old)
+        self.assertEqual(self.starts() + self.starts(a, unit="holdfast-agent"), before)
+
+    def test_3_no_restart_costs_the_quorum(self):
+        a, b, c = self.members
+        before = self.starts(a, b)
+        shell(f"ip link set {c.link} down")
+        try:
+            self.play("-T 5 -e '{holdfast_settings: {cache-bytes: 32M}}'", fails_with="not ready: c")
+        finally:
+            shell(f"ip link set {c.link} up")
+        self.assertEqual(self.starts(a, b), before)
+        self.assertNotIn("32M", (a.root / "etc/holdfast/holdfastd.toml").read_text())
+
+    def test_4_a_bad_setting_stops_at_one_member_and_an_upgrade_follows(self):
+        a, b, c = self.members
+        before = self.starts(b, c)
+        self.play("-e '{holdfast_settings: {cache-bites: 32M}}'", fails_with="cache-bites")
+        self.assertEqual(self.starts(b, c), before)
+
+        old, agent = a.run("readlink /opt/holdfast"), self.starts(a, unit="holdfast-agent")
+        self.admin.run("gzip </dev/null | sudo tee -a holdfast-*.tar.gz >/dev/null")  # Another digest.
+        with self.load():
+            self.play()
+        for member in self.members:
+            self.assertNotIn(old, member.run("sudo readlink /proc/$(systemctl show --value -p MainPID holdfastd)/exe"))
+        a.run("sudo sh -c 'readlink /proc/*/exe' | grep $(readlink /opt/holdfast)/bin/holdfast-agent")
+        self.assertEqual(self.starts(a, unit="holdfast-agent"), agent)
+
+    def test_5_two_runs_exclude_each_other(self):
+        with concurrent.futures.ThreadPoolExecutor() as pool:
+            outputs = [done.stdout for done in pool.map(self.admin.attempt, [f"{PLAYBOOK} --limit localhost,b"] * 2)]
+        self.assertEqual(sorted(("Another run is changing this cluster. Wait for it.\"" in text, "failed=1" in text)
+                                for text in outputs), [(False, False), (True, True)], outputs)
+
+    def test_6_a_machine_is_replaced_at_a_new_address_and_at_the_same(self):
+        a, b, c = self.members
+        before = self.starts(a, b)
+        c.destroy()
+        self.members[2], = self.boot("d")
+        hosts = self.inventory["holdfast_members"]["hosts"]
+        del hosts["c"]
+        hosts["d"] = {"ansible_host": "10.0.0.4", "holdfast_replaces": "c"}
+        self.play()
+        self.assertEqual(self.starts(a, b), before)
+        self.assertIn("10.0.0.4", a.run("sudo cat /etc/holdfast/agent/endpoints"))
+        self.assertIn("Serial Number", subprocess.check_output(
+            ["openssl", "crl", "-text", "-in", a.root / "etc/holdfast/member-ca.crl"], text=True))
+
+        b.destroy()
+        self.members[1], = self.boot("b")
+        self.play()
+        listed = json.loads(self.ctl("member list -w json"))["members"]
+        self.assertEqual(sorted((one["name"], one["role"]) for one in listed), [(name, "voter") for name in "abd"])
+        self.ctl("put /config/limits 300")
+        self.await_agent("300")
+
+
+class TakeOver(Operator):
+    def test_an_upgrade_from_the_packages_of_0_14_fails_no_write(self):
+        for machine in (self.admin, *self.members):
+            for package in OLD_PACKAGES.glob("*.deb"):
+                shutil.copy(package, machine.home)
+            machine.run("sudo dpkg -i *.deb")
+        recipe = subprocess.check_output(["git", "show", "c0820f58:docs/run/production.md"], cwd=SOURCE, text=True)
+        steps = ["\n".join(re.findall(r"(?m)^\$ (.*)", block)) or block
+                 for block in blocks(recipe, "sh|console")[2:9]]  # From step 3 to the first service.
+        self.admin.run("\n".join(steps[:3]))
+        for member in self.members:
+            eventually(lambda: member.run("curl -fs 127.0.0.1:2381/readyz"), "a leader", tolerate=AssertionError)
+        self.admin.run("\n".join([steps[1], *steps[3:], "holdfastctl put /config/limits 100", UNPACK]))
+
+        def releases():
+            return [one["release"] for one in json.loads(self.ctl("status -w json"))]
+
+        self.assertEqual(releases(), ["0.14.0"] * 3)
+        self.assertTrue((self.admin.root / "etc/cron.d/holdfast-backup").exists())
+        with self.load():
+            self.play()
+        self.assertEqual(releases(), [self.admin.run("/opt/holdfast/bin/holdfastd --version").split()[1]] * 3)
+        self.await_agent("100")
+        self.admin.run("test ! -e /etc/cron.d/holdfast-backup; holdfastctl backup verify prod-backup")
+        del self.inventory["holdfast_agents"], self.inventory["all"]  # Both are optional.
+        self.assertEqual(self.play(), 0)
+
+
+if __name__ == "__main__":
+    if not sys.argv[3:] or any(name.startswith("TakeOver") for name in sys.argv[3:]):
+        if "HOLDFAST_OLD_RELEASES" not in os.environ:
+            sys.exit("TakeOver needs HOLDFAST_OLD_RELEASES. `./dev ansible Life` runs the other tests.")
+        subprocess.run([SOURCE / "tests/ansible/old_packages.sh", OLD_PACKAGES, ROOTS / "base"], cwd=SOURCE, check=True)
+    isolate()
+    (BUILD / "machines/playbook.log").write_text("")
+    unittest.main(argv=[sys.argv[0], "-v", *sys.argv[3:]])
