@@ -5,8 +5,10 @@
   gather_facts: false
   roles: [{role: holdfast, hf_step: check}]
 
+# Do not list hosts here. Ansible caches the pattern [GROUP, HOST] under the same key as the batch
+# HOST of GROUP, and would then run that batch of a serial play on the whole group.
 - name: Unpack the archive on each machine
-  hosts: "{{ ['holdfast_members'] + groups.holdfast_agents | default([]) }}"
+  hosts: holdfast_members{{ ',holdfast_agents' if 'holdfast_agents' in groups else '' }}
   gather_facts: false
   become: true
   roles: [{role: holdfast, hf_step: unpack}]

@@ -71,6 +71,7 @@ class Machine:
             echo {name} >root/etc/hostname; echo nameserver 127.0.0.1 >root/etc/resolv.conf
             mkdir -m 700 {self.home}/.ssh; cd {self.home}/.ssh
             cp {WORK}/key id_ed25519; cp {WORK}/key.pub authorized_keys; cp {WORK}/known_hosts .
+            echo ServerAliveInterval 5 >config  # Ends Ansible's kept connection to a lost machine.
             chown -R --reference=.. .
             ip netns add {name}; ip link add {self.link} type veth peer name eth0 netns {name}
             ip link set {self.link} master br0 up; ip -n {name} addr add {self.address}/24 dev eth0

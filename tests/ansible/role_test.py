@@ -72,9 +72,17 @@ class Operator(unittest.TestCase):
     def starts(self, *machines, unit="holdfastd"):
         return [one.run(f"systemctl show -p InvocationID -p ActiveState {unit}") for one in machines or self.members]
 
-    @classmethod
-    def await_agent(cls, value):
-        eventually(lambda: value == cls.members[0].attempt(
+    def assert_restarted_in_turn(self):
+        """Each member was back before the next one got its new files. They share one clock."""
+        spans = sorted(((one.root / "opt/holdfast").lstat().st_mtime, float(one.run(
+            'date +%s.%N -d "$(systemctl show --timestamp=us --value -p ActiveEnterTimestamp holdfastd)"')))
+            for one in self.members)
+        times = [moment for span in spans for moment in span]
+        self.assertEqual(times, sorted(times))
+
+    @staticmethod
+    def await_agent(machine, value):
+        eventually(lambda: value == machine.attempt(
             "sudo holdfastctl --endpoints unix:///run/holdfast-agent/agent.sock get /config/limits "
             "--print-value-only").stdout.strip(), f"the agent to serve {value}")
 
@@ -118,7 +126,7 @@ class Life(Operator):
         (cls.admin.home / "inventory.yml").write_text(INVENTORY)
         begin = time.monotonic()
         cls.admin.run(COMMANDS)
-        cls.await_agent("200")
+        cls.await_agent(cls.members[0], "200")
         cls.seconds = time.monotonic() - begin
         say(f"from empty machines to a reading service in {cls.seconds:.0f} s")
 
@@ -169,6 +177,7 @@ class Life(Operator):
         self.admin.run("gzip </dev/null | sudo tee -a holdfast-*.tar.gz >/dev/null")  # Another digest.
         with self.load():
             self.play()
+        self.assert_restarted_in_turn()
         for member in self.members:
             self.assertNotIn(old, member.run("sudo readlink /proc/$(systemctl show --value -p MainPID holdfastd)/exe"))
         a.run("sudo sh -c 'readlink /proc/*/exe' | grep $(readlink /opt/holdfast)/bin/holdfast-agent")
@@ -200,7 +209,7 @@ class Life(Operator):
         listed = json.loads(self.ctl("member list -w json"))["members"]
         self.assertEqual(sorted((one["name"], one["role"]) for one in listed), [(name, "voter") for name in "abd"])
         self.ctl("put /config/limits 300")
-        self.await_agent("300")
+        self.await_agent(a, "300")
 
 
 class TakeOver(Operator):
@@ -222,10 +231,13 @@ class TakeOver(Operator):
 
         self.assertEqual(releases(), ["0.14.0"] * 3)
         self.assertTrue((self.admin.root / "etc/cron.d/holdfast-backup").exists())
+        d, = self.boot("d")
+        self.inventory["holdfast_agents"]["hosts"] = {"d": {"holdfast_service": "edge"}}
         with self.load():
             self.play()
+        self.assert_restarted_in_turn()
         self.assertEqual(releases(), [self.admin.run("/opt/holdfast/bin/holdfastd --version").split()[1]] * 3)
-        self.await_agent("100")
+        self.await_agent(d, "100")
         self.admin.run("test ! -e /etc/cron.d/holdfast-backup; holdfastctl backup verify prod-backup")
         del self.inventory["holdfast_agents"], self.inventory["all"]  # Both are optional.
         self.assertEqual(self.play(), 0)

@@ -43,7 +43,7 @@ class Unpacked(unittest.TestCase):
         run("mount", "-t", "tmpfs", "-o", "mode=755", "tmpfs", self.root)
         self.addCleanup(run, "umount", "--lazy", self.root)
         self.top = self.root / PLACE
-        for directory in (PLACE, "etc", "proc", "dev", "lib", "lib64", "var/tmp", "bin"):
+        for directory in (PLACE, "etc", "proc", "dev", "lib", "lib64", "tmp", "bin"):
             (self.root / directory).mkdir(parents=True)
         run("tar", "-xf", ARCHIVE, "-C", self.top, "--strip-components=1")
         run("mount", "-t", "proc", "proc", self.root / "proc")
@@ -142,7 +142,7 @@ class BareRoot(Unpacked):
                           *(f"--host-record=m{n}.test,127.0.0.{n}" for n in (1, 2, 3))]).await_log("started")
         self.start_cluster(["m1.test", "m2.test", "m3.test"])
         self.ctl("backup", "/backup")
-        run(*self.command("holdfastctl", "snapshot", "drill", "/backup"))  # It must find holdfastd.
+        self.ctl("backup", "verify", "/backup")
 
         files = {"directory": "/files", "owner": "web", "group": "readers"}
         self.configure_agent(2479, files=files)
@@ -156,7 +156,8 @@ class BareRoot(Unpacked):
         run("ln", "-sfn", "next", self.root / "current")
         self.configure_agent(2479, 2480, files=files)
         agent.process.send_signal(signal.SIGHUP)
-        Server("127.0.0.1:2480").await_status("/readyz")
+        agent.client = "127.0.0.1:2480"
+        agent.await_status("/readyz")
         self.assertEqual(self.read(2480), "200")
         successor = run("pgrep", "-P", str(agent.process.pid))
         self.assertIn("/next/lib/libgrpc", Path(f"/proc/{successor}/maps").read_text())
@@ -164,7 +165,7 @@ class BareRoot(Unpacked):
         agent.stop()
 
         self.configure_agent(2479, files={**files, "owner": "nobody-here"})
-        with self.assertRaisesRegex(AssertionError, "nobody-here"):
+        with self.assertRaisesRegex(AssertionError, "a name that this machine knows"):
             run(*self.command("holdfast-agent", "--config", "/agent.json", "--check-config"))
 
 

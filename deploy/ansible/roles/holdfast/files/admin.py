@@ -40,9 +40,10 @@ def main(command: str, name: str = "") -> None:
     elif command == "spare":
         Cluster(Path(given["dir"])).await_spare(name)
     elif command == "service":
-        grants = [f"--{kind}={prefix}" for kind, prefixes in given["services"][name].items()
-                  for prefix in prefixes]
-        result = holdfastctl("-w", "json", "service", "add", given["dir"], name, *grants)
+        options = [f"--{kind}={prefix}" for kind, prefixes in given["services"][name].items()
+                   for prefix in prefixes]
+        options.append(f"--days={given['certificate_days']}")
+        result = holdfastctl("-w", "json", "service", "add", given["dir"], name, *options)
         if json.loads(result)["changed"]:
             print(f"changed the service {name}")
     elif command == "doctor":
