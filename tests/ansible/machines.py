@@ -85,8 +85,12 @@ class Machine:
             f"""echo $$ >/sys/fs/cgroup/{work.name}/cgroup.procs &&
             exec systemd-nspawn -q -b -D {self.root} -M {work.name.replace('_', '0')} --register=no \
               --keep-unit --link-journal=no --resolv-conf=off --timezone=off --console=passive \
-              --kill-signal=SIGKILL --network-namespace-path=/run/netns/{name} >{work}/console""",
-            shell=True, stdin=subprocess.DEVNULL, env={**os.environ, "SYSTEMD_LOG_LEVEL": "err"})
+              --kill-signal=SIGKILL --network-namespace-path=/run/netns/{name} >{work}/console 2>&1""",
+            shell=True, stdin=subprocess.DEVNULL)
+
+    def is_up(self) -> bool:
+        assert self._process.poll() is None, (self._work / "console").read_text()
+        return self.attempt("true").returncode == 0
 
     def attempt(self, script: str) -> subprocess.CompletedProcess:
         return subprocess.run(
@@ -110,8 +114,7 @@ class Machine:
 def boot(*names: str) -> list[Machine]:
     machines = [Machine(name) for name in names]
     for machine in machines:
-        eventually(lambda: machine.run("echo up"), f"ssh on {machine.name}",
-                   tolerate=AssertionError, interval=0.5)
+        eventually(machine.is_up, f"ssh on {machine.name}", interval=0.5)
     return machines
 
 
