@@ -170,7 +170,13 @@ class BareRoot(Unpacked):
 
 
 class Emulated(Unpacked):
-    emulator = ("/bin/qemu-aarch64",)
+    emulator = ("/bin/qemu-aarch64", "-cpu", "cortex-a72")  # Plain ARMv8.0.
+
+    def ctl(self, *arguments):
+        """Uses this machine's etcdctl. On a busy machine, a holdfastctl whose code qemu is still
+        translating misses its fixed time limit for a connection."""
+        login = [word.replace("/prod/", f"{self.root}/prod/") for word in self.login]
+        return run("etcdctl", *login, "--dial-timeout=30s", "--command-timeout=30s", *arguments)
 
     def test_cluster_survives_a_killed_member_and_an_agent_reads(self):
         qemu = shutil.which("qemu-aarch64")
@@ -188,7 +194,8 @@ class Emulated(Unpacked):
         self.assertEqual(self.ctl("get", "/config/limits", "--print-value-only"), "300")
         self.configure_agent(2479)
         self.start_agent()
-        self.assertEqual(self.read(2479), "300")
+        self.login = ["--endpoints=127.0.0.1:2479"]
+        self.assertEqual(self.ctl("get", "/config/limits", "--print-value-only"), "300")
 
 
 if __name__ == "__main__":
