@@ -31,7 +31,7 @@ class Step:
 CONDA = ("micromamba", "mamba", "conda")
 # Without these, the tests of the web UI, of fork() in servers and of upgrades are skipped or fail.
 PACKAGES = ("chromium python3-gunicorn python3-gevent python3-eventlet python3-celery uwsgi-core "
-            "uwsgi-plugin-python3 libhttp-parser2.9")
+            "uwsgi-plugin-python3 libhttp-parser2.9 systemd-container")
 # The files in which old and current libraries differ (decision 025).
 LIBRARY_DIFFERENCES = ("api/CMakeLists.txt base/grpc_log_sink.cc base/help_text.h "
                        "base/proto_arena.h base/steady_absl.cc cmake/dependencies.cmake "
