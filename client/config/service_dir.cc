@@ -11,7 +11,7 @@
 namespace holdfast {
 
 absl::Status ClientOptions::UseServiceDir(const std::string& dir) {
-  constexpr size_t kEndpointsBytesMax = size_t{1} << 20;
+  constexpr size_t kFileBytesMax = size_t{1} << 20;
   const auto invalid = [&dir](std::string_view why) {
     return absl::InvalidArgumentError(fmt::format("cannot use the service directory \"{}\": {}",
                                                   base::EscapeForMessage(dir), why));
@@ -20,7 +20,7 @@ absl::Status ClientOptions::UseServiceDir(const std::string& dir) {
   if (tls.given()) return invalid("it has its own certificates, so remove the other TLS settings");
   if (endpoints.empty()) {
     absl::StatusOr<std::string> text =
-        internal::ReadNamedFile(dir + "/endpoints", kEndpointsBytesMax, "a list of endpoints");
+        internal::ReadNamedFile(dir + "/endpoints", kFileBytesMax, "a list of endpoints");
     if (text.ok()) text = base::DecodeText(*text);
     if (!text.ok())
       return invalid(fmt::format("its file `endpoints`: {}", base::Message(text.status())));
@@ -31,6 +31,10 @@ absl::Status ClientOptions::UseServiceDir(const std::string& dir) {
     }
     if (endpoints.empty()) return invalid("its file `endpoints` is empty");
   }
+  // Without it, every Python service would have the name python3.
+  if (const auto text = internal::ReadNamedFile(dir + "/name", kFileBytesMax, "a name");
+      text.ok() && name.empty())
+    name = base::Trim(base::DecodeText(*text).value_or(""));
   tls = {.ca_file = dir + "/ca.crt",
          .cert_file = dir + "/client.crt",
          .key_file = dir + "/client.key"};

@@ -4,6 +4,7 @@
 #include <cmath>
 
 #include "base/strings.h"
+#include "client/disk/cache_directory.h"
 #include "client/mirror/mirror_set.h"
 
 namespace holdfast::internal {
@@ -11,12 +12,21 @@ namespace {
 
 constexpr absl::Duration kReportSoon = absl::Seconds(1);
 constexpr absl::Duration kReportedAgeStep = absl::Seconds(10);
+constexpr absl::Duration kFirstCacheWithin = absl::Seconds(15);
 
 // Returns a number that changes when a state begins or ends that an operator has to act on.
 int TroublesOf(const MirrorImpl& mirror) {
   const MirrorStatus status = mirror.status();
   return (status.refused_revision != 0 ? 1 : 0) | (status.overridden ? 2 : 0) |
          (status.denied.ok() ? 0 : 4) | (mirror.disk_failing() ? 8 : 0);
+}
+
+// A cleanup job may have removed the files, which no write shows while the prefix is quiet.
+bool HasLostCache(const MirrorImpl& mirror, const std::string& default_dir) {
+  if (mirror.files() == nullptr || !mirror.has_data()) return false;
+  const auto files =
+      ListCacheFiles(mirror.policy().disk_dir().value_or(default_dir), CacheStem(mirror.prefix()));
+  return !files.ok() || files->generations.empty();
 }
 
 void FillOutage(const Policy& policy, absl::Duration age, v1::PrefixReport::Outage* outage) {
@@ -106,6 +116,9 @@ void MirrorSet::Report() {
   if (options_.hosting.callers != nullptr) report.set_callers(options_.hosting.callers());
   for (Feed& feed : feeds_) {
     feed.mirror->FillReport(report.add_prefixes());
+    if (feed.live && scheduler_->Now() - feed.watching_since > kFirstCacheWithin &&
+        HasLostCache(*feed.mirror, options_.disk_dir))
+      report.mutable_prefixes()->rbegin()->set_disk_failing(true);
     const v1::PrefixReport& sent = *report.prefixes().rbegin();
     feed.reported = feed.mirror->link() == Link::kLive && !sent.overlaid() ? sent.revision() : 0;
     if (feed.live) feed.reported = std::max<uint64_t>(feed.reported, 1);  // An agent asks for this.

@@ -181,6 +181,7 @@ v1::ReportRequest CommonPartOf(const v1::ReportRequest& report) {
   v1::ReportRequest common;
   common.set_name(report.name());
   for (v1::PrefixReport& mirror : *common.mutable_prefixes() = report.prefixes()) {
+    if (mirror.denied() && mirror.revision() == 0) mirror.set_source("default");  // It has no data.
     mirror.clear_revision();
     mirror.clear_records();
     mirror.clear_bytes();

@@ -78,6 +78,7 @@ class ClientExaminer {
     const std::string& name = client.report->name();
     const Who who = {name.empty() ? "unnamed" : name, client.newest->host()};
     if (client.heard_ago() <= kVanishedAfter) {
+      known_names_.insert(name);
       for (const v1::PrefixReport& mirror : client.report->prefixes()) {
         if (!client.IsGone()) CheckMirror(who, mirror);
         Forecast(who.name, mirror, client.heard_ago());
@@ -99,7 +100,8 @@ class ClientExaminer {
         uint32_t& count = counts[{one.credential(), one.name(), one.host()}];
         if (count >= kLockedOutAfter || (count += one.count()) < kLockedOutAfter) continue;
         const Who who = {one.name().empty() ? "a client" : one.name(), one.host()};
-        const std::string text = "is rejected again and again: " + one.why();
+        const std::string text = "was rejected repeatedly in the last three minutes: " + one.why();
+        known_names_.insert(one.name());
         const std::string user = one.name().empty() ? "NAME" : one.name();
         if (one.credential() == "certificate") {
           Add(who, {"locked-out", one.why(), text,
@@ -131,7 +133,8 @@ class ClientExaminer {
              "Renew it, copy the files, and reload or restart the client",
              base::ShellLine("holdfastctl certs client DIR", name, "")});
       }
-      if (name != "root" && std::ranges::any_of(all, &v1::Checkup::Certificate::lasting) &&
+      if (name != "root" && !known_names_.contains(name) &&
+          std::ranges::any_of(all, &v1::Checkup::Certificate::lasting) &&
           std::ranges::none_of(all, &v1::Checkup::Certificate::has_mirror))
         outlook_[{kNo, name, "", ""}].lasts = absl::ZeroDuration();
     }
@@ -204,8 +207,7 @@ class ClientExaminer {
           "holdfastctl history");
     } else if (!mirror.problem().empty()) {
       add("client-error", fmt::format("has a problem with {} ({})", prefix, mirror.problem()),
-          "Remove the cause on its machine, or `undo` the revision that broke it, from this list",
-          "holdfastctl history");
+          "If a change has caused it, `undo` that revision from this list", "holdfastctl history");
     } else if (outage_ == absl::ZeroDuration() &&
                (mirror.link() == "stale" || mirror.link() == "expired")) {
       Add(who,
@@ -217,10 +219,9 @@ class ClientExaminer {
           "Write the change to the cluster, and then run there",
           "holdfastctl cache override DIR --clear --prefix");
     if (mirror.disk_failing()) {
-      Add(who,
-          {"no-disk-cache", "", "cannot write its disk cache, which a restart in an outage needs",
-           "Give it a disk_dir with free space, for example by running there",
-           "sudo install -d -m 700 -o USER DIR"});
+      Add(who, {"no-disk-cache", "", "has no usable disk cache, which a restart in an outage needs",
+                "Give it a disk_dir with free space like this, and then restart it",
+                "sudo install -d -m 700 -o USER DIR"});
     }
   }
 
@@ -259,7 +260,8 @@ class ClientExaminer {
     if (group.count == 0)
       return line->set_text(name + " would not survive, because it has no mirror");
     const std::string fate =
-        survival == kNo ? "would not survive, because it has no usable data of " + prefix
+        survival == kNo
+            ? "would fail or use its defaults, because it has no usable data of " + prefix
         : survival == kUnknown
             ? "has a library before 0.15.0, which does not report its policy for " + prefix
             : fmt::format("would serve {} {}", prefix,
@@ -271,6 +273,7 @@ class ClientExaminer {
   }
 
   const absl::Duration outage_;
+  std::set<std::string> known_names_;  // Those that have a mirror, or are locked out.
   std::map<std::tuple<std::string, std::string, std::string>, ProblemGroup> problems_;
   std::map<OutlookKey, OutlookGroup> outlook_;
 };

@@ -193,10 +193,14 @@ class Clients(Doctor):
         self.follow(self.names("override shop"), DIR="shop.cache")
         self.names()
         self.write("blocked", b"")
-        self.service("bare", {"disk_dir": "blocked/cache"})
+        bare = self.service("bare", {"disk_dir": "blocked/cache"})
         self.names("no-disk-cache bare")
         (self.folder / "blocked").unlink()
+        bare.kill()
+        self.service("bare", {"disk_dir": "blocked/cache"})
         self.names()
+        shutil.rmtree(self.folder / "shop.cache")
+        self.names("no-disk-cache shop", patience=2 * PATIENCE)
 
     def test_a_vanished_client(self):
         self.sound()
@@ -269,7 +273,7 @@ class Secured(Doctor):
         self.assertEqual(self.ctl("--service-dir shop get /c/a", **as_root), "/c/a\n1\n")
         self.assertIn("permission denied", self.ctl("--service-dir shop put /c/a 2", REFUSED, **as_root))
         self.ctl("--service-dir shop put /own/a 2")
-        self.write("agent.json", json.dumps(dict(name="agent", service_dir="shop", disk_dir=f"{self.folder}/cache",
+        self.write("agent.json", json.dumps(dict(service_dir="shop", disk_dir=f"{self.folder}/cache",
                                                  listen=[{"address": f"unix://{self.folder}/socket"}], prefixes=[{"prefix": "/c/"}])).encode())
         agent = self.spawn("holdfast-agent --config agent.json", stderr=None)
         self.addCleanup(lambda: (agent.terminate(), agent.wait()))
@@ -278,7 +282,7 @@ class Secured(Doctor):
         self.deliver("plain")
         self.spawn("holdfastctl --service-dir plain watch /c/")
         eventually(lambda: [(one["service"], one["survives"]) for one in self.diagnosis()["outlook"]]
-                   == [("plain", "no"), ("agent", "unlimited")], interval=1)
+                   == [("plain", "no"), ("shop", "unlimited")], interval=1)
         bench = self.spawn("holdfast-bench put --service-dir root --clients 1 --duration 100ms")
         output = bench.communicate(timeout=PATIENCE)
         self.assertEqual(bench.returncode, 0, output)

@@ -279,6 +279,7 @@ absl::Status ClusterDirectory::Distribute() {
   for (const std::string& name : *clients) {
     const std::string directory = "clients/" + name;
     status.Update(Copy("client-ca/ca.crt", directory + "/ca.crt"));
+    status.Update(Write(directory + "/name", name + "\n"));
     status.Update(Write(directory + "/endpoints", fmt::format("{}\n", fmt::join(endpoints, "\n"))));
     status.Update(Write(directory + "/env",
                         fmt::format("export HOLDFAST_ENDPOINTS={0}\n"

@@ -174,6 +174,13 @@ bool ApplyServiceDir(const CLI::App& app, const ServiceArgs& args, Common& commo
 ExitCode AddService(const Common& common, const ServiceArgs& args, Io io) {
   if (const absl::Status status = CheckServiceArgs(args); !status.ok())
     return Complain(status, io.err);
+  const auto looks_like_pattern = [](const std::string& prefix) {
+    return prefix.find_first_of("*,") != std::string::npos;
+  };
+  if (std::ranges::any_of(args.read, looks_like_pattern) ||
+      std::ranges::any_of(args.write, looks_like_pattern))
+    io.err << "holdfastctl: warning: * and commas are ordinary characters of a prefix; repeat the "
+              "option for each prefix\n";
   auto directory = OpenClusterDirectory(args.certs);
   if (!directory.ok()) return Complain(directory.status(), io.err);
   const std::filesystem::path clients = std::filesystem::path(args.certs.dir) / "clients";
@@ -196,7 +203,7 @@ ExitCode AddService(const Common& common, const ServiceArgs& args, Io io) {
     io.out << path << ": copy this directory to the service, and set service_dir to it\n";
   } else {
     io.out << path << (account.has_changed ? ": has new permissions" : ": is unchanged")
-           << "; to renew its certificate, use `certs client`\n";
+           << "; if its certificate is old or revoked, use `certs client`\n";
   }
   return kOk;
 }

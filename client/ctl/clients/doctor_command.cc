@@ -96,7 +96,8 @@ std::string DiagnosisText(const v1::Diagnosis& diagnosis) {
     text += fmt::format("{}: {}. {}: {}\n", one.kind(), one.text(), one.advice(), one.command());
   text += "\nIf all members failed now:\n";
   for (const auto& one : diagnosis.outlook()) text += fmt::format("  {}.\n", one.text());
-  text += "  Any client without a mirror or an agent would fail at once.\n";
+  text +=
+      "  Clients without a mirror, never-stale prefixes and strict agents would fail at once.\n";
   for (const std::string& gap : diagnosis.gaps()) text += fmt::format("Not examined: {}.\n", gap);
   return text;
 }
@@ -122,7 +123,12 @@ ExitCode RunDoctor(const Common& common, Io io) {
       failure = code;
     }
   }
-  if (!best.ok()) return failure;
+  if (!best.ok()) {
+    if (failure == kUnavailable)
+      io.err << "holdfastctl: no member responds: run `sudo systemctl start holdfastd` on each, "
+                "and see docs/run/recover.md\n";
+    return failure;
+  }
   constexpr std::string_view kProgram = "holdfastctl";
   for (auto& one : *best->mutable_diagnosis()->mutable_problems()) {
     if (one.command().starts_with(kProgram))

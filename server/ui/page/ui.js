@@ -1157,7 +1157,8 @@ function doctorCards() {
     card('outlook', h('h2.grow', 'If all members failed now'),
       outlook?.map(one =>
         h(one.survives === 'no' ? 'p.bad' : one.ended_by ? 'p.warn' : 'p', text(one.text), '.')),
-      h('p.dim', 'Any client without a mirror or an agent would fail at once.')),
+      h('p.dim',
+        'Clients without a mirror, never-stale prefixes and strict agents would fail at once.')),
   ];
 }
 
