@@ -103,8 +103,7 @@ class Members(Doctor):
         c = self.back_up()[2]
         self.ctl(f"member demote {int(c.id()):x}")
         self.names("few-voters")
-        self.await_applied(self.members[0].put("new"))
-        self.ctl(f"member promote {int(c.id()):x}")
+        eventually(lambda: self.start(f"member promote {int(c.id()):x}").wait() == 0, "the leader to see c in sync")
         self.names()
         c.stop()
         c.start(NEW, "--site=x")
