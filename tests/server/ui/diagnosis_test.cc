@@ -103,9 +103,10 @@ TEST_F(ClientDiagnosis, TheOutlookListsTheWeakestFirstAndCountsDown) {
                   HasSubstr("does not report its policy"), HasSubstr("a without a time limit")));
   EXPECT_EQ(Examine(absl::Seconds(15)).outlook(1).seconds(), 75);
   Report(a_, "1", "prefixes { prefix: 'b' outage { max_age_ms: 90000 age_ms: 60000 } }");
-  clock_.Advance(absl::Seconds(29));
+  clock_.Advance(
+      absl::Seconds(28));  // Ages allow for a slow clock, and the result is rounded down.
   EXPECT_EQ(Examine().outlook(0).seconds(), 1);
-  clock_.Advance(absl::Seconds(1));
+  clock_.Advance(absl::Seconds(2));
   EXPECT_EQ(Examine().outlook(0).survives(), "no");
 }
 
