@@ -30,7 +30,7 @@ ARGUMENTS = {
     "apply": "/k/ source.env --yes", "export": "/k/ exported", "canary": "/k/ --check true",
     "rule set": "/k/ --staged", "rule remove": "/k/", "rollout halt": "/k/", "rollout next": "/k/",
     "rollout push": "/k/ --why now", "rollout confirm": "/k/", "rule limit": "/k/ --max-keys 1",
-    "store keep": "1.1.0",
+    "store keep": "1.1.0", "service add": "certs s --read /k/",
     **{f"accounts {name}": "u" for name in ("disable", "enable", "end-sessions", "key", "remove", "show")},
 }
 HASH = "$2b$04$38Li2XCJlgJGBlAroeRz6.FNGSnUGQKbHcM/d/48ynSQX2mGCs0RW"
@@ -52,6 +52,7 @@ class Endpoints(OperatorTest):
 
     def check_all_give_up(self, endpoint: str) -> None:
         self.maxDiff = None
+        holdfastctl("certs", "init", self.folder / "certs", "a=127.0.0.1")
         (self.folder / "password").write_text("password")
         (self.folder / "source.env").write_text("k=v")
         (self.folder / "users").write_text(f"u:{HASH}\n")
