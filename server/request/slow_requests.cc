@@ -4,6 +4,7 @@
 #include "base/log_limit.h"
 #include "base/user_text.h"
 #include "server/apply/state_machine.h"
+#include "server/rights/auth_tables.h"
 
 namespace holdfast::server {
 
