@@ -10,6 +10,7 @@
 //   DIR/snap/        snapshots on their way in
 //   DIR/peer_disks   whom this member has met (server/peers/peer_disks)
 //   DIR/peer_urls    where the others were last (server/peers/known_peers)
+//   DIR/last_backup  when a backup last succeeded (server/maintenance/maintenance_service)
 //   DIR/fixtures/    the certificate of --auto-tls, which may be there before the member is
 //
 // member.json is written last, by rename, and synced with everything before it: a directory that

@@ -23,15 +23,15 @@ Maintenance::Maintenance(const MemberContext& member, const Options& options)
       peer_checks_(member, &check_log_, &divergence_checker_),
       space_guard_(member, options.data_dir, options.space, &history_.counted_max),
       service_(member, {.quota_bytes = std::max<int64_t>(space_.quota_bytes, 0),
-                        .on_defragmented = [this] { space_guard_.LookNow(); }}) {
+                        .on_defragmented = [this] { space_guard_.LookNow(); },
+                        .data_dir = options.data_dir}) {
   member.machine->AddListener(&check_log_);
 }
 
 void Maintenance::RegisterMetrics(MetricsRegistry* registry) {
-  registry->AddGauge(
-      "holdfast_backup_last_success_timestamp_seconds",
-      "When a backup last succeeded, in Unix time. 0 if none has since this member started.",
-      [this] { return service_.backed_up_at(); });
+  registry->AddGauge("holdfast_backup_last_success_timestamp_seconds",
+                     "When a backup last succeeded, in Unix time. 0 if this member knows of none.",
+                     [this] { return service_.backed_up_at(); });
   registry->AddGauge(
       "etcd_server_quota_backend_bytes",
       "The quota; without one, the size at which the store would fill its disk.", [this] {

@@ -1,5 +1,6 @@
 #include "server/maintenance/maintenance_service.h"
 
+#include <fstream>
 #include <memory>
 #include <optional>
 #include <string>
@@ -14,6 +15,7 @@
 #include "protocol/backup_rules.h"
 #include "server/apply/apply_command.h"
 #include "server/apply/feature_table.h"
+#include "server/config/data_dir.h"
 #include "server/config/version.h"
 #include "server/maintenance/downgrade.h"
 #include "server/maintenance/state_hash.h"
@@ -22,6 +24,17 @@
 
 namespace holdfast::server {
 namespace {
+
+// Has one line with a store id and the Unix time of that store's last backup.
+constexpr std::string_view kLastBackupFile = "last_backup";
+
+// Returns 0 if the file is missing or damaged, or belongs to another store.
+int64_t ReadLastBackup(const std::string& data_dir, const protocol::StoreId& store) {
+  std::ifstream in(fmt::format("{}/{}", data_dir, kLastBackupFile));
+  std::string id;
+  int64_t seconds = 0;
+  return in >> id >> seconds && protocol::StoreId::Parse(id) == store ? seconds : 0;
+}
 
 std::string StorageVersion() { return fmt::format("{}.0", kEtcdClusterVersion); }
 
@@ -47,6 +60,8 @@ MaintenanceService::MaintenanceService(const MemberContext& member, const Option
                   .permits = [this](const Caller& caller) {
                     return member_.admission->RightsOf(caller, *member_.machine).CheckRoot();
                   }}) {
+  if (!options.data_dir.empty())
+    backed_up_at_ = ReadLastBackup(options.data_dir, member.machine->store_id());
   Serve("Status", &MaintenanceService::Status);
   Serve("Alarm", &MaintenanceService::Alarm);
   Serve("Defragment", &MaintenanceService::Defragment);
@@ -95,6 +110,13 @@ absl::Status MaintenanceService::RecordBackup(const CallContext& context) {
   absl::Status status = member_.admission->RightsOf(context.caller(), *member_.machine).CheckRoot();
   if (status.ok() && protocol::StoreId::Parse(*store) == member_.machine->store_id()) {
     backed_up_at_ = absl::ToUnixSeconds(member_.runtime->WallTime());
+    const auto save = [this, id = member_.machine->store_id().ToText()] {
+      const absl::Status saved = DataDir::WriteFile(options_.data_dir, kLastBackupFile,
+                                                    fmt::format("{} {}\n", id, backed_up_at()));
+      if (!saved.ok()) LOG_WARN("{}", base::Message(saved));
+    };
+    // If the pool is full, a restart falls back to the time of an earlier backup.
+    if (!options_.data_dir.empty()) hasher_.Post(save).IgnoreError();
   }
   return status;
 }

@@ -29,6 +29,7 @@ class MaintenanceService final : public RpcService {
   struct Options {
     int64_t quota_bytes = 0;                        // told in Status; 0: none
     std::function<void()> on_defragmented = [] {};  // Runs before the answer is sent.
+    std::string data_dir = {};  // For the time of the last backup. Empty: it is not stored.
   };
   MaintenanceService(const MemberContext& member, const Options& options);
   ~MaintenanceService() override { Stop(); }
@@ -37,7 +38,7 @@ class MaintenanceService final : public RpcService {
   // shut down, which would wait for them. Idempotent.
   void Stop();
 
-  // When a backup last reported its success to this process, in Unix seconds, or 0 if none has.
+  // When a backup last reported its success to this member, in Unix seconds, or 0 if none has.
   int64_t backed_up_at() const { return backed_up_at_; }
 
   // Of this member alone, with or without a leader, at once. Carries kv_service.h's freshness
