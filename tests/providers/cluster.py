@@ -65,9 +65,9 @@ class Cluster:
         """Suspends the member. Its kernel still acknowledges data, so not even TCP times out."""
         self._servers[site].signal(signal.SIGSTOP)
 
-    def delay_flushes(self, site: str, milliseconds: int) -> None:
-        """Makes each fsync and fdatasync of the member take that much longer."""
-        self.network.spawn(
+    def delay_flushes(self, site: str, milliseconds: int) -> subprocess.Popen:
+        """Makes each fsync and fdatasync of the member take that much longer, while the result runs."""
+        return self.network.spawn(
             site, ["strace", "-qq", "-f", "-o", "/dev/null", "-e", "trace=fsync,fdatasync",
                    "-e", f"inject=fsync,fdatasync:delay_enter={milliseconds * 1000}",
                    "-p", str(self._servers[site].process.pid)])

@@ -169,6 +169,7 @@ absl::Status SendOnce(const Common& common, const std::vector<std::string>& endp
                       const ChannelCall& call, std::optional<absl::Duration> work) {
   Login login(common.credentials);
   std::vector<std::string> tried;
+  absl::Status no_leader;
   for (const std::string& text : endpoints) {
     const auto endpoint = EndpointOf(text, common.tls);
     if (!endpoint.ok()) return endpoint.status();
@@ -189,9 +190,14 @@ absl::Status SendOnce(const Common& common, const std::vector<std::string>& endp
           taken = !NeedsNewLogin(said) && !IsAuthDataStale(said);
           return said;
         });
+    if (taken && status.message() == "etcdserver: no leader") {
+      no_leader = status;  // The member has done nothing, and may only be cut off.
+      continue;
+    }
     if (taken || IsAccessDenied(status)) return status;
     tried.push_back(fmt::format("{}: {}", endpoint->name, base::Message(status)));
   }
+  if (!no_leader.ok()) return no_leader;
   return absl::UnavailableError(base::ToAbsl(fmt::format(
       "no endpoint is reachable; nothing was changed. Tried: {}", fmt::join(tried, ", "))));
 }

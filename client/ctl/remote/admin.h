@@ -20,9 +20,10 @@ namespace holdfast::ctl {
 absl::Status AskEndpoint(const Common& common, const internal::Endpoint& endpoint,
                          absl::Duration timeout, const ChannelCall& call);
 
-// To the first of `endpoints` that takes a connection and can judge the caller: a change that may
-// have taken effect is never sent twice. Unavailable: nobody was reachable, or the server says that
-// nothing was changed. Aborted: the outcome is unknown. Otherwise what the server said.
+// To the first of `endpoints` that takes a connection, can judge the caller and does not lack a
+// leader: a change that may have taken effect is never sent twice. Unavailable: nobody was
+// reachable, or the server says that nothing was changed. Aborted: the outcome is unknown.
+// Otherwise what the server said.
 // `work`: how long the call itself may take, if that is not common.timeout.
 absl::Status SendOnce(const Common& common, const std::vector<std::string>& endpoints,
                       const ChannelCall& call, std::optional<absl::Duration> work = std::nullopt);
