@@ -110,6 +110,7 @@ class AgentMirror final : public internal::MirrorTap {
   bool IsUpdatingFiles() const override { return files_ != nullptr && files_->IsUpdating(); }
   // Returns why the prefix's files are not up to date, or an empty string.
   std::string Problem() const override { return files_ != nullptr ? files_->problem() : ""; }
+  bool IsStrict() const override { return settings().strict; }
   // These pass the mirror's input to the watches: a load at a new revision, the events after it,
   // the events of the loaded revision itself, and a number that changes with each step of a staged
   // rollout (`announced`, which is 0 if none is in progress).

@@ -326,6 +326,7 @@ void WatchHub::Stream::ServeNext() {
     v1::BookmarkExtension extension;
     // The cluster knows this mirror only by its reports, so one is due as soon as it connects.
     extension.set_report_revision(std::max<uint64_t>(watch.topic->report_revision, 1));
+    extension.set_from_agent(true);
     bookmark->MergeFromString(extension.SerializeAsString());
     if (watch.behind || fresh.proof() == Proof::kUnknown) continue;
     const int64_t age_us =

@@ -219,6 +219,7 @@ void WatchCall::OnCallerCancelled() {
     v1::ReportRequest report;
     report.set_client_id(std::string(*id));
     report.set_leaving(true);
+    report.set_disconnected(true);
     Envelope envelope = envelope_;
     envelope.path = "/holdfast.v1.Mirror/Report";
     envelope.deadline = agent_.runtime.Now() + kLeavingReportTimeout;

@@ -27,6 +27,10 @@ absl::Status ClientOptions::UseServiceDir(const std::string& dir) {
     std::ranges::replace_if(
         *text, [](char one) { return one == '\n' || one == '\r'; }, ',');
     for (const std::string_view item : base::SplitCommaList(*text)) {
+      if (item.find('#') != std::string_view::npos) {
+        endpoints.clear();
+        return invalid("its file `endpoints` may have only URLs, so remove the comment");
+      }
       if (!item.empty()) endpoints.emplace_back(item);
     }
     if (endpoints.empty()) return invalid("its file `endpoints` is empty");

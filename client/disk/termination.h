@@ -6,7 +6,7 @@
 // SIGTERM, SIGINT or SIGHUP has its default action, a handler removes this process's trial
 // records, and then lets the kernel do what it would have done.
 //
-// During a staged rollout, the handler first waits for the mirrors to say farewell to the cluster.
+// The handler first waits for the mirrors to report the exit, if the cluster would miss them.
 //
 // SIGKILL cannot be told from a crash.
 #pragma once

@@ -124,6 +124,16 @@ void MirrorSet::FinishOpen() {
 }
 
 void MirrorSet::SayFarewell(const std::function<void()>& heard, bool has_failed) {
+  if (left_rollouts_ || has_failed || !ShouldReportExit())
+    return SendLastCheckIn(heard, has_failed);
+  const auto after_both = [heard, pending = std::make_shared<int>(2)] {
+    if (--*pending == 0) heard();
+  };
+  SendLastCheckIn(after_both, /*has_failed=*/false);
+  ReportExit(after_both);
+}
+
+void MirrorSet::SendLastCheckIn(const std::function<void()>& heard, bool has_failed) {
   v1::CheckInRequest farewell;
   if (!std::exchange(left_rollouts_, true)) farewell = MakeCheckIn(/*leaving=*/true);
   if (farewell.mirrors().empty() || uplink_ == nullptr) return heard();
@@ -139,7 +149,8 @@ void MirrorSet::SayFarewell(const std::function<void()>& heard, bool has_failed)
 // Rollout G3: a service that leaves SIGTERM to the kernel must not look as if it had crashed.
 void MirrorSet::WatchForTermination() {
   if (left_rollouts_ || !options_.handle_termination) return;
-  if (std::ranges::none_of(feeds_, &Feed::TakesPart)) return termination_delay_.reset();
+  if (std::ranges::none_of(feeds_, &Feed::TakesPart) && !ShouldReportExit())
+    return termination_delay_.reset();
   if (!termination_delay_.has_value()) {
     HandleTermination();
     termination_delay_.emplace();

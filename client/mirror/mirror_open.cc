@@ -155,13 +155,7 @@ void MirrorSet::Close() {
   const auto done = std::make_shared<absl::Notification>();
   scheduler_->Post([self = shared_from_this(), done] {
     self->UpdateLogs();
-    if (self->uplink_ != nullptr) {
-      v1::ReportRequest leaving;
-      leaving.set_client_id(self->client_id_);
-      leaving.set_leaving(true);
-      self->TakePass();
-      self->uplink_->Report(leaving);
-    }
+    if (self->uplink_ != nullptr) self->ReportExit(nullptr);
     self->closed_ = true;
     self->termination_delay_.reset();
     self->uplink_.reset();

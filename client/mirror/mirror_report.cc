@@ -2,6 +2,7 @@
 // in the response.
 #include <algorithm>
 #include <cmath>
+#include <utility>
 
 #include "base/strings.h"
 #include "client/disk/cache_directory.h"
@@ -13,6 +14,12 @@ namespace {
 constexpr absl::Duration kReportSoon = absl::Seconds(1);
 constexpr absl::Duration kReportedAgeStep = absl::Seconds(10);
 constexpr absl::Duration kFirstCacheWithin = absl::Seconds(15);
+// Members take a client that has reported for a shorter time for a job, and do not miss it.
+constexpr absl::Duration kMissedAfter = absl::Seconds(10);
+
+bool GetsNoUpdates(const MirrorImpl& mirror) {
+  return mirror.link() == Link::kStale || mirror.link() == Link::kExpired;
+}
 
 // Returns a number that changes when a state begins or ends that an operator has to act on.
 int TroublesOf(const MirrorImpl& mirror) {
@@ -33,6 +40,7 @@ void FillOutage(const Policy& policy, absl::Duration age, v1::PrefixReport::Outa
   outage->set_memory_only(policy.memory_only());
   if (policy.max_age() == absl::InfiniteDuration()) return;
   outage->set_max_age_ms(absl::ToInt64Milliseconds(policy.max_age()));
+  outage->set_fails_open(policy.rule() == Policy::Rule::kFailOpen);
   outage->set_needs_proof(policy.at_least() < Proof::kEstimated);
   if (age > kReportedAgeStep)
     outage->set_age_ms(
@@ -74,6 +82,7 @@ void MirrorImpl::FillReport(v1::PrefixReport* report) const {
   report->set_denied(!now.denied.ok());
   report->set_overridden(now.overridden);
   FillOutage(policy(), now.fresh.MaxAge(), report->mutable_outage());
+  report->mutable_outage()->set_strict(tap() != nullptr && tap()->IsStrict());
   v1::PrefixReport::Limits& limits = *report->mutable_limits();
   limits.set_deletes(policy().always_guards_deletes() ? policy().hold_if_deletes() : 1);
   if (std::isfinite(policy().hold_if_grows())) limits.set_growth(policy().hold_if_grows());
@@ -84,12 +93,16 @@ void MirrorSet::NoteReportRequest(Feed& feed, const etcdserverpb::WatchBookmark&
   v1::BookmarkExtension extension;
   if (!extension.ParseFromString(bookmark.SerializeAsString())) return;
   feed.report_revision = extension.report_revision();
+  feed.is_behind_agent = extension.from_agent();
   if (MirrorTap* const tap = feed.mirror->tap()) tap->OnReportRequest(feed.report_revision);
 }
 
 void MirrorSet::ReportIfDue(absl::Duration now) {
   bool has_news = false;
-  for (const Feed& feed : feeds_) {
+  for (Feed& feed : feeds_) {
+    // All clients recover from an outage at the same time, so their reports are spread.
+    if (!GetsNoUpdates(*feed.mirror) && std::exchange(feed.stale_reported, false))
+      next_report_ = std::min(next_report_, now + Jittered(kReportsSpread));
     has_news = has_news || feed.refusals_reported != feed.mirror->refusals_seen() ||
                feed.problem_reported != feed.mirror->problem() ||
                feed.troubles_reported != TroublesOf(*feed.mirror);
@@ -114,22 +127,50 @@ void MirrorSet::Report() {
   report.set_name(options_.name);
   report.set_version(HOLDFAST_VERSION);
   if (options_.hosting.callers != nullptr) report.set_callers(options_.hosting.callers());
+  for (const auto& [prefix, mirror] : by_prefix_) {
+    if (mirror == nullptr) report.add_never_stale(prefix);
+  }
   for (Feed& feed : feeds_) {
-    feed.mirror->FillReport(report.add_prefixes());
+    v1::PrefixReport& sent = *report.add_prefixes();
+    feed.mirror->FillReport(&sent);
+    sent.mutable_outage()->set_behind_agent(feed.is_behind_agent);
     if (feed.live && scheduler_->Now() - feed.watching_since > kFirstCacheWithin &&
         HasLostCache(*feed.mirror, options_.disk_dir))
-      report.mutable_prefixes()->rbegin()->set_disk_failing(true);
-    const v1::PrefixReport& sent = *report.prefixes().rbegin();
+      sent.set_disk_failing(true);
+    // The agent's report that the previous connection has ended may overtake this one.
+    if (feed.is_behind_agent && feed.live && feed.reported == 0)
+      next_report_ = std::min(next_report_, scheduler_->Now() + kReportsSpread);
+    feed.stale_reported = GetsNoUpdates(*feed.mirror);
     feed.reported = feed.mirror->link() == Link::kLive && !sent.overlaid() ? sent.revision() : 0;
     if (feed.live) feed.reported = std::max<uint64_t>(feed.reported, 1);  // An agent asks for this.
     feed.problem_reported = feed.mirror->problem();
     feed.troubles_reported = TroublesOf(*feed.mirror);
-    report.mutable_prefixes()->rbegin()->set_problem(feed.problem_reported);
+    sent.set_problem(feed.problem_reported);
     feed.refusals_reported = feed.mirror->refusals_seen();
     feed.revocations_reported = feed.live && feed.mirror->keeps_revocations();
   }
   report_pass_ = TakePass().number;
-  uplink_->Report(report);
+  uplink_->Report(report, nullptr);
+}
+
+bool MirrorSet::ShouldReportExit() const {
+  const absl::Duration now = scheduler_->Now();
+  const auto has_member = [&](const Feed& feed) {
+    return feed.live && now - feed.heard < options_.timing.jeopardy_after;
+  };
+  return uplink_ != nullptr && !etcd_ && now - opened_at_ >= kMissedAfter &&
+         std::ranges::any_of(feeds_, has_member);
+}
+
+void MirrorSet::ReportExit(std::function<void()> done) {
+  v1::ReportRequest report;
+  report.set_client_id(client_id_);
+  report.set_name(options_.name);
+  report.set_leaving(true);
+  // A later report would register this client again, which is right only if it keeps running.
+  next_report_ = next_ask_ = scheduler_->Now() + options_.timing.report_every;
+  TakePass();
+  uplink_->Report(report, std::move(done));
 }
 
 void MirrorSet::OnReportAnswer(uint64_t connection, const v1::ReportResponse& response) {

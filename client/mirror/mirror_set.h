@@ -186,6 +186,8 @@ class MirrorSet : public UplinkSink, public std::enable_shared_from_this<MirrorS
     uint64_t reported = 0;         // the revision that this connection has reported as served
     std::string problem_reported;
     int troubles_reported = 0;
+    bool stale_reported = false;
+    bool is_behind_agent = false;
     bool revocations_reported = false;
     uint64_t turned_away_on = 0;           // the connection whose last word on it was about rights
     std::optional<DenialTracker> denials;  // with Policy::ForgetWhenDenied
@@ -258,6 +260,9 @@ class MirrorSet : public UplinkSink, public std::enable_shared_from_this<MirrorS
   static void NoteReportRequest(Feed& feed, const etcdserverpb::WatchBookmark& bookmark);
   void ReportIfDue(absl::Duration now);
   void Report();
+  // Returns true if the cluster would take an exit for a crash, and can be told otherwise.
+  bool ShouldReportExit() const;
+  void ReportExit(std::function<void()> done);
 
   // --- rollouts: mirror_check_in.cc ---
   void NoteRollouts(Feed& feed, int64_t announced);
@@ -267,6 +272,7 @@ class MirrorSet : public UplinkSink, public std::enable_shared_from_this<MirrorS
                    const absl::StatusOr<v1::CheckInResponse>& response);
   // `heard` runs once the farewell has a response, or at once if there is none to send.
   void SayFarewell(const std::function<void()>& heard, bool has_failed = false);
+  void SendLastCheckIn(const std::function<void()>& heard, bool has_failed);
   void WatchForTermination();
   void LeaveAtExit(bool is_orderly);
 

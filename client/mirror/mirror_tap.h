@@ -41,6 +41,8 @@ class MirrorTap {
   // lack the published data.
   virtual bool KeepsFiles() const { return false; }
   virtual bool IsUpdatingFiles() const { return false; }
+  // Returns true if the program fails linearizable reads while there is no quorum.
+  virtual bool IsStrict() const { return false; }
   // Returns why the program cannot put the published records to use, such as why the agent's files
   // for the prefix are out of date, or an empty string. `holdfastctl clients` shows it.
   virtual std::string Problem() const { return ""; }

@@ -441,14 +441,16 @@ class GrpcUplink : public Uplink {
     return stubs_->answered || channel_->GetState(/*try_to_connect=*/false) == GRPC_CHANNEL_READY;
   }
 
-  void Report(const v1::ReportRequest& request) override {
+  void Report(const v1::ReportRequest& request, std::function<void()> done) override {
     const auto start = [](Stubs& stubs, auto&&... call) { stubs.mirror.async()->Report(call...); };
-    Ask<v1::ReportResponse>(
-        start, request, kUnaryDeadline,
-        [sink = sink_, connection = connection_](const absl::StatusOr<v1::ReportResponse>& answer) {
-          const auto to = sink.lock();
-          if (to != nullptr && answer.ok()) to->OnReportAnswer(connection, *answer);
-        });
+    Ask<v1::ReportResponse>(start, request, kUnaryDeadline,
+                            [sink = sink_, connection = connection_, done = std::move(done)](
+                                const absl::StatusOr<v1::ReportResponse>& answer) {
+                              const auto to = sink.lock();
+                              if (to != nullptr && answer.ok())
+                                to->OnReportAnswer(connection, *answer);
+                              if (done != nullptr) done();
+                            });
   }
 
   void CheckIn(const v1::CheckInRequest& request, CheckedIn done) override {

@@ -65,8 +65,8 @@ class Uplink {
   virtual void Watch(const etcdserverpb::WatchRequest& request) = 0;
   // Whether the endpoint has said anything; an error is an answer too.
   virtual bool answered() const = 0;
-  // Best effort.
-  virtual void Report(const v1::ReportRequest& request) = 0;
+  // Best effort. `done` may be null, and runs as for CheckIn.
+  virtual void Report(const v1::ReportRequest& request, std::function<void()> done) = 0;
   // `done` runs once, on the scheduler's thread, even after this is destroyed.
   using CheckedIn = std::function<void(const absl::StatusOr<v1::CheckInResponse>&)>;
   virtual void CheckIn(const v1::CheckInRequest& request, CheckedIn done) = 0;

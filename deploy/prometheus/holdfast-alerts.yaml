@@ -333,11 +333,11 @@ groups:
           runbook: docs/run/monitor.md#holdfastagentfiles
 
       # The problems of `holdfastctl doctor` that no other alert covers. The delay allows for an
-      # upgrade. `vanished` is left out, because a service that was stopped for good causes it too.
+      # upgrade.
       - alert: HoldfastDoctor
         expr: |
           max by (job, kind) (holdfast_problems{job=~".*holdfast.*",
-            kind=~"client-certificate|client-error|clock|few-voters|locked-out|no-disk-cache|open-port|override|rollout-stuck|versions"}) > 0
+            kind=~"client-certificate|client-error|clock|few-voters|locked-out|no-disk-cache|open-port|override|rollout-stuck|vanished|versions"}) > 0
         for: 5m
         labels: {severity: warning}
         annotations:

@@ -24,6 +24,8 @@ void ClientAccess::RecordCheck(std::string credential, std::string_view name, st
   const std::lock_guard lock(mutex_);
   if (rejection.empty()) {
     rejections_.erase(client);
+    if (acceptances_.size() == kAcceptancesMax) acceptances_.pop_back();
+    acceptances_.emplace_front(client, runtime_->Now());
     return;
   }
   Expire();
@@ -46,6 +48,15 @@ std::map<ClientAccess::Client, ClientAccess::Rejection> ClientAccess::rejections
   const std::lock_guard lock(mutex_);
   Expire();
   return rejections_;
+}
+
+std::map<ClientAccess::Client, absl::Duration> ClientAccess::acceptances() const {
+  const std::lock_guard lock(mutex_);
+  std::map<Client, absl::Duration> latest;
+  for (const auto& [client, time] : acceptances_) {
+    if (runtime_->Now() - time <= kRejectionKeptFor) latest.try_emplace(client, time);
+  }
+  return latest;
 }
 
 }  // namespace holdfast::server

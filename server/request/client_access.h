@@ -2,6 +2,7 @@
 // `holdfastctl doctor`. Thread-safe. It must be owned by a shared_ptr.
 #pragma once
 
+#include <deque>
 #include <list>
 #include <map>
 #include <memory>
@@ -25,6 +26,7 @@ class ClientAccess : public std::enable_shared_from_this<ClientAccess> {
   static constexpr absl::Duration kRejectionKeptFor = absl::Minutes(3);
   // Further clients are not recorded until an entry has expired.
   static constexpr size_t kRejectionsMax = 500;
+  static constexpr size_t kAcceptancesMax = 200;
   static constexpr size_t kNameBytesMax = 64;
 
   struct Connection {
@@ -57,14 +59,18 @@ class ClientAccess : public std::enable_shared_from_this<ClientAccess> {
 
   std::vector<Connection> connections() const;
   std::map<Client, Rejection> rejections();
+  // Returns the latest checks that succeeded, with their times. They end rejections at other
+  // members.
+  std::map<Client, absl::Duration> acceptances() const;
 
  private:
   void Expire();
 
   base::Runtime* const runtime_;
   mutable std::mutex mutex_;
-  std::list<Connection> connections_;       // Guarded by mutex_.
-  std::map<Client, Rejection> rejections_;  // Guarded by mutex_.
+  std::list<Connection> connections_;                          // Guarded by mutex_.
+  std::map<Client, Rejection> rejections_;                     // Guarded by mutex_.
+  std::deque<std::pair<Client, absl::Duration>> acceptances_;  // Guarded by mutex_.
 };
 
 }  // namespace holdfast::server

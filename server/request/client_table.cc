@@ -66,6 +66,9 @@ absl::Status ClientTable::Take(v1::ReportRequest report, std::string_view peer) 
     CutText(prefix.mutable_refused_why(), kTextBytesMax);
     CutText(prefix.mutable_problem(), kTextBytesMax);
   }
+  while (std::cmp_greater(report.never_stale_size(), kPrefixesMax))
+    report.mutable_never_stale()->RemoveLast();
+  for (std::string& prefix : *report.mutable_never_stale()) Cut(&prefix, kPrefixBytesMax);
   report.DiscardUnknownFields();
   std::bitset<kPrefixesMax> watched;
   for (int i = 0; i < report.prefixes_size(); ++i)
@@ -78,9 +81,12 @@ absl::Status ClientTable::Take(v1::ReportRequest report, std::string_view peer) 
   refusals_ += NewRefusals(is_known ? &(*known->second)->report : nullptr, report);
   const base::ClockSample now = clock_->Sample();
   const base::ClockSample first_heard = is_known ? (*known->second)->first_heard : now;
-  if (report.leaving())
+  if (report.disconnected()) {
+    if (is_known) Remember(**known->second, /*has_left=*/false);
+  } else if (report.leaving()) {
     Remember({is_known ? (*known->second)->report : report, "", 0, now, {}, first_heard},
              /*has_left=*/true);
+  }
   if (is_known) Remove(known->second);
   if (report.leaving()) return absl::OkStatus();
   const size_t bytes = report.ByteSizeLong() + peer.size() + kEntryBytes;
@@ -116,6 +122,7 @@ void ClientTable::Remember(const Client& client, bool has_left) {
   former.report.set_client_id(client.report.client_id());
   former.report.set_name(client.report.name());
   former.report.set_leaving(has_left);
+  former.report.set_disconnected(true);
   former_.push_front(std::make_shared<Client>(std::move(former)));
 }
 
@@ -131,7 +138,7 @@ void ClientTable::VisitRemembered(
   for (const auto& client : all) {
     const v1::ReportRequest& report = client->report;
     Presence presence = {base::Elapsed(client->heard, now), base::Elapsed(client->first_heard, now),
-                         client->watched.none(), report.leaving()};
+                         client->watched.none() && !report.disconnected(), report.leaving()};
     for (const v1::PrefixReport& mirror : report.prefixes())
       presence.is_connected |= watches().Has(mirror.prefix(), client->peer);
     if (presence.heard_ago <= kRememberedFor) visit(report, client->peer, presence);

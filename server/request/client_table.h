@@ -69,6 +69,7 @@ class ClientTable {
   static constexpr absl::Duration kRememberedFor = absl::Minutes(15);
   void VisitRemembered(const std::function<void(const v1::ReportRequest&, const std::string& peer,
                                                 const Presence&)>& visit);
+  absl::Duration uptime() const { return base::Elapsed(started_, clock_->Sample()); }
   MirrorWatches& watches() const { return *options_.watches; }
 
   // The prefixes that clients mirror with a fail-closed policy, or as accounts.
@@ -103,6 +104,7 @@ class ClientTable {
 
   const base::Clock* const clock_;
   const Options options_;
+  const base::ClockSample started_ = clock_->Sample();
   mutable std::mutex mutex_;
   Clients clients_;                                            // under mutex_
   std::unordered_map<std::string, Clients::iterator> lookup_;  // under mutex_; by client id

@@ -33,8 +33,9 @@ constexpr MetricAlarm kMetricAlarms[] = {
      "Open the route between the peer ports in this list", "holdfastctl member list"},
     {"holdfast_store_contested", "", "contested",
      "belongs to a new store whose source is still running",
-     "Stop it, or if it is to replace its source (docs/run/two-stores.md), run",
-     "holdfastctl store keep"},
+     "Stop it, or if it is to replace its source (docs/run/two-stores.md), take its id from `store "
+     "list`, and run",
+     "holdfastctl store keep ID"},
     {"holdfast_tls_reload_failing", "", "tls-file",
      "cannot load a TLS file, and would fail to restart", "Repair the file that its log names",
      kReadLog},
@@ -166,20 +167,24 @@ void AddAccessToCheckup(const MemberContext& member, ClientTable& clients, v1::C
     if (member.runtime->Now() - one.opened_at > kLastingConnection)
       certificate->set_lasting(certificate->lasting() + 1);
   }
-  for (const auto& [client, known] : member.access->rejections()) {
+  const auto add = [&](const ClientAccess::Client& client, const ClientAccess::Rejection& known) {
     v1::Checkup::Rejection* const rejection = checkup->add_rejections();
     rejection->set_name(client.name);
     rejection->set_host(client.host);
     rejection->set_credential(client.credential);
     rejection->set_why(known.why);
     rejection->set_count(known.count);
-  }
+    rejection->set_ms_ago(absl::ToInt64Milliseconds(member.runtime->Now() - known.last_at));
+  };
+  for (const auto& [client, known] : member.access->rejections()) add(client, known);
+  for (const auto& [client, time] : member.access->acceptances()) add(client, {"", 0, time});
 }
 
 // Returns the part of a report that the clients of a service usually have in common.
 v1::ReportRequest CommonPartOf(const v1::ReportRequest& report) {
   v1::ReportRequest common;
   common.set_name(report.name());
+  *common.mutable_never_stale() = report.never_stale();
   for (v1::PrefixReport& mirror : *common.mutable_prefixes() = report.prefixes()) {
     if (mirror.denied() && mirror.revision() == 0) mirror.set_source("default");  // It has no data.
     mirror.clear_revision();
@@ -194,6 +199,7 @@ v1::ReportRequest CommonPartOf(const v1::ReportRequest& report) {
 
 void AddClientsToCheckup(ClientTable& clients, absl::Duration now, v1::Checkup* checkup) {
   constexpr size_t kTagAndLengthBytes = 4;
+  checkup->set_uptime_ms(absl::ToInt64Milliseconds(clients.uptime()));
   size_t bytes = checkup->ByteSizeLong();
   std::map<std::string, int> indexes;
   std::set<std::string> reporting_peers;

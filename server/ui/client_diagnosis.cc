@@ -70,9 +70,13 @@ std::vector<KnownClient> WithoutReplaced(std::vector<KnownClient> clients) {
   return remaining;
 }
 
+std::tuple<std::string, std::string, std::string> KeyOf(const v1::Checkup::Rejection& one) {
+  return {one.credential(), one.name(), one.host()};
+}
+
 class ClientExaminer {
  public:
-  explicit ClientExaminer(absl::Duration outage) : outage_(outage) {}
+  ClientExaminer(absl::Duration outage, absl::Duration uptime) : outage_(outage), uptime_(uptime) {}
 
   void CheckClient(const KnownClient& client) {
     const std::string& name = client.report->name();
@@ -83,7 +87,11 @@ class ClientExaminer {
         if (!client.IsGone()) CheckMirror(who, mirror);
         Forecast(who.name, mirror, client.heard_ago());
       }
-    } else if (client.known_for - client.heard_ago() >= kEstablishedAfter) {
+      for (const std::string& prefix : client.report->never_stale()) {
+        AddOutlook({kNo, who.name, base::EscapeForMessage(prefix), "", "it is never-stale"}, {});
+      }
+    } else if (client.known_for - client.heard_ago() >= kEstablishedAfter &&
+               client.heard_ago() <= uptime_) {
       Add(who, {"vanished", "",
                 fmt::format("has not reported for {}, and has no successor",
                             RoughDuration(client.heard_ago())),
@@ -94,10 +102,19 @@ class ClientExaminer {
   }
 
   void CheckRejections(const std::vector<v1::Checkup>& checkups) {
-    std::map<std::tuple<std::string, std::string, std::string>, uint32_t> counts;
+    std::map<std::tuple<std::string, std::string, std::string>, uint32_t> counts, accepted_ms_ago;
     for (const v1::Checkup& checkup : checkups) {
       for (const v1::Checkup::Rejection& one : checkup.rejections()) {
-        uint32_t& count = counts[{one.credential(), one.name(), one.host()}];
+        if (one.count() > 0) continue;
+        uint32_t& ago = accepted_ms_ago.try_emplace(KeyOf(one), one.ms_ago()).first->second;
+        ago = std::min(ago, one.ms_ago());
+      }
+    }
+    for (const v1::Checkup& checkup : checkups) {
+      for (const v1::Checkup::Rejection& one : checkup.rejections()) {
+        const auto accepted = accepted_ms_ago.find(KeyOf(one));
+        if (accepted != accepted_ms_ago.end() && accepted->second < one.ms_ago()) continue;
+        uint32_t& count = counts[KeyOf(one)];
         if (count >= kLockedOutAfter || (count += one.count()) < kLockedOutAfter) continue;
         const Who who = {one.name().empty() ? "a client" : one.name(), one.host()};
         const std::string text = "was rejected repeatedly in the last three minutes: " + one.why();
@@ -136,7 +153,7 @@ class ClientExaminer {
       if (name != "root" && !known_names_.contains(name) &&
           std::ranges::any_of(all, &v1::Checkup::Certificate::lasting) &&
           std::ranges::none_of(all, &v1::Checkup::Certificate::has_mirror))
-        outlook_[{kNo, name, "", ""}].lasts = absl::ZeroDuration();
+        outlook_[{kNo, name, "", "", ""}].lasts = absl::ZeroDuration();
     }
   }
 
@@ -168,8 +185,8 @@ class ClientExaminer {
     int count = 0;
   };
   enum Survival { kNo, kLimited, kUnknown, kUnlimited };
-  // With the service, the prefix, and the event that would end it.
-  using OutlookKey = std::tuple<Survival, std::string, std::string, std::string>;
+  // With the service, the prefix, the event that would end it, and the end of its text.
+  using OutlookKey = std::tuple<Survival, std::string, std::string, std::string, std::string>;
   struct OutlookGroup {
     int count = 0;
     absl::Duration lasts = absl::InfiniteDuration();
@@ -235,22 +252,40 @@ class ClientExaminer {
                                      : std::min(outage_, heard_ago + absl::Seconds(10));
       lasts = std::max(absl::Milliseconds(terms.max_age_ms()) - age, absl::ZeroDuration());
     }
-    if (mirror.source() == "default" || mirror.link() == "expired") lasts = absl::ZeroDuration();
-    const Survival survival = lasts == absl::ZeroDuration() ? kNo
-                              : !mirror.has_outage()        ? kUnknown
-                              : terms.has_max_age_ms()      ? kLimited
-                                                            : kUnlimited;
-    const char* const ended_by = terms.memory_only() || mirror.disk_failing() ? "restart"
-                                 : terms.needs_proof()                        ? "reboot"
-                                                                              : "";
-    OutlookGroup& group = outlook_[{survival, name, base::EscapeForMessage(mirror.prefix()),
-                                    survival == kNo ? "" : ended_by}];
+    const std::string prefix = base::EscapeForMessage(mirror.prefix());
+    if (mirror.source() == "default" || mirror.link() == "expired" ||
+        lasts == absl::ZeroDuration()) {
+      const bool has_defaults = mirror.source() == "default" || terms.fails_open();
+      return AddOutlook(
+          {kNo, name, prefix, "",
+           has_defaults && !mirror.denied() ? "it has only its defaults" : "it has no usable data"},
+          {});
+    }
+    if (terms.strict()) {
+      return AddOutlook(
+          {kNo, name, prefix, "", "it is strict, except for serializable reads and libraries"}, {});
+    }
+    const Survival survival = !mirror.has_outage()     ? kUnknown
+                              : terms.has_max_age_ms() ? kLimited
+                                                       : kUnlimited;
+    const bool lacks_cache = terms.memory_only() || mirror.disk_failing();
+    const std::string ended_by = lacks_cache && !terms.behind_agent() ? "restart"
+                                 : terms.needs_proof()                ? "reboot"
+                                                                      : "";
+    std::string remark = ended_by.empty() ? "" : ", but not after a " + ended_by;
+    if (terms.fails_open()) remark += ", and then use its defaults";
+    if (lacks_cache && terms.behind_agent()) remark += ", and needs its agent after a restart";
+    AddOutlook({survival, name, prefix, ended_by, remark}, lasts);
+  }
+
+  void AddOutlook(const OutlookKey& key, absl::Duration lasts) {
+    OutlookGroup& group = outlook_[key];
     group = {group.count + 1, std::min(group.lasts, lasts)};
   }
 
   static void Describe(const OutlookKey& key, const OutlookGroup& group,
                        v1::Diagnosis::Outlook* line) {
-    const auto& [survival, name, prefix, ended_by] = key;
+    const auto& [survival, name, prefix, ended_by, remark] = key;
     line->set_service(name);
     line->set_prefix(prefix);
     line->set_count(group.count);
@@ -260,19 +295,19 @@ class ClientExaminer {
     if (group.count == 0)
       return line->set_text(name + " would not survive, because it has no mirror");
     const std::string fate =
-        survival == kNo
-            ? "would fail or use its defaults, because it has no usable data of " + prefix
+        survival == kNo ? fmt::format("would not serve {}, because ", prefix)
         : survival == kUnknown
             ? "has a library before 0.15.0, which does not report its policy for " + prefix
             : fmt::format("would serve {} {}", prefix,
                           survival == kLimited ? "for " + RoughDuration(group.lasts)
                                                : "without a time limit");
     line->set_text(fmt::format("{} ({} mirror{}) {}{}", name, group.count,
-                               group.count == 1 ? "" : "s", fate,
-                               ended_by.empty() ? "" : ", but not after a " + ended_by));
+                               group.count == 1 ? "" : "s", fate, remark));
   }
 
   const absl::Duration outage_;
+  // That of the member that started last, which has forgotten the exits that were reported to it.
+  const absl::Duration uptime_;
   std::set<std::string> known_names_;  // Those that have a mirror, or are locked out.
   std::map<std::tuple<std::string, std::string, std::string>, ProblemGroup> problems_;
   std::map<OutlookKey, OutlookGroup> outlook_;
@@ -282,7 +317,10 @@ class ClientExaminer {
 
 void DiagnoseClients(const std::vector<v1::Checkup>& checkups, absl::Duration outage,
                      v1::Diagnosis* diagnosis) {
-  ClientExaminer examiner(outage);
+  absl::Duration uptime = absl::InfiniteDuration();
+  for (const v1::Checkup& checkup : checkups)
+    uptime = std::min(uptime, absl::Milliseconds(checkup.uptime_ms()));
+  ClientExaminer examiner(outage, uptime);
   for (auto& [name, clients] : ClientsByName(checkups)) {
     for (const KnownClient& client : WithoutReplaced(std::move(clients)))
       examiner.CheckClient(client);

@@ -43,7 +43,13 @@ class ClusterExaminer {
     }
     for (const Member& member : overview_.members()) {
       const std::string name = NameOf(member.id());
-      if (!member.has_state()) {
+      if (!member.has_state() && member.client_urls().empty()) {
+        AddProblem(
+            {"member-down", name, fmt::format("member {} was added, but has not started", name),
+             "Give it the settings that were printed when it was added, and run there",
+             "sudo systemctl start holdfastd"},
+            problems_);
+      } else if (!member.has_state()) {
         AddProblem(
             {"member-down", name,
              fmt::format("member {} does not respond ({})", name, member.silent_why()),
@@ -86,7 +92,7 @@ class ClusterExaminer {
             problems_);
       } else {
         AddProblem(
-            {"corrupt", name,
+            {"corrupt", alarm.memberid() == 0 ? "" : name,
              alarm.memberid() == 0
                  ? "no majority of the members has the same data"
                  : fmt::format("the data of member {} differs from that of the others", name),
@@ -143,7 +149,7 @@ class ClusterExaminer {
     if (age <= kBackupAgeMax) return;
     AddProblem({"backup", "",
                 age == absl::InfiniteDuration()
-                    ? "no backup has succeeded since the members started"
+                    ? "no member knows of a successful backup"
                     : fmt::format("the last backup succeeded {} ago", RoughDuration(age)),
                 "Make sure that a job runs this every few minutes", "holdfastctl backup DIR"},
                problems_);

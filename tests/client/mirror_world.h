@@ -169,7 +169,8 @@ class ScriptedUplinks : public internal::UplinkFactory {
       });
     }
     bool answered() const override { return line_->answered; }
-    void Report(const v1::ReportRequest& request) override {
+    void Report(const v1::ReportRequest& request, std::function<void()> done) override {
+      if (done != nullptr) done();
       line_->reports.push_back(request);
       if (owner_->on_report) owner_->on_report(*line_, request);
     }

@@ -4,6 +4,8 @@
 doctor_test.py BUILD_DIR [TEST...]     (built: holdfastd, holdfastctl, holdfast-agent, holdfast_c)
 """
 
+import contextlib
+import http.client
 import json
 import random
 import shutil
@@ -59,10 +61,19 @@ class Doctor(Changes):
         options = dict(name=name, endpoints=[self.members[0].url], disk_dir=f"{name}.cache",
                        prefixes=[dict(prefix="/c/", startup_wait="60s", **policy)]) | (client or {})
         self.write("service.py", f"import holdfast\nclient = holdfast.Client(**{options!r})\n"
-                                 "print('ready', flush=True)\ninput()\nclient.close()".encode())
+                                 "print('ready', flush=True)\nexec(input())".encode())
         process = self.spawn(f"{sys.executable} -B service.py", LIBRARY, stderr=None)
         read_until(process.stdout.fileno(), "ready\n")
         return process
+
+    def agent(self, *prefixes):
+        """Returns its address."""
+        address = f"unix://{self.folder}/socket"
+        self.write("agent.json", json.dumps(dict(name="edge", endpoints=[self.members[0].url], disk_dir=f"{self.folder}/cache",
+                                                 listen=[{"address": address}], prefixes=prefixes)).encode())
+        agent = self.spawn("holdfast-agent --config agent.json", stderr=None)
+        self.addCleanup(lambda: (agent.terminate(), agent.wait()))
+        return address
 
     def with_clock(self, member):
         """Returns a function that sets how many hours the member's clock is ahead."""
@@ -94,6 +105,63 @@ class Members(Doctor):
         self.names(f"endpoint {dead}")
         self.endpoints = dead
         self.ctl("doctor", UNAVAILABLE)
+        self.assertEqual(json.loads(self.start("doctor -w json").communicate()[0])["problems"][0]["kind"], "unreachable")
+
+    def test_the_last_backup_outlasts_a_restart(self):
+        for member in self.sound():
+            eventually((member.data / "last_backup").exists)
+            member.kill()
+        self.start_members()
+        self.names()
+        for member, text in zip(self.members, ("", "\0 x", "1.2.3 " + (member.data / "last_backup").read_text().split()[1])):
+            member.kill()
+            (member.data / "last_backup").write_text(text)
+        self.start_members()
+        self.names("backup")
+
+    def test_a_member_that_has_not_started(self):
+        self.sound()
+        late = self.add(learner=True)
+        eventually(lambda: ["has not started" in one["text"] for one in self.diagnosis()["problems"]] == [True])
+        late.start()
+        self.names()
+
+    def test_a_corruption_alarm(self):
+        a = self.sound()[0]
+        a.call("maintenance/alarm", action="ACTIVATE", alarm="CORRUPT")
+        self.names("corrupt")
+        self.ctl("alarm disarm")
+        self.names()
+
+    def test_a_contested_store(self):
+        a, b, c = self.sound()
+        for member in a, b, c:
+            member.kill()
+        c.start(NEW, "--force-new-cluster")
+        c.await_ready()
+        a.start()
+        b.start()
+        self.endpoints = c.url
+        self.names("contested c", "few-voters", "backup")
+        problem, = (one for one in self.diagnosis()["problems"] if one["kind"] == "contested")
+        self.follow(problem, ID=self.json("store list")["stores"][0]["store"])
+        self.names("few-voters", "backup")
+
+    def test_connections(self):
+        c = self.sound()[2]
+        c.stop()
+        self.write("limited", f'#!/bin/sh\nulimit -n 1024; exec {NEW} "$@"'.encode())
+        (self.folder / "limited").chmod(0o755)
+        c.start(self.folder / "limited")
+        self.names()
+        metrics = c.metrics()
+        with contextlib.ExitStack() as stack:
+            for _ in range(int(0.95 * metrics["holdfast_client_fds_max"] - metrics["process_open_fds"])):
+                connection = stack.enter_context(contextlib.closing(http.client.HTTPConnection(c.client)))
+                connection.request("GET", "/version")
+                connection.getresponse().read()
+            self.names("connections c")
+        self.names()
 
     def test_too_few_voters_and_one_site(self):
         self.new_cluster("abc")
@@ -182,6 +250,28 @@ class Clients(Doctor):
             "  tool (1 mirror) would serve /c/ without a time limit, but not after a restart.",
             "  web (2 mirrors) would serve /c/ without a time limit."])
 
+    def test_the_outlook_of_an_agent(self):
+        self.sound()
+        agent = self.agent(dict(prefix="/c/"), dict(prefix="/locks/", policy="never-stale"), dict(prefix="/s/", linearizable="strict"),
+                           dict(prefix="/o/", policy="fail-open", max_age="1h", defaults={"/o/k": "safe"}))
+        self.service("tool", {"endpoints": [agent]}, memory_only=True)
+        eventually(lambda: self.assertEqual([(one["survives"], one["text"]) for one in self.diagnosis()["outlook"]], [
+            ("no", "edge (1 mirror) would not serve /locks/, because it is never-stale"),
+            ("no", "edge (1 mirror) would not serve /s/, because it is strict, except for serializable reads and libraries"),
+            ("limited", "edge (1 mirror) would serve /o/ for 1h, but not after a reboot, and then use its defaults"),
+            ("unlimited", "edge (1 mirror) would serve /c/ without a time limit"),
+            ("unlimited", "tool (1 mirror) would serve /c/ without a time limit, and needs its agent after a restart"),
+        ]) or True, tolerate=AssertionError, interval=1)
+
+    def test_files_that_cannot_be_reloaded(self):
+        self.sound()
+        self.agent(dict(prefix="/c/", policy="latest", files=dict(directory=f"{self.folder}/files", reload=["grep", "-q", "1", "{}/a"])))
+        eventually(lambda: self.diagnosis()["outlook"])
+        revision = self.put("/c/a", "2")
+        self.follow(self.names("client-error edge"))
+        self.ctl(f"undo {revision} --yes")
+        self.names()
+
     def test_a_hold_an_override_and_a_missing_cache(self):
         self.sound()
         self.service()
@@ -203,16 +293,31 @@ class Clients(Doctor):
 
     def test_a_vanished_client(self):
         self.sound()
-        frozen, closed = self.service(), self.service("closed")
+        behind_agent = {"endpoints": [self.agent(dict(prefix="/c/"))]}
+        exits = ("client.close()", "exit()", "import os; os._exit(0)", "import signal; signal.raise_signal(signal.SIGTERM)")
+        ended = [(self.service(f"ended{number}{len(client)}", client), line)
+                 for number, line in enumerate(exits) for client in ({}, behind_agent)]
+        frozen, killed = self.service(), self.service("killed", behind_agent)
         # Only a client that has reported twice is known to be more than a short job.
-        for is_reached in (lambda ms: ms > 11_000, lambda ms: ms < 11_000):
-            eventually(lambda: [one for one in self.json("clients")["clients"]
-                                if one["name"] == "shop" and is_reached(one["heard_ms_ago"])], interval=1)
-        closed.communicate(b"\n")
+        paused, established = set(), set()
+
+        def all_are_established():
+            for one in self.json("clients")["clients"]:
+                if one["heard_ms_ago"] > 11_000:
+                    paused.add(one["name"])
+                elif one["name"] in paused:
+                    established.add(one["name"])
+            return len(established - {"edge"}) == len(ended) + 2
+        eventually(all_are_established, patience=3 * PATIENCE, interval=1)
+        for process, line in ended:
+            process.communicate(line.encode())
+        self.assertCountEqual([one["name"] for one in self.json("clients")["clients"]], ["edge", "killed", "shop"])
         frozen.send_signal(signal.SIGSTOP)
-        self.names("vanished shop", patience=2 * PATIENCE)
+        killed.kill()
+        self.names("vanished shop", "vanished killed", patience=2 * PATIENCE)
         frozen.kill()
         self.service()
+        self.service("killed", behind_agent)
         self.names()
 
     def test_a_lost_permission_and_an_old_password(self):
@@ -296,9 +401,29 @@ class Secured(Doctor):
         self.assertEqual([path.name for path in (self.folder / "p/clients").iterdir()], ["root"])
         self.assertIn("`endpoints`", self.ctl("--service-dir p status", USAGE))
         self.assertIn("own certificates", self.ctl("--service-dir root --cacert root/ca.crt status", USAGE))
+        self.write("root/endpoints", f"# Production\n{self.members[0].url}".encode())
+        self.assertIn("remove the comment", self.ctl(f"{self.login} status", USAGE))
         for encoding, code in ("utf-8-sig", 0), ("utf-16", USAGE):
             self.write("root/endpoints", f"\r\n {self.members[0].url} \r\n\r\n".encode(encoding))
             self.assertIn("save it as UTF-8" if code else "/c/a", self.ctl(f"{self.login} get /c/a", code))
+
+    def test_files_that_a_member_cannot_use(self):
+        key = self.folder / "p/members/b/server.key"
+        saved = key.read_bytes()
+        key.write_text("truncated")
+        self.names("tls-file b")
+        key.write_bytes(saved)
+        self.names()
+        (audit := self.folder / "audit").symlink_to("/dev/full")
+        c = self.members[2]
+        c.stop()
+        c.start(NEW, f"--audit-log={audit}")
+        self.settle()
+        self.ctl(f"{self.login} --endpoints {c.url} role add first")
+        self.names("audit-log c")
+        audit.unlink()
+        self.ctl(f"{self.login} --endpoints {c.url} role add second")
+        self.names()
 
     def test_certificates_that_expire(self):
         self.ctl("certs member p b --days 3")

@@ -67,6 +67,17 @@ void CheckEndpoint(const std::string& endpoint, const Diagnosed& response,
   problem.set_command("holdfastctl member list");
 }
 
+v1::Diagnosis DiagnosisWithoutMembers() {
+  v1::Diagnosis diagnosis;
+  v1::Diagnosis::Problem& problem = *diagnosis.add_problems();
+  problem.set_kind("unreachable");
+  problem.set_text("no member responds");
+  problem.set_advice("Check your endpoints and the network, or run on each member");
+  problem.set_command("sudo systemctl start holdfastd");
+  diagnosis.add_gaps("all members and clients");
+  return diagnosis;
+}
+
 std::string DiagnosisJson(const v1::Diagnosis& diagnosis) {
   using nlohmann::json;
   json all = {{"problems", json::array()}, {"outlook", json::array()}, {"gaps", json::array()}};
@@ -96,8 +107,7 @@ std::string DiagnosisText(const v1::Diagnosis& diagnosis) {
     text += fmt::format("{}: {}. {}: {}\n", one.kind(), one.text(), one.advice(), one.command());
   text += "\nIf all members failed now:\n";
   for (const auto& one : diagnosis.outlook()) text += fmt::format("  {}.\n", one.text());
-  text +=
-      "  Clients without a mirror, never-stale prefixes and strict agents would fail at once.\n";
+  text += "  Writes, and clients without a mirror, would fail at once.\n";
   for (const std::string& gap : diagnosis.gaps()) text += fmt::format("Not examined: {}.\n", gap);
   return text;
 }
@@ -124,9 +134,10 @@ ExitCode RunDoctor(const Common& common, Io io) {
     }
   }
   if (!best.ok()) {
-    if (failure == kUnavailable)
-      io.err << "holdfastctl: no member responds: run `sudo systemctl start holdfastd` on each, "
-                "and see docs/run/recover.md\n";
+    if (failure != kUnavailable) return failure;
+    io.err << "holdfastctl: no member responds: run `sudo systemctl start holdfastd` on each, "
+              "and see docs/run/recover.md\n";
+    if (common.json) io.out << DiagnosisJson(DiagnosisWithoutMembers());
     return failure;
   }
   constexpr std::string_view kProgram = "holdfastctl";

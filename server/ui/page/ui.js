@@ -1158,7 +1158,7 @@ function doctorCards() {
       outlook?.map(one =>
         h(one.survives === 'no' ? 'p.bad' : one.ended_by ? 'p.warn' : 'p', text(one.text), '.')),
       h('p.dim',
-        'Clients without a mirror, never-stale prefixes and strict agents would fail at once.')),
+        'Writes, and clients without a mirror, would fail at once.')),
   ];
 }
 

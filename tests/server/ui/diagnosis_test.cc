@@ -83,6 +83,42 @@ TEST_F(ClientDiagnosis, AClientThatMovesAndThenClosesHasNotVanished) {
   EXPECT_THAT(Found(), IsEmpty());
 }
 
+TEST_F(ClientDiagnosis, AMemberThatHasRestartedMayHaveForgottenAnExit) {
+  RunFor(5, a_, {"1"});
+  RunFor(2, a_, {});
+  ClientTable restarted(&clock_, {});
+  std::vector<v1::Checkup> checkups = Checkups();
+  AddClientsToCheckup(restarted, {}, &checkups.emplace_back());
+  v1::Diagnosis diagnosis;
+  DiagnoseClients(checkups, {}, &diagnosis);
+  EXPECT_EQ(diagnosis.problems_size(), 0);
+  EXPECT_EQ(Found().size(), 1);
+}
+
+TEST_F(ClientDiagnosis, AnAgentsReportOfALostConnectionIsNoOrderlyExit) {
+  RunFor(5, a_, {"crashed", "early", "late"});
+  Report(a_, "early", "leaving: true");
+  for (const char* id : {"crashed", "early", "late"})
+    Report(a_, id, "leaving: true disconnected: true");
+  Report(a_, "late", "leaving: true");
+  EXPECT_EQ(a_.clients(), 0);
+  RunFor(2, a_, {});
+  EXPECT_THAT(Found(), ElementsAre(HasSubstr("shop at 10.100.100.100 has not reported")));
+}
+
+TEST_F(ClientDiagnosis, ALaterLoginAtAnotherMemberEndsALockout) {
+  for (const int accepted_ms_ago : {1000, 3000}) {
+    std::vector<v1::Checkup> checkups(2);
+    v1::Checkup::Rejection& rejection = *checkups.front().add_rejections();
+    rejection.set_count(9);
+    rejection.set_ms_ago(2000);
+    checkups.back().add_rejections()->set_ms_ago(accepted_ms_ago);
+    v1::Diagnosis diagnosis;
+    DiagnoseClients(checkups, {}, &diagnosis);
+    EXPECT_EQ(diagnosis.problems_size(), accepted_ms_ago > 2000 ? 1 : 0);
+  }
+}
+
 TEST_F(ClientDiagnosis, JobsAndOverlappingDeploymentsAreNoProblem) {
   Report(a_, "job", "name: 'cron'");
   for (int i = 0; i < 30; ++i) {
@@ -99,7 +135,7 @@ TEST_F(ClientDiagnosis, TheOutlookListsTheWeakestFirstAndCountsDown) {
   clock_.Advance(absl::Seconds(20));
   EXPECT_THAT(
       Texts(Examine().outlook()),
-      ElementsAre(HasSubstr("no usable data of c"), HasSubstr("b for 90s"),
+      ElementsAre(HasSubstr("c, because it has only its defaults"), HasSubstr("b for 90s"),
                   HasSubstr("does not report its policy"), HasSubstr("a without a time limit")));
   EXPECT_EQ(Examine(absl::Seconds(15)).outlook(1).seconds(), 75);
   Report(a_, "1", "prefixes { prefix: 'b' outage { max_age_ms: 90000 age_ms: 60000 } }");
