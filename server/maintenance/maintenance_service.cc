@@ -25,15 +25,14 @@
 namespace holdfast::server {
 namespace {
 
-// Has one line with a store id and the Unix time of that store's last backup.
+// Has one line with the Unix time of the last backup.
 constexpr std::string_view kLastBackupFile = "last_backup";
 
-// Returns 0 if the file is missing or damaged, or belongs to another store.
-int64_t ReadLastBackup(const std::string& data_dir, const protocol::StoreId& store) {
+// Returns 0 if the file is missing or damaged.
+int64_t ReadLastBackup(const std::string& data_dir) {
   std::ifstream in(fmt::format("{}/{}", data_dir, kLastBackupFile));
-  std::string id;
   int64_t seconds = 0;
-  return in >> id >> seconds && protocol::StoreId::Parse(id) == store ? seconds : 0;
+  return in >> seconds ? seconds : 0;
 }
 
 std::string StorageVersion() { return fmt::format("{}.0", kEtcdClusterVersion); }
@@ -60,8 +59,7 @@ MaintenanceService::MaintenanceService(const MemberContext& member, const Option
                   .permits = [this](const Caller& caller) {
                     return member_.admission->RightsOf(caller, *member_.machine).CheckRoot();
                   }}) {
-  if (!options.data_dir.empty())
-    backed_up_at_ = ReadLastBackup(options.data_dir, member.machine->store_id());
+  if (!options.data_dir.empty()) backed_up_at_ = ReadLastBackup(options.data_dir);
   Serve("Status", &MaintenanceService::Status);
   Serve("Alarm", &MaintenanceService::Alarm);
   Serve("Defragment", &MaintenanceService::Defragment);
@@ -110,9 +108,9 @@ absl::Status MaintenanceService::RecordBackup(const CallContext& context) {
   absl::Status status = member_.admission->RightsOf(context.caller(), *member_.machine).CheckRoot();
   if (status.ok() && protocol::StoreId::Parse(*store) == member_.machine->store_id()) {
     backed_up_at_ = absl::ToUnixSeconds(member_.runtime->WallTime());
-    const auto save = [this, id = member_.machine->store_id().ToText()] {
+    const auto save = [this] {
       const absl::Status saved = DataDir::WriteFile(options_.data_dir, kLastBackupFile,
-                                                    fmt::format("{} {}\n", id, backed_up_at()));
+                                                    fmt::format("{}\n", backed_up_at()));
       if (!saved.ok()) LOG_WARN("{}", base::Message(saved));
     };
     // If the pool is full, a restart falls back to the time of an earlier backup.

@@ -5,11 +5,11 @@ doctor_test.py BUILD_DIR [TEST...]     (built: holdfastd, holdfastctl, holdfast-
 """
 
 import contextlib
-import http.client
 import json
 import random
 import shutil
 import signal
+import socket
 import struct
 import sys
 
@@ -18,6 +18,8 @@ from ctl.served_test import LIBRARY
 from ctl.shell import ANN, REFUSED, ROOT, UNAVAILABLE, USAGE, main, read_until
 from harness.programs import BEFORE_0_13, NEW, needs_old_releases, old_program
 from harness.waiting import PATIENCE, eventually
+
+HTTP2_PREFACE = b"PRI * HTTP/2.0\r\n\r\nSM\r\n\r\n" + bytes([0, 0, 0, 4, 0, 0, 0, 0, 0])
 
 
 class Doctor(Changes):
@@ -113,7 +115,7 @@ class Members(Doctor):
             member.kill()
         self.start_members()
         self.names()
-        for member, text in zip(self.members, ("", "\0 x", "1.2.3 " + (member.data / "last_backup").read_text().split()[1])):
+        for member, text in zip(self.members, ("", "\0 x", "9" * 30)):
             member.kill()
             (member.data / "last_backup").write_text(text)
         self.start_members()
@@ -142,10 +144,10 @@ class Members(Doctor):
         a.start()
         b.start()
         self.endpoints = c.url
-        self.names("contested c", "few-voters", "backup")
+        self.names("contested c", "few-voters")
         problem, = (one for one in self.diagnosis()["problems"] if one["kind"] == "contested")
         self.follow(problem, ID=self.json("store list")["stores"][0]["store"])
-        self.names("few-voters", "backup")
+        self.names("few-voters")
 
     def test_connections(self):
         c = self.sound()[2]
@@ -157,9 +159,9 @@ class Members(Doctor):
         metrics = c.metrics()
         with contextlib.ExitStack() as stack:
             for _ in range(int(0.95 * metrics["holdfast_client_fds_max"] - metrics["process_open_fds"])):
-                connection = stack.enter_context(contextlib.closing(http.client.HTTPConnection(c.client)))
-                connection.request("GET", "/version")
-                connection.getresponse().read()
+                connection = stack.enter_context(socket.create_connection(c.client.split(":")))
+                connection.sendall(HTTP2_PREFACE)
+                connection.recv(1)
             self.names("connections c")
         self.names()
 

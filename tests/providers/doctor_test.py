@@ -44,6 +44,7 @@ class Doctor(ProvidersTest):
         wait_for("the problem to end", lambda: not self.problems())
 
     def test_a_command_passes_over_a_member_that_is_cut_off(self):
+        self.ctl("A", "role", "add", "first").check_returncode()  # The first one needs all members.
         for site in "AB":
             self.network.cut(site, "C")
         wait_for("C to lose its leader", lambda: self.cluster.leader_seen_by("C") is None)
