@@ -50,13 +50,14 @@ class ClusterExaminer {
              "sudo systemctl start holdfastd"},
             problems_);
       } else if (!member.has_state()) {
-        AddProblem(
-            {"member-down", name,
-             fmt::format("member {} does not respond ({})", name, member.silent_why()),
-             fmt::format("If it is gone for good, use `member replace {:x}`. Otherwise run there",
-                         member.id()),
-             "sudo systemctl restart holdfastd"},
-            problems_);
+        AddProblem({"member-down", name,
+                    fmt::format("member {} does not respond ({})", name, member.silent_why()),
+                    has_leader_ ? fmt::format("If it is gone for good, use `member replace {:x}`. "
+                                              "Otherwise remove that cause, and run there",
+                                              member.id())
+                                : "Remove that cause, and run there",
+                    "sudo systemctl restart holdfastd"},
+                   problems_);
       } else if (has_leader_ && DataAgeOf(&member) > kMemberDataAgeMax) {
         AddProblem({"member-behind", name,
                     fmt::format("member {} has not caught up with the leader", name),

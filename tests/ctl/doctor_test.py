@@ -99,6 +99,7 @@ class Members(Doctor):
         eventually(lambda: a.metrics().get('holdfast_problems{kind="member-down"}') == 1)
         b.kill()
         self.names("no-quorum", "member-down b", "member-down c")
+        self.assertNotIn("member replace", str(self.diagnosis()))
         eventually(lambda: [one for one in self.diagnosis()["outlook"] if 3400 < one["seconds"] < 3600])
         b.start()
         c.start()
@@ -120,6 +121,13 @@ class Members(Doctor):
             (member.data / "last_backup").write_text(text)
         self.start_members()
         self.names("backup")
+
+    def test_a_backup_job_that_starts_before_the_members(self):
+        self.endpoints = self.new_cluster("abc")[0].url
+        job = self.spawn(f"holdfastctl --endpoints {self.endpoints} --timeout 3s backup backups --every 24h")
+        read_until(job.stderr.fileno(), "holdfastctl: ")
+        self.start_members()
+        self.names()
 
     def test_a_member_that_has_not_started(self):
         self.sound()
@@ -384,7 +392,8 @@ class Secured(Doctor):
         agent = self.spawn("holdfast-agent --config agent.json", stderr=None)
         self.addCleanup(lambda: (agent.terminate(), agent.wait()))
         self.spawn("holdfastctl --service-dir root watch /c/")
-        self.add_service("plain --read /c/")
+        self.add_service("plain --read /c/ --read /d/*")
+        self.assertIn("* and commas are ordinary characters", self.said)
         self.deliver("plain")
         self.spawn("holdfastctl --service-dir plain watch /c/")
         eventually(lambda: [(one["service"], one["survives"]) for one in self.diagnosis()["outlook"]]

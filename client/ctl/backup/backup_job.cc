@@ -353,6 +353,8 @@ ExitCode Backup(const Common& common, const BackupArgs& args, Io io) {
     Complain(remote.status(), io.err);
     return kRefused;
   }
+  constexpr absl::Duration kFirstRetry = absl::Seconds(5);
+  absl::Duration retry = kFirstRetry;
   BackupArgs once = args;
   bool told = false;
   bool warned = false;
@@ -368,8 +370,12 @@ ExitCode Backup(const Common& common, const BackupArgs& args, Io io) {
       io.err << "holdfastctl: cannot write to standard output any more; backups continue\n";
     }
     once.full = once.full && !round.has_added_full();
-    std::this_thread::sleep_for(absl::ToChronoMilliseconds(
-        std::max(absl::ZeroDuration(), args.every - (base::SteadyNow() - began))));
+    absl::Duration pause = std::max(absl::ZeroDuration(), args.every - (base::SteadyNow() - began));
+    // A short outage must not cost a whole interval.
+    const bool was_unavailable = ExitCodeOf(status) == kUnavailable;
+    if (was_unavailable) pause = std::min(pause, retry);
+    retry = was_unavailable ? 2 * retry : kFirstRetry;
+    std::this_thread::sleep_for(absl::ToChronoMilliseconds(pause));
   }
 }
 
