@@ -153,6 +153,7 @@ struct FromFlags {
   Settings settings;
   std::string config_file;
   std::string print;
+  bool only_checks = false;
 };
 
 absl::StatusOr<FromFlags> ReadFlags(const std::vector<std::string>& args, TlsSides tls,
@@ -177,6 +178,7 @@ absl::StatusOr<FromFlags> ReadFlags(const std::vector<std::string>& args, TlsSid
   if (const std::vector<std::string> unknown = app.remaining(); !unknown.empty()) {
     return UnknownArgument(unknown.front());
   }
+  result.only_checks = app.count("--check-config") > 0;
   if (given.version) {
     result.print = fmt::format("holdfastd {}\netcd Version: {}\n", kVersion, kEtcdApiVersion);
   }
@@ -426,6 +428,10 @@ absl::StatusOr<CommandLine> ReadAll(const std::vector<std::string>& args,
   }
   WarnOfEvenCluster(line.config, &line.warnings);
   WarnOfOtherScheme(line.config, &line.warnings);
+  if (flags->only_checks) {
+    for (const std::string& warning : line.warnings) line.print += "warning: " + warning + "\n";
+    line.print += "The settings are valid.\n";
+  }
   return line;
 }
 
@@ -451,6 +457,7 @@ void Declare(CLI::App& app, GivenFlags& given) {
                  "TOML file with settings, named like these flags")
       ->type_name("FILE")
       ->multi_option_policy(CLI::MultiOptionPolicy::TakeLast);
+  app.add_flag("--check-config", "Validate the settings and exit")->disable_flag_override();
   app.add_flag("--version", given.version, "Print the version and the etcd API version");
 }
 

@@ -9,7 +9,7 @@ import json
 
 import grpc
 
-from agent.agents import NO_GUARDS, AgentTest, holdfastctl, main, prefix
+from agent.agents import NO_GUARDS, AgentTest, holdfastctl, main, prefix, run
 from agent.calls import CHANNEL, request_of, span
 from harness.members import ROOT
 from harness.waiting import PATIENCE
@@ -39,6 +39,18 @@ class Logs(AgentTest):
         self.client(self.member.client, token).get("hush")
         self.member.await_log("KV/Range from user root at 127.0.0.1")
         self.assertNotIn("hush", self.member.log)
+
+
+class Settings(AgentTest):
+    def test_a_check_starts_nothing(self):
+        file = self.folder / "holdfastd.toml"
+        for line, code, text in (('cache-bytes = "64M"', 0, "are valid"), ('cache-byte = "64M"', 2, "cache-byte"),
+                                 ('cache-bytes = "much"', 2, "much"), ('raft-read-timeout = "5s"', 0, "warning: ")):
+            file.write_text(f'data-dir = "{self.folder}/data"\n{line}\n')
+            done = run("holdfastd", "--config-file", file, "--check-config")
+            self.assertEqual(done.returncode, code, done.stderr)
+            self.assertIn(text, done.stdout + done.stderr)
+        self.assertFalse((self.folder / "data").exists())
 
 
 class RangeStream(AgentTest):
