@@ -66,7 +66,7 @@ class Machine:
         self._work = work = Path(tempfile.mkdtemp(dir=WORK))
         self.root, self.home, self.link = work / "root", work / "root/home/ops", work.name
         (work / "lower").symlink_to(ROOTS / ("admin" if name == "admin" else "base"))
-        shell(f"""cd {work}; mkdir upper work root /sys/fs/cgroup/{work.name}
+        shell(f"""cd {work}; mkdir upper work root
             mount -t overlay overlay -o lowerdir=lower,upperdir=upper,workdir=work root
             echo {name} >root/etc/hostname; echo nameserver 127.0.0.1 >root/etc/resolv.conf
             mkdir -m 700 {self.home}/.ssh; cd {self.home}/.ssh
@@ -81,12 +81,21 @@ class Machine:
             "127.0.0.1 localhost\n" + "".join(f"{at} {host}\n" for host, at in ADDRESSES.items()))
         if name == "admin":
             shutil.copy(ARCHIVE, self.home)
+        self._start()
+
+    def _start(self) -> None:
+        name, work = self.name, self._work
         self._process = subprocess.Popen(
-            f"""echo $$ >/sys/fs/cgroup/{work.name}/cgroup.procs &&
+            f"""echo $$ >{tempfile.mkdtemp(dir="/sys/fs/cgroup")}/cgroup.procs &&
             exec systemd-nspawn -q -b -D {self.root} -M {work.name.replace('_', '0')} --register=no \
               --keep-unit --link-journal=no --resolv-conf=off --timezone=off --console=passive \
               --kill-signal=SIGKILL --network-namespace-path=/run/netns/{name} >{work}/console 2>&1""",
             shell=True, stdin=subprocess.DEVNULL)
+
+    def finish_reboot(self) -> None:
+        """On `reboot`, systemd-nspawn exits with 133 and leaves the next start to its caller."""
+        if self._process.poll() == 133:
+            self._start()
 
     def is_up(self) -> bool:
         assert self._process.poll() is None, (self._work / "console").read_text()
@@ -121,9 +130,11 @@ def boot(*names: str) -> list[Machine]:
 if __name__ == "__main__":
     outer = os.environ.setdefault("MACHINES_STARTER_PID", str(os.getpid()))
     isolate()
-    boot(*ADDRESSES)
+    booted = boot(*ADDRESSES)
     print("These machines are up:", ", ".join(f"{name} ({at})" for name, at in ADDRESSES.items()))
     print(f"Log in with: nsenter -t {os.environ['MACHINES_OUTER_PID']} -n -m ssh -F {WORK}/ssh admin")
     print(f"Ctrl-C or `kill {outer}` ends and discards them.", flush=True)
     signal.pthread_sigmask(signal.SIG_BLOCK, {signal.SIGINT, signal.SIGTERM})
-    signal.sigwait({signal.SIGINT, signal.SIGTERM})
+    while not signal.sigtimedwait({signal.SIGINT, signal.SIGTERM}, 1):
+        for one in booted:
+            one.finish_reboot()
