@@ -37,6 +37,7 @@ class Preparation(unittest.TestCase):
     def setUp(self):
         self.dir = Path(self.enterContext(tempfile.TemporaryDirectory())) / "it's prod"
         self.file = self.dir / "members/a/holdfastd.toml"
+        self.installed_lists = b""
 
     def prepare(self, members="abc", installed=None, agents=(), common=None, **hosts):
         """Returns the printed changes. `installed` is the settings of a member on the machine a."""
@@ -49,6 +50,7 @@ class Preparation(unittest.TestCase):
             "common": prefixed({"dir": str(self.dir), "services": {}, "backup": False, "renew": False, "renew_days": 90,
                                 "certificate_days": 730, "wait_seconds": 1, **(common or {})})})
         plan["machines"] = {name: {"has_data": name == "a" and installed, "running": False, "managed": False,
+                                   "revocations": base64.b64encode(self.installed_lists),
                                    "settings": base64.b64encode((installed or "").encode())} for name in members}
         with contextlib.redirect_stdout(io.StringIO()) as changes:
             Directory(plan).prepare()
@@ -92,6 +94,22 @@ class Preparation(unittest.TestCase):
         self.refuses("initial-cluster-token", installed=text.replace('token = "', 'token = "other'))
         self.refuses("data-dir", installed=text, a={"settings": {"data-dir": "/mnt"}})
         self.refuses("lacks: store-format", installed=text + 'store-format = "2"\n')
+
+    def test_an_old_copy_of_the_directory_undoes_no_revocation(self):
+        self.prepare()
+        old = {file: file.read_bytes() for file in self.dir.rglob("*.crl")}
+        cluster.holdfastctl("certs", "revoke", self.dir, self.dir / "issued/members/b")
+        new = {file: file.read_bytes() for file in self.dir.glob("*/revoked.crl")}
+        self.installed_lists = b"".join(new.values())
+        self.prepare()
+        for file, content in old.items():
+            file.write_bytes(content)
+        for file, content in new.items():  # The advice of the message.
+            self.refuses("has revocations that")
+            file.write_bytes(content)
+            self.refuses("has revocations that")
+            cluster.holdfastctl("certs", "client", self.dir, "root")
+        self.prepare()
 
     def test_a_setting_stays_text_and_can_be_withdrawn(self):
         self.prepare()

@@ -30,6 +30,17 @@ def with_settings(text: str, settings: Json) -> str:
     return "\n".join(lines) + "\n"
 
 
+def revoked_serials(lists: bytes) -> dict[str, set[str]]:
+    """Reads revocation lists in PEM, by issuer. It passes over a damaged one, as a member does."""
+    serials: dict[str, set[str]] = {}
+    for one in re.findall(rb"-----BEGIN X509 CRL-----[^-]*-----END X509 CRL-----", lists):
+        text = subprocess.run(["openssl", "crl", "-noout", "-text"], input=one,
+                              capture_output=True, check=False).stdout.decode()
+        for issuer in re.findall(r"Issuer: (.*)", text):
+            serials.setdefault(issuer, set()).update(re.findall(r"Serial Number: (\w+)", text))
+    return serials
+
+
 class Directory:
     def __init__(self, plan: Json) -> None:
         self._plan, self._path, self._members = plan, Path(plan["dir"]), plan["members"]
@@ -73,6 +84,19 @@ class Directory:
                   and not key.startswith("initial-cluster")]
         require(machine["managed"] or not edited,
                 f"{name} has settings that {file} lacks: {', '.join(edited)}. Copy them there.")
+
+    def _check_revocations(self, name: str) -> None:
+        """Keeps an old copy of the directory from making revoked certificates valid again."""
+        installed = revoked_serials(base64.b64decode(self._plan["machines"][name]["revocations"]))
+        for ca in ("client-ca", "member-ca"):
+            source = self._path / ca / "revoked.crl"
+            for file in filter(Path.exists, (source, self._path / "members" / name / f"{ca}.crl")):
+                for issuer, serials in revoked_serials(file.read_bytes()).items():
+                    require(installed.get(issuer, set()) <= serials,
+                            f"{name} has revocations that {file} lacks. Use the newest copy of "
+                            f"{self._path}. If that is lost, copy /etc/holdfast/{ca}.crl from "
+                            f"{name} to {source}, run `holdfastctl certs client {self._path} "
+                            "root`, and repeat any revocation that the members do not have yet.")
 
     def _newcomers(self) -> list[str]:
         """Checks the inventory's members against the directory's, and returns the new ones."""
@@ -133,6 +157,8 @@ class Directory:
         new = self._newcomers() if exists else []
         for name in self._members:
             self._check_machine(name)
+        for name in self._plan["machines"]:
+            self._check_revocations(name)
         if exists:
             self._renew()
         else:
