@@ -111,6 +111,19 @@ class Preparation(unittest.TestCase):
             cluster.holdfastctl("certs", "client", self.dir, "root")
         self.prepare()
 
+    def test_only_the_operator_renews_a_revoked_certificate(self):
+        self.prepare(common={"certificate_days": 30, "renew_days": 1})
+        cluster.holdfastctl("certs", "client", self.dir, "edge", "--days", 30)
+        for owner in ("members/b", "clients/edge", "clients/root"):
+            cluster.holdfastctl("certs", "revoke", self.dir, self.dir / "issued" / owner)
+        common = {"services": {"edge": {"read": ["/"]}}}
+        for options, issued in (({"renew_days": 1}, ["root"]), ({}, ["a", "c"])):
+            self.assertEqual(self.prepare(common=common | options).split()[2::3], issued)
+        directory = Directory({"dir": self.dir, "members": "abc", **common})
+        self.assertRaisesRegex(Problem, "b is in the inventory", directory.require_unrevoked)
+        self.prepare(common=common | {"renew": True})
+        directory.require_unrevoked()
+
     def test_a_setting_stays_text_and_can_be_withdrawn(self):
         self.prepare()
         before = self.file.read_text()

@@ -47,6 +47,7 @@ def main(command: str, name: str = "") -> None:
         if json.loads(result)["changed"]:
             print(f"changed the service {name}")
     elif command == "doctor":
+        Directory(given).require_unrevoked()
         print(doctor(given))
     else:
         raise Problem(f"There is no command {command}.")

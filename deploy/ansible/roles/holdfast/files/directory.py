@@ -30,6 +30,11 @@ def with_settings(text: str, settings: Json) -> str:
     return "\n".join(lines) + "\n"
 
 
+def ask(certificate: Path, *question: str) -> str:
+    return subprocess.run(["openssl", "x509", "-noout", "-in", certificate, *question],
+                          text=True, stdout=subprocess.PIPE, check=False).stdout.strip()
+
+
 def revoked_serials(lists: bytes) -> dict[str, set[str]]:
     """Reads revocation lists in PEM, by issuer. It passes over a damaged one, as a member does."""
     serials: dict[str, set[str]] = {}
@@ -136,21 +141,35 @@ class Directory:
         print(f"{name} replaces {old}, whose certificates are revoked")
         self._issue("member", self._with_hosts(name))
 
+    def _is_revoked(self, owner: Path) -> bool:
+        lists = b"".join(file.read_bytes() for file in self._path.glob("*-ca/revoked.crl"))
+        return any(ask(file, "-serial").removeprefix("serial=") in serials
+                   for serials in revoked_serials(lists).values() if serials
+                   for file in owner.glob("*.crt") if file.stem in ("client", "server", "peer"))
+
+    def require_unrevoked(self) -> None:
+        for kind, names in (("member", self._members), ("client", self._plan["services"])):
+            for name in names:
+                require(not self._is_revoked(self._path / f"{kind}s" / name),
+                        f"{name} is in the inventory, but its certificate is revoked. If it should "
+                        f"have access, run `holdfastctl certs {kind} {self._path} {name}` and "
+                        "the playbook.")
+
     def _is_due(self, certificate: str, hosts: list[str]) -> bool:
         file = self._path / certificate
         if not file.exists():
             return False
-
-        def ask(*question: str) -> str:
-            return subprocess.run(["openssl", "x509", "-noout", "-in", file, *question],
-                                  text=True, stdout=subprocess.PIPE, check=False).stdout.strip()
-
-        end = ask("-enddate").removeprefix("notAfter=")
+        end = ask(file, "-enddate").removeprefix("notAfter=")
         require(end, f"{file} is damaged. Issue it again with `holdfastctl certs`.")
+        if self._plan["renew"]:
+            return True
+        if self._is_revoked(file.parent):
+            # A new key would go to the machine that was locked out. Only root's stays here.
+            return file.parent == self._path / "clients/root"
         days_left = (ssl.cert_time_to_seconds(end) - time.time()) / 86400
-        return bool(self._plan["renew"] or days_left < self._plan["renew_days"] or any(
-            "NOT match" in ask("-checkip" if re.search(r":|^[\d.]+$", host) else "-checkhost", host)
-            for host in hosts))
+        return days_left < self._plan["renew_days"] or any("NOT match" in ask(
+            file, "-checkip" if re.search(r":|^[\d.]+$", host) else "-checkhost", host)
+            for host in hosts)
 
     def prepare(self) -> None:
         exists = (self._path / "cluster-token").exists()
