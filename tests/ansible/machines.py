@@ -92,10 +92,12 @@ class Machine:
               --kill-signal=SIGKILL --network-namespace-path=/run/netns/{name} >{work}/console 2>&1""",
             shell=True, stdin=subprocess.DEVNULL)
 
-    def finish_reboot(self) -> None:
+    def finish_reboot(self) -> bool:
         """On `reboot`, systemd-nspawn exits with 133 and leaves the next start to its caller."""
-        if self._process.poll() == 133:
-            self._start()
+        if self._process.poll() != 133:
+            return False
+        self._start()
+        return True
 
     def is_up(self) -> bool:
         assert self._process.poll() is None, (self._work / "console").read_text()

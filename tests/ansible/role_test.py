@@ -211,6 +211,18 @@ class Life(Operator):
         self.ctl("put /config/limits 300")
         self.await_agent(a, "300")
 
+    def test_7_an_agent_survives_bad_settings_and_a_reboot(self):
+        a = self.members[0]
+        self.play("""-e '{holdfast_agent_settings: {listen: [{address: "127.0.0.1:2479"}]}}'""",
+                  fails_with="reload failed")
+        before = self.starts(a)
+        a.attempt("sudo systemctl reboot")
+        eventually(a.finish_reboot, "the machine to shut down")
+        eventually(lambda: a.run("curl -fs 127.0.0.1:2381/readyz"), "the member", tolerate=AssertionError)
+        self.assertNotEqual(self.starts(a), before)
+        self.ctl("put /config/limits 400")
+        self.await_agent(a, "400")
+
 
 class TakeOver(Operator):
     def test_an_upgrade_from_the_packages_of_0_14_fails_no_write(self):

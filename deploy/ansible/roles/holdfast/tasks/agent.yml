@@ -35,8 +35,10 @@
     backup: true
     validate: /opt/holdfast/bin/holdfast-agent --config %s --check-config
   diff: false
+  register: hf_agent_file
 
 # The first time is a restart, because a packaged agent would reload the packaged program.
+# Settings that have failed must not stay, or the agent would be lost at its next start.
 - name: Start or reload the agent
   ansible.builtin.shell: |
     set -e
@@ -49,7 +51,12 @@
     else
       exit 0
     fi
-    systemctl $action holdfast-agent || { journalctl -u holdfast-agent -n 10 -o cat >&2; exit 1; }
+    if ! systemctl $action holdfast-agent; then
+      journalctl -u holdfast-agent -n 10 -o cat >&2
+      previous={{ hf_agent_file.backup_file | default('') | quote }}
+      [ -z "$previous" ] || { mv "$previous" agent.json; echo 'The old agent.json is back.' >&2; }
+      exit 1
+    fi
     echo "$wanted" >agent.applied
     echo $action
   register: hf_applied
