@@ -143,6 +143,7 @@ class Life(Operator):
         before = self.starts()
         self.assertEqual(self.play(), 0)
         self.assertEqual(self.starts(), before)
+        self.assertIn("edge", [one["service"] for one in json.loads(self.ctl("doctor -w json"))["outlook"]])
 
     def test_2_certificates_are_renewed_without_a_restart(self):
         a = self.members[0]

@@ -23,7 +23,7 @@
     mode: "0640"
     directory_mode: "0750"
   diff: false
-  loop: [ca.crt, client.crt, client.key, endpoints]
+  loop: [ca.crt, client.crt, client.key, endpoints, name]
 
 - name: Install the agent's settings
   ansible.builtin.copy:
@@ -43,7 +43,8 @@
   ansible.builtin.shell: |
     set -e
     cd /etc/holdfast
-    wanted=$(echo {{ hf_release }} | cat - agent.json agent/*.crt agent/endpoints | sha256sum)
+    wanted=$(echo {{ hf_release }} | cat - agent.json agent/*.crt agent/endpoints agent/name |
+      sha256sum)
     if [ ! -s agent.applied ] || ! systemctl --quiet is-active holdfast-agent; then
       action=restart
     elif [ "$(cat agent.applied)" != "$wanted" ]; then
