@@ -113,7 +113,8 @@ class Directory:
             address = member["hosts"][0]
             require(known.get(name, address).lower() == address,
                     f"{name} has the address {known.get(name)}, not {address}. Set "
-                    "holdfast_address, or give a new machine a new name and holdfast_replaces.")
+                    "holdfast_address, or give a new machine a new name and holdfast_replaces. "
+                    "If the first run had a wrong address, see docs/run/ansible.md#start-again.")
             require(name in known or address not in known.values(),
                     f"{name} has the address of a member, so it must keep that member's name.")
         replaced = [self._members[name]["replaces"] for name in new]
