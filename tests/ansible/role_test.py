@@ -193,11 +193,12 @@ class Life(Operator):
     def test_6_a_machine_is_replaced_at_a_new_address_and_at_the_same(self):
         a, b, c = self.members
         before = self.starts(a, b)
-        c.destroy()
         self.members[2], = self.boot("d")
         hosts = self.inventory["holdfast_members"]["hosts"]
         del hosts["c"]
         hosts["d"] = {"ansible_host": "10.0.0.4", "holdfast_replaces": "c"}
+        self.play(fails_with="c still runs")
+        c.destroy()
         self.play()
         self.assertEqual(self.starts(a, b), before)
         self.assertIn("10.0.0.4", a.run("sudo cat /etc/holdfast/agent/endpoints"))

@@ -105,10 +105,16 @@ class Cluster:
         try:
             metrics = self._page(name, "/metrics")
             links = sum(map(int, re.findall(r"(?m)^holdfast_peer_links\S* (\d+)", metrics)))
-            self._page(name, "/readyz")
         except Problem:
             return State(name, member["role"], False, links)
-        return State(name, member["role"], True, links)
+        return State(name, member["role"], self.is_ready(name), links)
+
+    def is_ready(self, name: str) -> bool:
+        try:
+            self._page(name, "/readyz")
+        except Problem:
+            return False
+        return True
 
     def await_ready(self, name: str, seconds: float) -> None:
         wait_for(lambda: self._page(name, "/readyz"), seconds)

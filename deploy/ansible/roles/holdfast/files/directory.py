@@ -135,6 +135,10 @@ class Directory:
             old_peer = url(cluster.hosts[old], 2380)
             require(old_peer in ids, f"The cluster has no member at {old_peer}.")
             cluster.await_spare(old)
+            # Once it is revoked, it cannot learn of its removal, and so would never stop.
+            require(not cluster.is_ready(old),
+                    f"{old} still runs, and would keep serving old data. First run "
+                    "`sudo systemctl disable --now holdfastd` on it.")
             cluster.run("member", "replace", ids[old_peer], "--peer-urls", peer)
         if (self._path / "members" / old).exists():
             holdfastctl("certs", "revoke", self._path, self._path / "issued/members" / old)
