@@ -60,6 +60,8 @@ int Operate(uint64_t seed, const Plan& plan) {
   world.Require("the first write", [&] {
     return world.RunQuietly({"put", "/started", "yes"}).ok();
   });
+  // The checkers rely on a history that lags by at most kWatchLag, but its first login may fail.
+  world.Require("the history", [&] { return world.cluster.store().timeline.last() > 1; });
   SetUpAccess(world);
   SetUpConfiguration(world);
   SetUpAccounts(world);
