@@ -170,8 +170,11 @@ class Life(Operator):
 
     def test_4_a_bad_setting_stops_at_one_member_and_an_upgrade_follows(self):
         a, b, c = self.members
-        before = self.starts(b, c)
+        before = self.starts()
         self.play("-e '{holdfast_settings: {cache-bites: 32M}}'", fails_with="cache-bites")
+        self.assertEqual(self.starts(), before)
+        before = self.starts(b, c)
+        self.play("-e '{holdfast_settings: {audit-log: /missing/log}}'", fails_with="The member is not ready")
         self.assertEqual(self.starts(b, c), before)
 
         old, agent = a.run("readlink /opt/holdfast"), self.starts(a, unit="holdfast-agent")

@@ -5,3 +5,4 @@
     owner: root
     group: holdfast
     mode: "0640"
+    validate: "{{ hf_release }}/bin/holdfastd --config-file %s --check-config"
