@@ -99,6 +99,7 @@ class ServerImpl : public Server {
   }
   void MakeContext();
   void ObserveClients();
+  void ObserveCertificates();
   void MakeComponents(const absl::StatusOr<std::string>& root_hash);
   absl::Status OpenPeerPort();
   absl::Status OpenClientPort();
@@ -141,6 +142,7 @@ absl::Status ServerImpl::StartAll(const std::optional<RestorePlan>& restore) {
   absl::StatusOr<std::unique_ptr<MemberTls>> tls = MemberTls::Open(runtime_, config_);
   if (!tls.ok()) return tls.status();
   tls_ = *std::move(tls);
+  ObserveCertificates();
   if (absl::Status status = OpenAuditLog(); !status.ok()) return status;
   if (descriptors_.limit < DescriptorPlan::kEnough) {
     LOG_WARN("{}: too few for a member under load; raise LimitNOFILE (ulimit -n)",
@@ -316,6 +318,15 @@ void ServerImpl::ObserveClients() {
     rpc->slow_after = member_.slow_request;
     rpc->on_slow =
         std::bind_front(LogSlowRequest, std::cref(member_), rpc->service + "/" + rpc->method);
+  }
+}
+
+void ServerImpl::ObserveCertificates() {
+  if (tls_->peer_accepting() != nullptr) {
+    tls_->peer_accepting()->OnPresented([access = access_](const TlsContext::Presented& one) {
+      access->RecordCheck("peer", one.name, RemoteAddress::Of(one.fd).ToString(), one.rejection);
+      return nullptr;
+    });
   }
   if (tls_->context() == nullptr) return;
   tls_->context()->OnPresented([access = access_](const TlsContext::Presented& one) {

@@ -120,7 +120,12 @@ class ClientExaminer {
         const std::string text = "was rejected repeatedly in the last three minutes: " + one.why();
         known_names_.insert(one.name());
         const std::string user = one.name().empty() ? "NAME" : one.name();
-        if (one.credential() == "certificate") {
+        if (one.credential() == "peer") {
+          Add(who, {"rejected-member", one.why(), "acts as a member, and " + text,
+                    "If it was replaced, stop it, because it still serves old data. If it belongs "
+                    "to this cluster, renew its certificates, and copy them there",
+                    "holdfastctl certs member DIR NAME"});
+        } else if (one.credential() == "certificate") {
           Add(who, {"locked-out", one.why(), text,
                     "Stop it, or if it should have access, give it a new certificate",
                     base::ShellLine("holdfastctl certs client DIR", user, "")});

@@ -350,15 +350,22 @@ class Clients(Doctor):
 
 
 class Secured(Doctor):
+    def new_member(self, name):
+        member = super().new_member(name)
+        member.peer = member.peer.replace("http:", "https:")
+        return member
+
     def setUp(self):
         super().setUp()
-        self.ctl("certs init p a=10.0.0.1 b=10.0.0.2 c=10.0.0.3")
+        self.ctl("certs init p a=10.0.0.1,127.0.0.1 b=10.0.0.2,127.0.0.1 c=10.0.0.3,127.0.0.1")
         p = self.folder / "p"
         for member in self.new_cluster("abc", "--client-cert-auth", f"--root-password-file={p}/root.password"):
             own = p / "members" / member.name
             member.scheme, member.certificate = "https", (p / "clients/root/client.crt", p / "clients/root/client.key")
             member.flags += [f"--cert-file={own}/server.crt", f"--key-file={own}/server.key",
-                             f"--trusted-ca-file={own}/client-ca.crt", f"--client-crl-file={own}/client-ca.crl"]
+                             f"--trusted-ca-file={own}/client-ca.crt", f"--client-crl-file={own}/client-ca.crl",
+                             f"--peer-cert-file={own}/peer.crt", f"--peer-key-file={own}/peer.key", "--peer-client-cert-auth",
+                             f"--peer-trusted-ca-file={own}/member-ca.crt", f"--peer-crl-file={own}/member-ca.crl"]
         self.start_members()
         self.deliver("root")
         self.login = "--service-dir root"
@@ -434,6 +441,19 @@ class Secured(Doctor):
         self.names("audit-log c")
         audit.unlink()
         self.ctl(f"{self.login} --endpoints {c.url} role add second")
+        self.names()
+
+    def test_a_revoked_member_that_returns(self):
+        c = self.members.pop()
+        c.stop()
+        shutil.copytree(self.folder / "p/members/c", self.folder / "old")
+        self.ctl("certs revoke p p/issued/members/c")
+        self.deliver("root")
+        c.start(NEW, *(flag.replace("p/members/c", "old") for flag in c.flags))
+        self.names("member-down c", "rejected-member c")
+        c.stop()
+        self.follow(self.diagnosis()["problems"][-1], DIR="p", NAME="c")
+        c.start()
         self.names()
 
     def test_certificates_that_expire(self):
