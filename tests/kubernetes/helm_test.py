@@ -152,8 +152,8 @@ class Chart(WithApiServer):
         self.nodes = Nodes(self.api, self.folder)
         self.nodes.start()
         try:
-            for step in (self.install, self.add_clients, self.add_agents, self.renew, self.lose_the_quorum,
-                         self.force, self.restore, self.reinstall, self.lose_everything):
+            for step in (self.install, self.add_clients, self.add_agents, self.renew, self.roll_back,
+                         self.lose_the_quorum, self.force, self.restore, self.reinstall, self.lose_everything):
                 print(step.__name__, end=" ", flush=True)
                 step()
         except AssertionError as error:
@@ -183,6 +183,7 @@ class Chart(WithApiServer):
         self.assertEqual(self.as_client(odd, "put", "--", ODD_PREFIX + "k", "1"), "OK\n")
         self.sh("helm rollback holdfast --wait --wait-for-jobs")
         self.assertIn("permission denied", self.as_client(odd, "put", "--", ODD_PREFIX + "k", "2"))
+        self.sh("kubectl delete secret holdfast-client-odd")
 
     def add_agents(self) -> None:
         example = list(yaml.safe_load_all((SOURCE / "deploy/kubernetes/agent-sidecar.yaml").read_text()))[-1]
@@ -203,6 +204,12 @@ class Chart(WithApiServer):
                          {"holdfast-ca-client", "holdfast-ca-member", "holdfast-root-password"})
         new = base64.b64decode(self.secrets()["holdfast-server"]["tls.crt"]).decode()
         eventually(lambda: new in self.sh(f"openssl s_client -connect {self.nodes.pod('holdfast-0').address}:2379 || true"), interval=1)
+
+    def roll_back(self) -> None:
+        before = self.secrets()
+        self.sh("helm rollback holdfast 1")
+        self.assertEqual(self.secrets(), before)
+        self.sh("helm rollback holdfast --wait --wait-for-jobs")
 
     def lose_the_quorum(self) -> None:
         # A member that is outside an existing quorum leaves the Service.

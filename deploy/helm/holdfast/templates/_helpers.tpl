@@ -21,6 +21,12 @@
 {{- end }}
 {{- end }}
 
+{{/* An annotation for what must outlast a rollback and an uninstall. Helm replaces a hook by
+     deleting it first, so render such an object only if it changes. */}}
+{{- define "holdfast.lasting" -}}
+helm.sh/hook: "pre-install,pre-upgrade"
+{{- end }}
+
 {{/* What all pods have in common. */}}
 {{- define "holdfast.pod" -}}
 # holdfastd would reject the variables of a Service whose name begins with holdfast.

@@ -2,14 +2,15 @@
 {{- if .Values.tls.generate }}
 {{- $name := .Release.Name }}
 {{- $namespace := .Release.Namespace }}
-{{- $password := lookup "v1" "Secret" $namespace (print $name "-root-password") }}
+{{- if not (lookup "v1" "Secret" $namespace (print $name "-root-password")) }}
 apiVersion: v1
 kind: Secret
 metadata:
   name: {{ $name }}-root-password
-  annotations: {helm.sh/resource-policy: keep}
+  annotations: { {{- include "holdfast.lasting" . -}} }
 data:
-  password: {{ dig "data" "password" (randAlphaNum 32 | b64enc) $password | quote }}
+  password: {{ randAlphaNum 32 | b64enc | quote }}
+{{- end }}
 
 {{- /* There are two CAs, so that a client's certificate cannot act as a member. */}}
 {{- $authorities := dict }}
@@ -23,18 +24,18 @@ data:
 {{- fail (printf "the Secret %s is missing: put it back, because the members trust it" $secret) }}
 {{- end }}
 {{- $ca = genCAWithKey $secret 3650 (genPrivateKey "ecdsa") }}
-{{- end }}
-{{- $_ := set $authorities $kind $ca }}
 ---
 apiVersion: v1
 kind: Secret
 type: kubernetes.io/tls
 metadata:
   name: {{ $secret }}
-  annotations: {helm.sh/resource-policy: keep}
+  annotations: { {{- include "holdfast.lasting" $ -}} }
 data:
   tls.crt: {{ b64enc $ca.Cert }}
   tls.key: {{ b64enc $ca.Key }}
+{{- end }}
+{{- $_ := set $authorities $kind $ca }}
 {{- end }}
 
 {{- $peers := print "*." (include "holdfast.peers" .) }}
@@ -61,6 +62,7 @@ data:
 {{- end }}
 {{- $also := ternary $.Values.agent.daemonSetNamespace "" (eq $suffix "client-agent") }}
 {{- range list $namespace $also | compact | uniq }}
+{{- if not (deepEqual $data (lookup "v1" "Secret" . (print $name "-" $suffix)).data) }}
 ---
 apiVersion: v1
 kind: Secret
@@ -68,8 +70,11 @@ type: kubernetes.io/tls
 metadata:
   name: {{ $name }}-{{ $suffix }}
   namespace: {{ quote . }}
-  annotations: {holdfast/inputs: {{ quote $inputs }}}
+  annotations:
+    {{ include "holdfast.lasting" $ }}
+    holdfast/inputs: {{ quote $inputs }}
 data: {{ toJson $data }}
+{{- end }}
 {{- end }}
 {{- end }}
 {{- end }}
