@@ -209,6 +209,7 @@ class Chart(WithApiServer):
         before = self.secrets()
         self.sh("helm rollback holdfast 1")
         self.assertEqual(self.secrets(), before)
+        self.assertEqual(self.sh("kubectl get configmap holdfast-record -o jsonpath={.data.state}"), "existing")
         self.sh("helm rollback holdfast --wait --wait-for-jobs")
 
     def lose_the_quorum(self) -> None:
@@ -263,18 +264,24 @@ class Chart(WithApiServer):
         eventually(lambda: "pod/holdfast-" not in self.sh("kubectl get pods -A -o name"), interval=1)
 
     def reinstall(self) -> None:
-        root = self.secrets()["holdfast-client-root"]
+        edge, install = self.secrets()["holdfast-client-edge"], blocks("Install")[0].strip()
         self.uninstall()
-        self.sh(blocks("Install")[0])
-        self.assertEqual(self.as_client(root, "get", "/config/limits"), "/config/limits\n500\n")
+        self.assertIn("lose their permissions: edge", self.sh(f"! {install} 2>&1"))
+        install += " -f holdfast-values.yaml --set members.paused=false,members.state="
+        self.assertIn("cannot be changed", self.sh(f"! {install} --set members.count=1 2>&1"))
+        self.sh(install)
+        self.assertIn("CLUSTER_STATE=existing", self.sh("kubectl exec holdfast-0 -- cat /proc/1/environ"))
+        self.assertEqual(self.as_client(edge, "get", "/config/limits"), "/config/limits\n500\n")
 
     def lose_everything(self) -> None:
         self.uninstall()
         self.sh("kubectl delete pvc,secret --all\n"
-                + blocks("Install")[0].replace("--wait --wait-for-jobs", "--set members.paused=true"))
+                + blocks("Install")[0].replace("--wait --wait-for-jobs", "-f holdfast-values.yaml --set members.paused=true"))
         self.await_pause()
         self.follow("Restore a backup")
         self.assertEqual(self.value(), "400")
+        self.sh(blocks("End the pause")[0] + "kubectl wait --for=condition=Complete job --all --timeout=2m")
+        self.assertEqual(self.as_client(self.secrets()["holdfast-client-edge"], "get", "/config/limits"), "/config/limits\n400\n")
 
 
 if __name__ == "__main__":

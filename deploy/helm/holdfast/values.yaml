@@ -15,8 +15,9 @@ members:
   # 1, 3, 5 or 7, each on a node of its own. It cannot be changed later.
   count: 3
   # Set this to `existing` once the cluster runs. Otherwise members that have all lost their
-  # volumes start a new, empty cluster.
-  state: new
+  # volumes start a new, empty cluster. Empty keeps the last state that was set, and is `new` at
+  # first. A rollback does not change it.
+  state: ""
   # New pods wait for you instead of starting. This is for a forced recovery or a restore.
   paused: false
   # More settings of holdfastd, such as {quota-backend-bytes: 8G}.

@@ -24,6 +24,8 @@ case $verb in
   run)
     flags=()
     [ ! -e $resumed ] || mapfile -t flags <$resumed
+    HOLDFAST_INITIAL_CLUSTER_STATE=$(</etc/holdfast/record/state)
+    export HOLDFAST_INITIAL_CLUSTER_STATE
     exec holdfastd --config-file="$settings" "${flags[@]}"
     ;;
   wait)

@@ -10,7 +10,7 @@ env:
 volumeMounts:
   - {name: data, mountPath: /var/lib/holdfast}
   - {name: run, mountPath: /run/holdfast}
-  {{- range list "settings" "scripts" "server" "peer" "root-password" }}
+  {{- range list "settings" "scripts" "record" "server" "peer" "root-password" }}
   - {name: {{ . }}, mountPath: /etc/holdfast/{{ . }}, readOnly: true}
   {{- end }}
 {{- end }}
@@ -87,7 +87,7 @@ spec:
             failureThreshold: 2
       volumes:
         - {name: run, emptyDir: {}}
-        {{- range list "settings" "scripts" }}
+        {{- range list "settings" "scripts" "record" }}
         - {name: {{ . }}, configMap: {name: {{ $name }}-{{ . }}}}
         {{- end }}
         {{- range list "server" "peer" "root-password" }}

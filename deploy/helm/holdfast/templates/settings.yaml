@@ -4,11 +4,6 @@
 {{- range until (int .Values.members.count) }}
 {{- $cluster = printf "%s-%d=https://%s-%d.%s:2380" $name . $name . $peers | append $cluster }}
 {{- end }}
-{{- with (lookup "v1" "ConfigMap" .Release.Namespace (print $name "-settings")).data }}
-{{- if ne (len .) (len $cluster) }}
-{{- fail (printf "members.count cannot be changed: this cluster has %d members" (len .)) }}
-{{- end }}
-{{- end }}
 apiVersion: v1
 kind: ConfigMap
 metadata:
@@ -25,7 +20,6 @@ data:
     "advertise-client-urls" (printf "https://%s.%s:2379" $pod $peers)
     "initial-advertise-peer-urls" (printf "https://%s.%s:2380" $pod $peers)
     "initial-cluster" (join "," $cluster)
-    "initial-cluster-state" $.Values.members.state
     "root-password-file" "/etc/holdfast/root-password/password"
     "cert-file" "/etc/holdfast/server/tls.crt"
     "key-file" "/etc/holdfast/server/tls.key"
@@ -35,7 +29,7 @@ data:
     "peer-key-file" "/etc/holdfast/peer/tls.key"
     "peer-trusted-ca-file" "/etc/holdfast/peer/ca.crt" }}
   {{- range $key, $value := $.Values.members.settings }}
-  {{- if or (hasKey $own $key) (eq $key "force-new-cluster") }}
+  {{- if or (hasKey $own $key) (has $key (list "force-new-cluster" "initial-cluster-state")) }}
   {{- fail (printf "members.settings cannot have %s, which the chart manages" $key) }}
   {{- end }}
   {{- $_ := set $own $key $value }}

@@ -1,0 +1,29 @@
+{{- /* What is known of the cluster on the volumes, even if the values have been lost or reset. */}}
+{{- $name := print .Release.Name "-record" }}
+{{- $stored := (lookup "v1" "ConfigMap" .Release.Namespace $name).data | default dict }}
+{{- /* An installation without any of the old volumes begins afresh. */}}
+{{- $known := ternary $stored dict .Release.IsUpgrade }}
+{{- range until (int $stored.count) }}
+{{- $claim := printf "data-%s-%d" $.Release.Name . }}
+{{- if lookup "v1" "PersistentVolumeClaim" $.Release.Namespace $claim }}
+{{- $known = $stored }}
+{{- end }}
+{{- end }}
+{{- $record := dict "count" (toString .Values.members.count)
+                    "state" (coalesce .Values.members.state $known.state "new")
+                    "clients" (keys .Values.clients | sortAlpha | join ", ") }}
+{{- if and $known (ne $known.count $record.count) }}
+{{- fail (printf "members.count cannot be changed: this cluster has %s members" $known.count) }}
+{{- end }}
+{{- if and .Release.IsInstall $known.clients (not $record.clients) }}
+{{- fail (print "these clients of the existing cluster would lose their permissions: "
+                $known.clients ". Install with its values, or delete the ConfigMap " $name) }}
+{{- end }}
+{{- if not (deepEqual $record $stored) }}
+apiVersion: v1
+kind: ConfigMap
+metadata:
+  name: {{ $name }}
+  annotations: { {{- include "holdfast.lasting" . -}} }
+data: {{ toJson $record }}
+{{- end }}
