@@ -181,7 +181,12 @@ class Chart(WithApiServer):
         self.assertIn("permission denied", self.as_client(edge, "put", "/config/limits", "0"))
         self.assertIn("certificate", self.as_client(peer, "get", "/config/limits"))
         self.assertEqual(self.as_client(odd, "put", "--", ODD_PREFIX + "k", "1"), "OK\n")
+        [job] = self.api.call("GET", "/apis/batch/v1/namespaces/default/jobs")["items"]
         self.sh("helm rollback holdfast --wait --wait-for-jobs")
+        # The job of a failed upgrade stays, and may start at any later time.
+        self.api.call("POST", "/api/v1/namespaces/default/pods", {"metadata": {"name": "late"}, "spec": job["spec"]["template"]["spec"]})
+        eventually(lambda: "not that of the latest upgrade" in self.sh("cat pods/late.*/users.log || true"), interval=1)
+        self.sh("kubectl delete pod late")
         self.assertIn("permission denied", self.as_client(odd, "put", "--", ODD_PREFIX + "k", "2"))
         self.sh("kubectl delete secret holdfast-client-odd")
 

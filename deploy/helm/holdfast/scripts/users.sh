@@ -1,9 +1,19 @@
 #!/bin/bash
-# users.sh [role ROLE [read PREFIX | readwrite PREFIX]... user USER]...
+# users.sh RUN [role ROLE [read PREFIX | readwrite PREFIX]... user USER]...
 # Gives each user its role. A role's name depends on its permissions, so a change grants a new role
 # before it deletes the old one. Roles that the chart did not create are left alone.
 set -euo pipefail
-ctl() { holdfastctl --timeout 60s "$@"; }
+run=$1
+shift
+
+ctl() {
+  # This is a failure, so that a new job tries again if its node still has the old ConfigMap.
+  if [ "$(</etc/holdfast/users/run)" != "$run" ]; then
+    echo "this job is not that of the latest upgrade: if there is a newer one, delete this one" >&2
+    exit 1
+  fi
+  holdfastctl --timeout 60s "$@"
+}
 
 users=$(ctl user list)
 roles=$(ctl role list)

@@ -8,7 +8,15 @@
 {{- $users := set (deepCopy .Values.clients) "agent" (dict "read" $mirrored) }}
 {{- $run := list .Values .Chart.Version .Release.Revision | toJson | sha256sum | trunc 8 }}
 {{- $labels := include "holdfast.labels" (list . "users") }}
+# Helm leaves the job of a failed upgrade behind. Only the one that is named here may act.
+apiVersion: v1
+kind: ConfigMap
+metadata:
+  name: {{ .Release.Name }}-users
+data:
+  run: {{ quote $run }}
 {{- if not .Values.members.paused }}
+---
 # This is not a hook, because an upgrade must also work without a quorum.
 apiVersion: batch/v1
 kind: Job
@@ -28,7 +36,7 @@ spec:
       terminationGracePeriodSeconds: 1
       containers:
         - name: users
-          command: [bash, /etc/holdfast/scripts/users.sh]
+          command: [bash, /etc/holdfast/scripts/users.sh, {{ quote $run }}]
           args:
             {{- range $user, $permissions := $users }}
             - role
@@ -46,9 +54,11 @@ spec:
           {{- include "holdfast.admin" . | nindent 10 }}
           resources: {{ toJson .Values.backup.resources }}
           volumeMounts:
+            - {name: users, mountPath: /etc/holdfast/users, readOnly: true}
             - {name: scripts, mountPath: /etc/holdfast/scripts, readOnly: true}
             - {name: root, mountPath: /etc/holdfast/root, readOnly: true}
       volumes:
+        - {name: users, configMap: {name: {{ .Release.Name }}-users}}
         - {name: scripts, configMap: {name: {{ .Release.Name }}-scripts}}
         - {name: root, secret: {secretName: {{ .Release.Name }}-client-root, defaultMode: 0440}}
 {{- end }}
