@@ -168,6 +168,7 @@ class Chart(WithApiServer):
         self.functions += self.sh(functions + "declare -f; declare -p namespace")
         before = self.secrets()
         self.sh(check)
+        eventually(lambda: "No problems" in self.sh("ctl doctor || true"), interval=1)
         self.assertEqual(self.secrets(), before)
         self.assertEqual({ZONES[self.nodes.pod(name).spec["nodeName"]] for name in MEMBERS}, set(ZONES.values()))
         self.assertIn("cannot be changed", self.sh("! change --set members.count=5 2>&1"))

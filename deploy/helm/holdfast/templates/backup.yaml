@@ -19,8 +19,18 @@ spec:
       shareProcessNamespace: true
       containers:
         - name: backup
-          command: [holdfastctl, backup, /var/lib/holdfast/backups]
+          # Give the members time to start: a failed backup is repeated only after a whole interval.
+          command:
+            - bash
+            - -c
+            - |
+              until holdfastctl user list >/dev/null || ((SECONDS > 180)); do sleep 2; done
+              exec "$@"
+            - "-"
           args:
+            - holdfastctl
+            - backup
+            - /var/lib/holdfast/backups
             - --every={{ .Values.backup.every }}
             - --keep-days={{ int .Values.backup.keepDays }}
           {{- include "holdfast.admin" . | nindent 10 }}
