@@ -22,7 +22,7 @@ members:
   paused: false
   # More settings of holdfastd, such as {quota-backend-bytes: 8G}.
   settings: {}
-  # Kubernetes does not let you change these later. An empty class means the default one.
+  # To change these later, see docs/run/helm.md. An empty class means the default one.
   storage: {size: 20Gi, class: ""}
   # DoNotSchedule enforces an even spread, and needs a zone label on the nodes.
   zoneSpread: ScheduleAnyway
