@@ -19,18 +19,8 @@ spec:
       shareProcessNamespace: true
       containers:
         - name: backup
-          # Give the members time to start: a failed backup is repeated only after a whole interval.
-          command:
-            - bash
-            - -c
-            - |
-              until holdfastctl user list >/dev/null || ((SECONDS > 180)); do sleep 2; done
-              exec "$@"
-            - "-"
+          command: [holdfastctl, backup, /var/lib/holdfast/backups]
           args:
-            - holdfastctl
-            - backup
-            - /var/lib/holdfast/backups
             - --every={{ .Values.backup.every }}
             - --keep-days={{ int .Values.backup.keepDays }}
           {{- include "holdfast.admin" . | nindent 10 }}
