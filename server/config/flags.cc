@@ -457,7 +457,9 @@ void Declare(CLI::App& app, GivenFlags& given) {
                  "TOML file with settings, named like these flags")
       ->type_name("FILE")
       ->multi_option_policy(CLI::MultiOptionPolicy::TakeLast);
-  app.add_flag("--check-config", "Validate the settings and exit")->disable_flag_override();
+  app.add_flag("--check-config")
+      ->description("Validate the settings and exit")
+      ->disable_flag_override();
   app.add_flag("--version", given.version, "Print the version and the etcd API version");
 }
 
