@@ -42,6 +42,14 @@ void DiskKeeper::NoteClaim(size_t slot, GenerationInfo info) {
   wake_.notify_one();
 }
 
+void DiskKeeper::PollOverridesIfDue() {
+  const std::lock_guard lock(mutex_);
+  if (scheduler_->Now() < next_poll_) return;
+  next_poll_ = scheduler_->Now() + kPollOverrideEvery;
+  work_ = polls_overrides_ = true;
+  wake_.notify_one();
+}
+
 void DiskKeeper::MarkGood(size_t slot, uint64_t revision) {
   std::lock_guard lock(mutex_);
   slots_[slot]->good = std::max(slots_[slot]->good.value_or(0), revision);
@@ -81,7 +89,6 @@ std::unique_lock<std::mutex> DiskKeeper::FlushAndHold() {
 }
 
 void DiskKeeper::Loop() {
-  absl::Duration next_poll = scheduler_->Now();
   std::unique_lock lock(mutex_);
   for (;;) {
     work_ = is_idle_ = false;
@@ -92,14 +99,13 @@ void DiskKeeper::Loop() {
     if (std::exchange(flushes_done_, flushes) != flushes) flushed_.notify_all();
     if (last) return;
     if (stop_) continue;
-    if (scheduler_->Now() >= next_poll) {
+    if (std::exchange(polls_overrides_, false)) {
       lock.unlock();
       for (const auto& slot : slots_) PollOverride(*slot);
       lock.lock();
-      next_poll = scheduler_->Now() + kPollOverrideEvery;
       continue;  // what came meanwhile
     }
-    absl::Duration due = next_poll;
+    absl::Duration due = scheduler_->Now() + absl::Hours(1);
     for (const auto& slot : slots_) {
       if (slot->generation.has_value()) due = std::min(due, slot->next_write);
     }

@@ -53,6 +53,8 @@ class DiskKeeper {
   };
   void Write(size_t slot, Generation generation);
   void NoteClaim(size_t slot, GenerationInfo info);
+  // The caller supplies the timer, so that an idle client has only one.
+  void PollOverridesIfDue();
   void MarkGood(size_t slot, uint64_t revision);
   void ForgetSuspects(size_t slot);
   // With what waits to be written. A failure is told as `written`, of build 0.
@@ -84,6 +86,8 @@ class DiskKeeper {
   std::condition_variable wake_;
   bool stop_ = false;
   bool work_ = false;
+  bool polls_overrides_ = true;
+  absl::Duration next_poll_;
   bool is_idle_ = true;
   std::condition_variable flushed_;
   uint64_t flushes_asked_ = 0;

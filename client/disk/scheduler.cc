@@ -44,12 +44,20 @@ void ThreadScheduler::At(absl::Duration when, Task task) {
   if (earliest) wake_.notify_one();
 }
 
+void ThreadScheduler::AtWithTicket(absl::Duration when, const Ticket& ticket, Task task) {
+  const std::lock_guard lock(mutex_);
+  if (!stop_) timers_.push({when, ++last_order_, std::move(task), ticket});
+}
+
 void ThreadScheduler::Loop() {
   std::unique_lock lock(mutex_);
   std::deque<Task> ready;
   while (!stop_) {
     const absl::Duration now = Now();
-    while (!timers_.empty() && timers_.top().when <= now) {
+    const auto is_over = [now](const Timer& timer) {
+      return timer.when <= now || (timer.ticket.has_value() && timer.ticket->expired());
+    };
+    while (!timers_.empty() && is_over(timers_.top())) {
       tasks_.push_back(std::move(timers_.top().task));
       timers_.pop();
     }

@@ -6,7 +6,9 @@
 
 #include <condition_variable>
 #include <deque>
+#include <memory>
 #include <mutex>
+#include <optional>
 #include <queue>
 #include <thread>
 #include <vector>
@@ -31,6 +33,22 @@ class Scheduler {
   virtual bool OnThread() const = 0;
 
   void After(absl::Duration delay, Task task) { At(Now() + delay, std::move(task)); }
+
+  // As At, but the task is dropped with the result, and then need not wake the thread. REQUIRES:
+  // the caller is the scheduler's thread.
+  using Ticket = std::shared_ptr<const void>;
+  [[nodiscard]] Ticket AtUnlessDropped(absl::Duration when, Task task) {
+    Ticket ticket = std::make_shared<char>();
+    AtWithTicket(when, ticket, [wanted = std::weak_ptr(ticket), task = std::move(task)]() mutable {
+      if (!wanted.expired()) std::move(task)();
+    });
+    return ticket;
+  }
+
+ private:
+  virtual void AtWithTicket(absl::Duration when, const Ticket& /*ticket*/, Task task) {
+    At(when, std::move(task));
+  }
 };
 
 class ThreadScheduler : public Scheduler {
@@ -53,10 +71,12 @@ class ThreadScheduler : public Scheduler {
     absl::Duration when;
     uint64_t order = 0;  // of two for the same instant, the older first
     mutable Task task;   // a priority_queue hands out const
+    std::optional<Ticket::weak_type> ticket = std::nullopt;
     bool operator<(const Timer& other) const {
       return when != other.when ? when > other.when : order > other.order;
     }
   };
+  void AtWithTicket(absl::Duration when, const Ticket& ticket, Task task) override;
   void Loop();
 
   std::mutex mutex_;

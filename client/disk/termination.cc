@@ -1,4 +1,5 @@
 #include "client/disk/termination.h"
+#include "base/futex.h"
 
 #include <poll.h>
 #include <signal.h>
@@ -7,6 +8,7 @@
 #include <atomic>
 #include <cerrno>
 #include <cstring>
+#include <system_error>
 
 namespace holdfast::internal {
 namespace {
@@ -28,6 +30,13 @@ struct TerminationDelays {
   std::atomic<pid_t> owner{0};  // A forked child does not wait.
   std::atomic<int> count{0};
   std::atomic<bool> waiting{false};
+  std::atomic<int32_t> changes{0};
+
+  // A signal handler may use a futex, but no condition variable.
+  void WakeThreads() {
+    ++changes;
+    base::FutexWake(&changes, INT32_MAX);
+  }
 };
 constinit TerminationDelays termination_delays;
 
@@ -35,13 +44,14 @@ void AwaitTerminationDelays(pid_t self) {
   constexpr int kLookEveryMs = 10;
   if (termination_delays.owner != self) return;
   termination_delays.waiting = true;
+  termination_delays.WakeThreads();
   for (int ms = 0; ms < TerminationDelay::kWaitMs && termination_delays.count > 0;
        ms += kLookEveryMs) {
     poll(nullptr, 0, kLookEveryMs);
   }
 }
 
-// Only what is safe in a signal handler: atomics, getpid, poll, unlink, sigaction, raise.
+// Only what is safe in a signal handler: atomics, futex, getpid, poll, unlink, sigaction, raise.
 void OnTermination(int signal) {
   const int saved = errno;
   AwaitTerminationDelays(getpid());
@@ -82,14 +92,30 @@ void RemovedAtTermination::RemoveAll() {
   }
 }
 
-TerminationDelay::TerminationDelay() {
+TerminationDelay::TerminationDelay(std::function<void()> on_signal) {
   const pid_t earlier = termination_delays.owner.exchange(getpid());
   if (earlier != 0 && earlier != getpid())
     termination_delays.count = 0;  // Those were the parent's.
   ++termination_delays.count;
+  try {
+    thread_ = std::thread([this, on_signal = std::move(on_signal)] {
+      std::atomic<int32_t>& changes = termination_delays.changes;
+      for (int32_t seen = changes; !is_ending_; seen = changes) {
+        if (IsWaiting()) return on_signal();
+        base::FutexWait(&changes, seen, absl::InfiniteDuration());
+      }
+    });
+  } catch (const std::system_error&) {
+    // The process may have no more threads. The owner also checks IsWaiting at each tick.
+  }
 }
 
-TerminationDelay::~TerminationDelay() { --termination_delays.count; }
+TerminationDelay::~TerminationDelay() {
+  --termination_delays.count;
+  is_ending_ = true;
+  termination_delays.WakeThreads();
+  if (thread_.joinable()) thread_.join();
+}
 
 bool TerminationDelay::IsWaiting() { return termination_delays.waiting; }
 

@@ -11,7 +11,10 @@
 // SIGKILL cannot be told from a crash.
 #pragma once
 
+#include <atomic>
+#include <functional>
 #include <string>
+#include <thread>
 
 namespace holdfast::internal {
 
@@ -39,13 +42,18 @@ class TerminationDelay {
  public:
   static constexpr int kWaitMs = 1500;
 
-  TerminationDelay();
+  // Calls `on_signal` on a thread of its own when the process is told to end.
+  explicit TerminationDelay(std::function<void()> on_signal);
   ~TerminationDelay();
   TerminationDelay(const TerminationDelay&) = delete;
   TerminationDelay& operator=(const TerminationDelay&) = delete;
 
   // Whether the process has been told to end, and waits.
   static bool IsWaiting();
+
+ private:
+  std::atomic<bool> is_ending_ = false;
+  std::thread thread_;
 };
 
 // Idempotent. Handlers of the service's own, and ignored signals, stay as they are.

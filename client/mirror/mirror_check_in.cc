@@ -153,7 +153,11 @@ void MirrorSet::WatchForTermination() {
     return termination_delay_.reset();
   if (!termination_delay_.has_value()) {
     HandleTermination();
-    termination_delay_.emplace();
+    termination_delay_.emplace([scheduler = scheduler_, weak = weak_from_this()] {
+      scheduler->Post([weak] {
+        if (const auto self = weak.lock()) self->WatchForTermination();
+      });
+    });
   }
   if (!TerminationDelay::IsWaiting() || is_suspended_) return;
   // A job that has to be stopped has probably run into its timeout.

@@ -116,6 +116,10 @@ class MirrorImpl : public MirrorReader, public std::enable_shared_from_this<Mirr
                    bool is_starting = false);
   void EndTrialsForGood();
   void Forget();
+  // Returns false if the mirror rejects data or watches a heartbeat, which need frequent ticks.
+  bool IsSettled() const {
+    return !core_.rejection().is_active() && liveness_.heartbeat == INT64_MAX;
+  }
   void Tick();
 
   void SetLink(Link link, const absl::Status& why);

@@ -23,20 +23,24 @@ void MirrorSet::NoteHeard() {
   has_response_ = true;
   silent_since_ = scheduler_->Now();
   asked_at_.reset();
+  if (std::ranges::count(feeds_, Feed::Phase::kLoading, &Feed::phase) == 0)
+    overdue_timer_ = nullptr;
   if (options_.monitor != nullptr) options_.monitor->OnResponse(endpoint_);
 }
 
 void MirrorSet::NoteAsked() {
   if (options_.monitor == nullptr) return;
   if (!asked_at_.has_value()) asked_at_ = scheduler_->Now();
-  if (std::exchange(watching_overdue_, true)) return;
-  scheduler_->After(EndpointAdvice::kReportEvery, [weak = weak_from_this()] {
-    if (const auto self = weak.lock()) self->WatchOverdue();
-  });
+  if (overdue_timer_ != nullptr) return;
+  overdue_timer_ = scheduler_->AtUnlessDropped(scheduler_->Now() + EndpointAdvice::kReportEvery,
+                                               [weak = weak_from_this()] {
+                                                 if (const auto self = weak.lock())
+                                                   self->WatchOverdue();
+                                               });
 }
 
 void MirrorSet::WatchOverdue() {
-  watching_overdue_ = false;
+  overdue_timer_ = nullptr;
   const auto loading = [](const Feed& feed) { return feed.phase == Feed::Phase::kLoading; };
   if (uplink_ == nullptr || (!asked_at_.has_value() && std::ranges::none_of(feeds_, loading))) {
     return;

@@ -182,6 +182,7 @@ void MirrorSet::Disconnect(const absl::Status& why) {
     if (feed.turned_away_on == connection_) feed.load_after = -absl::InfiniteDuration();
   }
   UpdateLinks(scheduler_->Now(), why);
+  ScheduleTick();
 }
 
 void MirrorSet::Break(const absl::Status& why, bool by_choice) {
@@ -506,6 +507,7 @@ void MirrorSet::OnWatch(uint64_t connection, WatchResponse response) {
     FlushSoon();
   }
   if (response.has_holdfast_bookmark()) OnBookmark(feed, response.holdfast_bookmark());
+  ScheduleTick();
 }
 
 void MirrorSet::TakeOpening(Feed& feed, WatchResponse& response) {
@@ -649,15 +651,30 @@ void MirrorSet::OnWatchEnd(uint64_t connection, const absl::Status& status) {
 
 // --- time ---
 
+bool MirrorSet::IsQuiet(absl::Duration now) const {
+  return std::ranges::all_of(feeds_, [&](const Feed& feed) {
+    return feed.live && now - feed.heard < options_.timing.mark_every + options_.timing.tick &&
+           !feed.flush && !feed.old_since.has_value() && !feed.TakesPart() &&
+           feed.report_revision <= feed.reported && feed.mirror->IsSettled();
+  });
+}
+
 void MirrorSet::ScheduleTick() {
-  scheduler_->After(options_.timing.tick, [weak = weak_from_this()] {
+  const absl::Duration now = scheduler_->Now();
+  absl::Duration due = now + options_.timing.tick;
+  if (!IsQuiet(now)) busy_at_ = now;
+  if (now - busy_at_ >= options_.timing.idle_after)
+    due = feeds_.empty() ? now + options_.timing.mark_every : std::max(due, next_mark_);
+  if (due >= next_tick_) return;
+  next_tick_ = due;
+  tick_timer_ = scheduler_->AtUnlessDropped(due, [weak = weak_from_this()] {
     const auto self = weak.lock();
     if (self != nullptr && !self->closed_) self->Tick();
   });
 }
 
 void MirrorSet::Tick() {
-  ScheduleTick();
+  disk_->PollOverridesIfDue();
   const absl::Duration now = scheduler_->Now();
   const MirrorTiming& timing = options_.timing;
   for (Feed& feed : feeds_) feed.mirror->Tick();
@@ -689,6 +706,8 @@ void MirrorSet::Tick() {
   ReportIfDue(now);
   CheckInIfDue();
   WatchForTermination();
+  next_tick_ = absl::InfiniteDuration();
+  ScheduleTick();
 }
 
 void MirrorSet::UpdateLinks(absl::Duration now, const absl::Status& why) {

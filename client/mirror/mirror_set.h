@@ -54,6 +54,8 @@ struct MirrorTiming {
   absl::Duration jeopardy_after = absl::Seconds(3);
   absl::Duration lost_after = absl::Seconds(10);
   absl::Duration tick = absl::Milliseconds(250);
+  // After this long with nothing but timely bookmarks, the only ticks are those that send marks.
+  absl::Duration idle_after = absl::Seconds(5);
   ReconnectSchedule::Timing turns = {};
   absl::Duration load_retry_first = absl::Milliseconds(250);
   absl::Duration load_retry_max = absl::Seconds(10);
@@ -243,6 +245,8 @@ class MirrorSet : public UplinkSink, public std::enable_shared_from_this<MirrorS
   void OnBookmark(Feed& feed, const etcdserverpb::WatchBookmark& bookmark);
   void ConsiderLeaving(Feed& feed, absl::Duration now, bool old);
   void FlushSoon();
+  bool IsQuiet(absl::Duration now) const;
+  // Call this after every event that may end the quiet.
   void ScheduleTick();
   void Tick();
   void UpdateLinks(absl::Duration now, const absl::Status& why);
@@ -328,7 +332,10 @@ class MirrorSet : public UplinkSink, public std::enable_shared_from_this<MirrorS
   absl::Duration silent_since_;  // etcd: the last message
   // The first request to which nothing has arrived since.
   std::optional<absl::Duration> asked_at_;
-  bool watching_overdue_ = false;
+  Scheduler::Ticket overdue_timer_;
+  Scheduler::Ticket tick_timer_;
+  absl::Duration next_tick_ = absl::InfiniteDuration();
+  absl::Duration busy_at_;
   uint64_t address_version_ = 0;  // that the connection began with
   ReturnTimer return_;
   absl::Duration next_mark_;

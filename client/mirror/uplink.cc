@@ -171,7 +171,10 @@ class WatchCall : public grpc::ClientBidiReactor<WatchRequest, WatchResponse>,
     std::lock_guard lock(mutex_);
     requests_.pop_front();
     if (!ok || ended_) return;
-    if (!requests_.empty()) StartWrite(&requests_.front());
+    // The marks of many prefixes share a packet, and so do their responses.
+    grpc::WriteOptions options;
+    if (requests_.size() > 1) options.set_buffer_hint();
+    if (!requests_.empty()) StartWrite(&requests_.front(), options);
   }
 
   void OnDone(const grpc::Status& status) override {

@@ -43,6 +43,11 @@ class VirtualScheduler : public internal::Scheduler {
   // Whoever drains it is its thread; the tests themselves are not.
   bool OnThread() const override { return false; }
 
+  uint64_t timers_set() const {
+    const std::lock_guard lock(mutex_);
+    return order_;
+  }
+
   // Everything that can run without time passing.
   void Drain() {
     while (internal::Task task = Next()) std::move(task)();
