@@ -65,7 +65,9 @@ void Divergence::MaybeCheck(absl::Duration now, Actions* actions) {
   // learned.
   if (cluster_.voters.size() + cluster_.learners.size() < 2) return;
   if (check_under_way_ || cluster_.alarms.all_corrupt()) return;
-  if (now - last_check_ < (all_seen_ ? kIdleInterval : kBusyInterval)) return;
+  const bool is_fast =
+      !all_seen_ && pass_checks_ >= kSlowChecks && rounds_.size() < kFastRoundsMax && !has_failed_;
+  if (!is_fast && now - last_check_ < (all_seen_ ? kIdleInterval : kBusyInterval)) return;
   if (next_.part == command::v1::Check::META && next_.from.empty()) {
     pass_revision_ = cluster_.revision;
     pass_clean_ = true;
@@ -78,12 +80,17 @@ void Divergence::MaybeCheck(absl::Duration now, Actions* actions) {
 void Divergence::OnChecked(absl::Duration now, const CheckResult& own) {
   if (!std::exchange(check_under_way_, false)) return;
   next_.from = own.next;
+  has_failed_ = false;
+  ++pass_checks_;
+  pass_records_ += own.records;
   if (own.next.empty()) {
     if (next_.part == command::v1::Check::META) {
       next_.part = command::v1::Check::DATA;
     } else {
       next_.part = command::v1::Check::META;
       all_seen_ = pass_clean_;
+      ++passes_;
+      pass_checks_ = pass_records_ = 0;
     }
   }
   Round round;
@@ -98,6 +105,7 @@ void Divergence::OnChecked(absl::Duration now, const CheckResult& own) {
 }
 
 void Divergence::OnCheckFailed(absl::Duration now) {
+  has_failed_ = true;
   check_under_way_ = false;
   last_check_ = now;
 }

@@ -15,7 +15,8 @@
 //
 // The checks go round: leases, members and alarms first, then all records, and again. One a second
 // while something changes, or until everything has been looked at once since the last change; else
-// one every ten seconds. A pass over n records takes about n / kMaxRecords seconds.
+// one every ten seconds. A long pass continues with a check at every tick, as long as the members
+// keep up, so that it takes minutes in a large store, and not hours.
 //
 // Here: the decisions, without threads, clocks and network. divergence_checker.h runs them.
 // Threads: one.
@@ -53,6 +54,9 @@ class Divergence {
   static constexpr uint64_t kMaxBytes = uint64_t{256} << 10;
   static constexpr absl::Duration kBusyInterval = absl::Seconds(1);
   static constexpr absl::Duration kIdleInterval = absl::Seconds(10);
+  // After this many checks of one pass, it speeds up while few checks await their digests.
+  static constexpr uint64_t kSlowChecks = 120;
+  static constexpr size_t kFastRoundsMax = 12;
   // Between two questions to one member, two fences, two proposals of the same alarm.
   static constexpr absl::Duration kAskInterval = absl::Milliseconds(500);
   static constexpr absl::Duration kRetryInterval = absl::Seconds(2);
@@ -60,7 +64,7 @@ class Divergence {
   // who is right.
   static constexpr absl::Duration kAnswerMax = absl::Seconds(60);
   // Checks whose answers are awaited; the oldest is given up for a newer one.
-  static constexpr size_t kRoundsMax = 64;
+  static constexpr size_t kRoundsMax = 64 + kFastRoundsMax;
 
   // What the member knows of the cluster now.
   struct Cluster {
@@ -110,6 +114,10 @@ class Divergence {
   void OnCheckFailed(absl::Duration now);
   void OnDigest(NodeId from, Index index, const CheckDigest& digest);
 
+  // The passes that this member has finished as the leader, and the records of the current one.
+  uint64_t passes() const { return passes_; }
+  uint64_t pass_records() const { return pass_records_; }
+
  private:
   struct Round {
     absl::Duration began;
@@ -136,7 +144,11 @@ class Divergence {
   Cluster cluster_;  // as of the last Tick
   // The pass.
   NextCheck next_;
+  uint64_t passes_ = 0;
+  uint64_t pass_checks_ = 0;
+  uint64_t pass_records_ = 0;
   bool check_under_way_ = false;
+  bool has_failed_ = false;  // The last check has failed.
   absl::Duration last_check_ = -absl::InfiniteDuration();
   int64_t pass_revision_ = -1;  // when the pass began
   bool pass_clean_ = true;      // nothing has changed since

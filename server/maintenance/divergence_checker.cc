@@ -61,6 +61,9 @@ class DivergenceChecker::Impl {
     if (!ordered_.has_value()) ordered_ = {member_.ids.self, index, why};
   }
 
+  std::atomic<uint64_t> passes = 0;
+  std::atomic<uint64_t> pass_records = 0;
+
  private:
   // Shared with the pipeline's callback, which may come after Stop.
   struct Proposal {
@@ -78,6 +81,8 @@ class DivergenceChecker::Impl {
     }
     if (ordered.has_value()) return EndSelf(*ordered);
     TakeCheck();
+    passes = divergence_.passes();
+    pass_records = divergence_.pass_records();
     const Divergence::Actions actions = divergence_.Tick(Now(), LookAtCluster());
     for (const std::string& warning : actions.warnings) LOG_ERROR("{}", warning);
     if (actions.self.has_value()) return EndSelf(*actions.self);
@@ -230,6 +235,9 @@ DivergenceChecker::~DivergenceChecker() = default;
 void DivergenceChecker::FenceSelf(Index index, const std::string& why) {
   impl_->FenceSelf(index, why);
 }
+uint64_t DivergenceChecker::passes() const { return impl_->passes; }
+uint64_t DivergenceChecker::pass_records() const { return impl_->pass_records; }
+
 void DivergenceChecker::Stop() { impl_->Stop(); }
 
 PeerCheckService::PeerCheckService(const MemberContext& member, const CheckLog* checks,

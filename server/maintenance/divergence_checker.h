@@ -69,6 +69,9 @@ class DivergenceChecker {
   // any more, and the process ends soon. Any thread.
   void FenceSelf(Index index, const std::string& why);
 
+  // As in Divergence. Any thread may call them.
+  uint64_t passes() const;
+  uint64_t pass_records() const;
   // Idempotent.
   void Stop();
 

@@ -29,6 +29,13 @@ Maintenance::Maintenance(const MemberContext& member, const Options& options)
 }
 
 void Maintenance::RegisterMetrics(MetricsRegistry* registry) {
+  registry->AddCounterOf(
+      "holdfast_divergence_passes_total",
+      "Passes of the divergence check that this member has finished as the leader.",
+      [this] { return static_cast<double>(divergence_checker_.passes()); });
+  registry->AddGauge("holdfast_divergence_pass_records",
+                     "Records that the current pass of the divergence check has covered.",
+                     [this] { return static_cast<double>(divergence_checker_.pass_records()); });
   registry->AddGauge("holdfast_backup_last_success_timestamp_seconds",
                      "When a backup last succeeded, in Unix time. 0 if this member knows of none.",
                      [this] { return service_.backed_up_at(); });

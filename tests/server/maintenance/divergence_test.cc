@@ -120,6 +120,30 @@ TEST(Divergence, EqualMembersAreLeftInPeace) {
   EXPECT_FALSE(world.self_fenced_);
 }
 
+TEST(Divergence, APassOverTenMillionRecordsTakesTwentyMinutes) {
+  World world({kA, kB, kC});
+  world.chunks_left_ = 10'000;
+  world.Run(absl::Minutes(2));
+  EXPECT_LE(world.checks_, 120);
+  EXPECT_EQ(world.core_.passes(), 0U);
+  EXPECT_EQ(world.core_.pass_records(), 10U * world.checks_);
+  world.Run(absl::Minutes(18));
+  EXPECT_EQ(world.chunks_left_, 0);
+  EXPECT_GE(world.core_.passes(), 1U);
+}
+
+TEST(Divergence, AFastPassSlowsDownForASilentMemberAndStillJudges) {
+  World world({kA, kB, kC});
+  world.chunks_left_ = 10'000;
+  world.Run(absl::Minutes(3));
+  world.silent_ = {kC};
+  world.other_digest_[kB] = 78;
+  world.checks_ = 0;
+  world.Run(Divergence::kAnswerMax + absl::Seconds(1));
+  EXPECT_LE(world.checks_, 75);
+  EXPECT_TRUE(world.cluster_.alarms.all_corrupt());
+}
+
 TEST(Divergence, TheMinorityIsFencedAndItsAlarmRaised) {
   World world({kA, kB, kC});
   world.other_digest_[kC] = 78;
