@@ -57,6 +57,26 @@ inline constexpr uint64_t kBackupHashBytes = 32;
 inline constexpr uint64_t kNoPadding = UINT64_MAX;
 uint64_t BackupPadding(uint64_t bytes);
 
+// Parses the frames of a backup into one backup::v1::Frame, and reuses the memory of its records.
+class BackupFrameParser {
+ public:
+  template <class Frame>
+  bool Parse(const std::string& bytes, Frame* frame) {
+    reused_bytes_ += bytes.size();
+    if (frame->has_records() && reused_bytes_ <= kReusedBytesMax) {
+      frame->mutable_records()->Clear();
+      if (frame->MergeFromString(bytes) && !frame->records().kvs().empty()) return true;
+    }
+    reused_bytes_ = 0;
+    return frame->ParseFromString(bytes);
+  }
+
+ private:
+  // Each reused string keeps its largest size, so all are freed after this many bytes.
+  static constexpr size_t kReusedBytesMax = size_t{8} << 20;
+  size_t reused_bytes_ = 0;
+};
+
 class BackupRules {
  public:
   struct Header {

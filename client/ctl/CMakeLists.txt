@@ -1,3 +1,7 @@
+# What holdfast-bench shares with holdfastctl.
+add_library(holdfast_terminal STATIC passwords.cc piped_secrets.cc progress.cc)
+target_link_libraries(holdfast_terminal PUBLIC holdfast::holdfast holdfast_base holdfast_api)
+
 # holdfastctl: everything but main() is a library, so that the tests can call it.
 add_library(holdfast_ctl STATIC
   remote/admin.cc
@@ -28,8 +32,6 @@ add_library(holdfast_ctl STATIC
   migrate/migrate.cc
   migrate/ordered_writer.cc
   output.cc
-  passwords.cc
-  piped_secrets.cc
   run.cc
   remote/remote.cc remote/first_to_connect.cc
   backup/snapshot_commands.cc
@@ -91,7 +93,7 @@ target_compile_definitions(holdfast_ctl PRIVATE HOLDFAST_VERSION="${PROJECT_VERS
 target_include_directories(holdfast_ctl PUBLIC ${PROJECT_SOURCE_DIR})
 target_link_libraries(holdfast_ctl PUBLIC
   holdfast::holdfast holdfast_api holdfast_warnings spdlog::spdlog
-  nlohmann_json::nlohmann_json CLI11::CLI11
+  nlohmann_json::nlohmann_json CLI11::CLI11 holdfast_terminal
   PRIVATE holdfast_certificate holdfast_recovery_request holdfast_key_files crypt OpenSSL::Crypto
           holdfast_deps::yaml tomlplusplus::tomlplusplus)
 

@@ -25,6 +25,8 @@ using backup::v1::Frame;
 // Leases of one frame; some 20 bytes each.
 constexpr int kLeasesPerFrame = 8192;
 
+// Each scan has to find its place in the tables again.
+constexpr int kFramesPerScan = 4;
 // Adds the times of the revisions after `after`. If there are too many, it keeps halving the run
 // of revisions that spans the longest time, so that only those inside bursts are left out.
 absl::Status AddRevisionTimes(const storage::MvccStore::View& view, int64_t after,
@@ -182,17 +184,26 @@ absl::Status SnapshotExportImpl::AddHeader() {
 absl::Status SnapshotExportImpl::AddRecords() {
   Frame frame;
   size_t bytes = 0;
+  int frames = 0;
   bool more = false;
+  absl::Status status;
+  const auto end_frame = [&] {
+    counts_.set_records(counts_.records() + static_cast<uint64_t>(frame.records().kvs_size()));
+    if (!frame.records().kvs().empty()) status.Update(Add(frame));
+    frame.mutable_records()->Clear();
+    bytes = 0;
+  };
   const absl::Status scanned =
-      view_->ScanRecords(next_key_, [&](const storage::KeyValueView& record) {
+      view_->ScanRecords(std::string(next_key_), [&](const storage::KeyValueView& record) {
         if (bytes >= kExportFrameBytes) {
-          more = true;
+          end_frame();
+          more = ++frames == kFramesPerScan;
           next_key_.assign(record.key);
-          return false;
+          if (more) return false;
         }
         mvccpb::KeyValue& kv = *frame.mutable_records()->add_kvs();
-        kv.set_key(record.key.data(), record.key.size());
-        kv.set_value(record.value.data(), record.value.size());
+        kv.mutable_key()->assign(record.key);
+        kv.mutable_value()->assign(record.value);
         kv.set_create_revision(record.create_revision);
         kv.set_mod_revision(record.mod_revision);
         kv.set_version(record.version);
@@ -204,8 +215,8 @@ absl::Status SnapshotExportImpl::AddRecords() {
       });
   if (!scanned.ok()) return scanned;
   if (!more) step_ = Step::kLeases;
-  counts_.set_records(counts_.records() + static_cast<uint64_t>(frame.records().kvs_size()));
-  return frame.has_records() ? Add(frame) : absl::OkStatus();
+  end_frame();
+  return status;
 }
 
 absl::Status SnapshotExportImpl::AddLeases() {

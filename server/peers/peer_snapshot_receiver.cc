@@ -22,6 +22,7 @@ using raft::v1::SnapshotMeta;
 
 // How often a handler that waits for the node looks whether its sender has given up.
 constexpr absl::Duration kCancelPoll = absl::Milliseconds(50);
+constexpr std::chrono::seconds kReceiveProgressEvery(5);
 constexpr double kMebibyte = 1 << 20;
 
 absl::Status Gone() { return absl::CancelledError("the sender gave up, or was replaced"); }
@@ -161,7 +162,14 @@ absl::StatusOr<std::string> SnapshotReceiver::ReceiveFiles(PeerCall* call,
   answer.set_have_bytes(had);
   absl::Status taken = call->Write(answer.SerializeAsString()) ? absl::OkStatus() : Gone();
   SnapshotChunk chunk;
+  SteadyTime logged_at = start;
   while (taken.ok() && ReadMessage(call, &chunk)) {
+    if (const SteadyTime now = SteadyNow(options_.runtime);
+        now - logged_at >= kReceiveProgressEvery) {
+      logged_at = now;
+      LOG_INFO("received {} of {} MiB of the snapshot", (*assembler)->have_bytes() >> 20,
+               SnapshotBytes(meta) >> 20);
+    }
     options_.traffic->Add(NodeId(meta.from()), {.received_bytes = chunk.data().size()});
     taken = chunk.has_meta() ? absl::InvalidArgumentError("a second snapshot on one call")
                              : (*assembler)->Take(chunk);

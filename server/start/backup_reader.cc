@@ -35,7 +35,7 @@ absl::StatusOr<bool> BackupReader::Next(Frame* frame) {
       if (absl::Status status = rules_.OnFinish(); !status.ok()) return status;
       return false;
     }
-    if (!frame->ParseFromString(bytes_)) {
+    if (!parser_.Parse(bytes_, frame)) {
       return absl::DataLossError("corrupt backup: a frame cannot be parsed");
     }
     if (absl::Status status = Check(*frame); !status.ok()) return status;

@@ -26,6 +26,7 @@ class BackupReader {
 
   base::FrameReader frames_;
   protocol::BackupRules rules_;
+  protocol::BackupFrameParser parser_;
   std::string bytes_;
 };
 

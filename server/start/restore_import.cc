@@ -46,6 +46,7 @@ using storage::MvccImport;
 constexpr std::string_view kRestoreDir = "restore";
 constexpr std::string_view kPlanFile = "plan.json";
 constexpr int kPlanFormat = 2;
+constexpr uint64_t kImportProgressBytes = uint64_t{256} << 20;
 // The snapshot that the restored state is.
 constexpr Index kFirstIndex{1};
 constexpr Term kFirstTerm{1};
@@ -202,6 +203,8 @@ absl::Status Importer::ImportFile(size_t number) {
     if (got.ok()) {
       hash.Add({out, *got});
       bytes += *got;
+      if (bytes % kImportProgressBytes < *got)
+        LOG_INFO("restoring {}: {} of {} MiB", file.name, bytes >> 20, file.bytes >> 20);
     }
     return got;
   });

@@ -317,6 +317,7 @@ absl::Status RecordReader::ScanRecordsAt(
   span.kind = KeySpan::Kind::kUnbounded;
   span.begin = from;
   RecordCursor cursor(*this, span, at);
+  cursor.ReadInBulk();
   while (cursor.Next()) {
     if (!visit(AsKeyValueView(cursor.key(), cursor.record()))) return absl::OkStatus();
   }
@@ -390,7 +391,8 @@ bool RecordCursor::Next() {
     // deleted.
     crossed_.begin = crossed_.end = span_.begin;
     CrossKnownSpan(span_.begin);
-    OpenAt(crossed_.end, ColumnFamilyCursor::Access::kCached);
+    OpenAt(crossed_.end,
+           bulk_ ? ColumnFamilyCursor::Access::kBulk : ColumnFamilyCursor::Access::kCached);
   } else if (keys_->Valid()) {
     keys_->Step();
   }

@@ -140,6 +140,9 @@ class RecordCursor {
   // REQUIRES: the reader, and the strings behind the span, outlive the cursor.
   RecordCursor(const RecordReader& reader, const KeySpan& span, int64_t at);
 
+  // For a part of a scan of the whole store. REQUIRES: Next() has not been called.
+  void ReadInBulk() { bulk_ = true; }
+
   // False at the end, or on an error: see status().
   bool Next();
   const absl::Status& status() const { return status_; }

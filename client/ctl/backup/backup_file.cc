@@ -15,6 +15,7 @@
 
 #include "base/strings.h"
 #include "client/ctl/file_owner.h"
+#include "client/ctl/progress.h"
 
 namespace holdfast::ctl {
 namespace {
@@ -171,13 +172,14 @@ absl::Status ReadFrames(const base::FrameReader::Source& source,
                         const std::function<absl::Status(const Frame&)>& visit, BackupInfo* info) {
   base::FrameReader frames(source);
   BackupRules rules;
+  protocol::BackupFrameParser parser;
   std::string bytes;
   Frame frame;
   while (true) {
     const absl::StatusOr<bool> more = frames.Next(&bytes);
     if (!more.ok()) return more.status();
     if (!*more) break;
-    if (!frame.ParseFromString(bytes)) {
+    if (!parser.Parse(bytes, &frame)) {
       return absl::DataLossError("corrupt backup: a frame cannot be parsed");
     }
     if (absl::Status status = CheckFrame(frame, rules); !status.ok()) return status;
@@ -251,7 +253,14 @@ DurableFile::~DurableFile() {
 }
 
 absl::Status DurableFile::Write(std::string_view bytes) {
-  return WriteAll(fd_.get(), part_, bytes);
+  if (absl::Status status = WriteAll(fd_.get(), part_, bytes); !status.ok()) return status;
+  // The disk works while more arrives, so the final sync is short, and delays no member's log.
+  constexpr uint64_t kStep = uint64_t{4} << 20;
+  const auto from = static_cast<off_t>(written_ / kStep * kStep);
+  written_ += bytes.size();
+  const auto to = static_cast<off_t>(written_ / kStep * kStep);
+  if (from < to) sync_file_range(fd_.get(), from, to - from, SYNC_FILE_RANGE_WRITE);
+  return absl::OkStatus();
 }
 
 absl::Status DurableFile::Truncate(uint64_t bytes) {
@@ -294,7 +303,9 @@ absl::StatusOr<base::FrameReader::Source> OpenSource(const std::string& path) {
 }
 
 absl::StatusOr<BackupInfo> ReadBackup(const base::FrameReader::Source& source,
-                                      const std::function<absl::Status(const Frame&)>& visit) {
+                                      const std::function<absl::Status(const Frame&)>& visit,
+                                      uint64_t total_bytes) {
+  ProgressLine progress("reading the backup", total_bytes);
   BackupInfo info;
   BackupBytes bytes(source);
   Sha256 hash;
@@ -302,6 +313,7 @@ absl::StatusOr<BackupInfo> ReadBackup(const base::FrameReader::Source& source,
       [&](char* out, size_t n) {
         absl::StatusOr<size_t> got = bytes.Read(out, n);
         if (got.ok()) hash.Add({out, *got});
+        progress.Add(got.value_or(0));
         return got;
       },
       visit, &info);
@@ -325,7 +337,9 @@ absl::StatusOr<BackupInfo> ReadBackup(const std::string& path,
                                       const std::function<absl::Status(const Frame&)>& visit) {
   const auto source = OpenSource(path);
   if (!source.ok()) return source.status();
-  auto info = ReadBackup(*source, visit);
+  std::error_code unknown;
+  const uint64_t size = fs::file_size(path, unknown);
+  auto info = ReadBackup(*source, visit, unknown ? 0 : size);
   if (!info.ok()) return WithPath(info.status(), path);
   return info;
 }

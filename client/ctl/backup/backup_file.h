@@ -72,6 +72,7 @@ class DurableFile {
   base::OwnedFd fd_;
   const std::string path_;
   const std::string part_;
+  uint64_t written_ = 0;
 };
 absl::Status SyncDirectory(const std::string& path);
 
@@ -106,10 +107,11 @@ bool IsStream(const std::string& path);
 absl::StatusOr<base::FrameReader::Source> OpenSource(const std::string& path);
 
 // Reads all of it. `visit`, if given, gets every frame but the padding, before it is known whether
-// the rest is sound; its error ends the reading.
+// the rest is sound; its error ends the reading. A terminal shows the progress.
 absl::StatusOr<BackupInfo> ReadBackup(
     const base::FrameReader::Source& source,
-    const std::function<absl::Status(const backup::v1::Frame&)>& visit = {});
+    const std::function<absl::Status(const backup::v1::Frame&)>& visit = {},
+    uint64_t total_bytes = 0);
 absl::StatusOr<BackupInfo> ReadBackup(
     const std::string& path,
     const std::function<absl::Status(const backup::v1::Frame&)>& visit = {});

@@ -33,15 +33,6 @@ std::string BackupTimeText(int64_t unix_ms) {
   return absl::FormatTime(absl::RFC3339_sec, absl::FromUnixMillis(unix_ms), absl::UTCTimeZone());
 }
 
-// `disk` gets the error of the file, if that is what ended it: no other endpoint would help.
-absl::Status StreamInto(SnapshotStream& backup, DurableFile* file, absl::Status* disk) {
-  while (true) {
-    const absl::StatusOr<std::string_view> piece = backup.Next();
-    if (!piece.ok() || piece->empty()) return piece.status();
-    if (*disk = file->Write(*piece); !disk->ok()) return *disk;
-  }
-}
-
 const absl::Status& CutOff() {
   static const auto* const status = new absl::Status(
       absl::DataLossError("the backup is truncated: the server sent no SHA-256 at its end"));
@@ -159,14 +150,17 @@ absl::StatusOr<SavedBackup> SaveBackup(Remote& remote, const std::string& path,
   const auto save = [&](SnapshotStream& backup) {
     auto file = DurableFile::Create(path);
     disk = file.status();
-    absl::Status status = disk.ok() ? StreamInto(backup, file->get(), &disk) : disk;
     if (!disk.ok()) return absl::OkStatus();  // No other endpoint would help.
-    if (!status.ok()) return status;
-    auto info = ReadBackup((*file)->part_path());
+    auto info = ReadBackup([&](char* out, size_t n) -> absl::StatusOr<size_t> {
+      const absl::StatusOr<size_t> got = backup.Read(out, n);
+      if (got.ok()) disk = (*file)->Write({out, *got});
+      return disk.ok() ? got : disk;
+    });
+    if (!disk.ok()) return absl::OkStatus();
     if (!info.ok()) return info.status();
     if (!info->had_hash) return CutOff();
     saved = {*std::move(file), *std::move(info)};
-    return status;
+    return absl::OkStatus();
   };
   const absl::Status taken = warning != nullptr ? TakeNewestSnapshot(remote, warning, save)
                                                 : TakeCurrentSnapshot(remote, {}, save);

@@ -24,6 +24,7 @@
 #include "client/ctl/backup/snapshot_commands.h"
 #include "client/ctl/changes/moment.h"
 #include "client/ctl/json_fields.h"
+#include "client/ctl/progress.h"
 
 namespace holdfast::ctl {
 namespace {
@@ -139,6 +140,7 @@ absl::StatusOr<KeysSum> SumOfCopy(Remote& copy, int64_t revision) {
   request.set_revision(revision);
   request.set_limit(kDrillPageKeys);
   request.set_holdfast_uncounted(true);
+  ProgressLine progress("reading the copy", 0, ProgressLine::Unit::kKeys);
   for (KeysSum sum; !drill_is_interrupted;) {
     etcdserverpb::RangeResponse response;
     const absl::Status status = copy.Range(request, &response);
@@ -148,6 +150,7 @@ absl::StatusOr<KeysSum> SumOfCopy(Remote& copy, int64_t revision) {
     }
     if (!status.ok()) return status;
     for (const mvccpb::KeyValue& kv : response.kvs()) sum.Add(KeysSum::Of(kv));
+    progress.Add(response.kvs_size());
     if (!response.more() || response.kvs().empty()) return sum;
     request.set_key(response.kvs().rbegin()->key() + '\0');
   }
@@ -202,6 +205,7 @@ class Drill {
          .descriptors = {file.get(), file.get(), file.get(), watched.get()},
          .new_process_group = true});
     if (!status.ok()) return About("cannot start the server", status);
+    std::optional<ProgressLine> progress("the copy is importing the backup");
     status = member_.Await([&] {
       std::ifstream log(path);
       for (std::string line; std::getline(log, line) && !log.eof();) {
@@ -210,6 +214,7 @@ class Drill {
       }
       return !endpoint_.empty();
     });
+    progress.reset();
     if (!endpoint_.empty() || drill_is_interrupted) return status;
     std::ifstream log(path);
     for (std::string line; std::getline(log, line);) io_.err << line << "\n";

@@ -25,6 +25,7 @@
 #include "client/ctl/changes/restored_access.h"
 #include "client/ctl/json_fields.h"
 #include "client/ctl/passwords.h"
+#include "client/ctl/progress.h"
 #include "protocol/store_order.h"
 
 namespace holdfast::ctl {
@@ -89,6 +90,7 @@ absl::Status CopyFrames(const std::string& from, const BackupInfo& info, const s
   const base::OwnedFd fd(open(from.c_str(), O_RDONLY | O_CLOEXEC));
   if (!fd.valid()) return absl::NotFoundError(base::ToAbsl("cannot open " + from));
   const base::FrameReader::Source source = base::SourceOf(fd.get(), info.frame_bytes);
+  ProgressLine progress("copying the backup", info.frame_bytes);
   std::string chunk(size_t{1} << 20, '\0');
   Sha256 hash;
   absl::Status status;
@@ -97,6 +99,7 @@ absl::Status CopyFrames(const std::string& from, const BackupInfo& info, const s
     if (!got.ok()) status = got.status();
     if (!got.ok() || *got == 0) break;
     hash.Add({chunk.data(), *got});
+    progress.Add(*got);
     status = (*file)->Write({chunk.data(), *got});
   }
   if (!status.ok()) return status;

@@ -9,6 +9,7 @@
 
 #include "base/strings.h"
 #include "client/ctl/json_fields.h"
+#include "client/ctl/progress.h"
 #include "client/ctl/remote/admin.h"
 #include "client/ctl/remote/remote.h"
 #include "etcd/rpc.grpc.pb.h"
@@ -91,6 +92,7 @@ ExitCode CompactHistory(const Common& common, const MaintenanceArgs& args, Io io
     request.set_revision(now->revision);
   }
   const auto compact = [&](const auto& channel, grpc::ClientContext* context) {
+    const ProgressLine progress("compacting");
     etcdserverpb::CompactionResponse response;
     return etcdserverpb::KV::NewStub(channel)->Compact(context, request, &response);
   };
@@ -106,6 +108,7 @@ ExitCode CompactHistory(const Common& common, const MaintenanceArgs& args, Io io
 
 ExitCode DefragmentMembers(const Common& common, const MaintenanceArgs& args, Io io) {
   const auto defragment = [](const auto& channel, grpc::ClientContext* context) {
+    const ProgressLine progress("defragmenting");
     etcdserverpb::DefragmentResponse response;
     return etcdserverpb::Maintenance::NewStub(channel)->Defragment(context, {}, &response);
   };
