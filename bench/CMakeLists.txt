@@ -51,11 +51,14 @@ add_library(holdfast_bench_lib STATIC
   suites/members.cc suites/mirror.cc suites/scale.cc suites/sites.cc suites/watch.cc
   suites/agent_http.cc suites/expiring_keys.cc suites/write_path.cc
   suites/agent_files.cc suites/changes_apply.cc suites/mirror_python.cc
+  harness/existing_cluster.cc harness/fleet.cc harness/fleet_client.cc harness/light_connection.cc
+  harness/options_parse.cc harness/own_keys.cc suites/mirror_fleet.cc suites/scale_recovery.cc
   scaling/exchange_load.cc scaling/fan_out_model.cc scaling/model_command.cc scaling/scale_model.cc
   scaling/scale_parameters.cc scaling/scale_simulation.cc scaling/stage_cost.cc)
 target_link_libraries(holdfast_bench_lib
   PUBLIC holdfast_bench_core holdfast_api holdfast_load_admission CLI11::CLI11
-  PRIVATE absl::function_ref holdfast_deps::crypt holdfast_deps::nghttp2)
+  PRIVATE absl::function_ref holdfast_deps::crypt holdfast_deps::nghttp2 holdfast_terminal
+          OpenSSL::SSL)
 # It includes <linux/tcp.h>, which conflicts with <netinet/tcp.h>.
 set_source_files_properties(load/thread_usage.cc PROPERTIES SKIP_UNITY_BUILD_INCLUSION ON)
 

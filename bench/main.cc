@@ -16,6 +16,7 @@
 #include "bench/harness/html_report.h"
 #include "bench/harness/interrupts.h"
 #include "bench/harness/options.h"
+#include "bench/harness/own_keys.h"
 #include "bench/harness/report.h"
 #include "bench/harness/session.h"
 #include "bench/scaling/model_command.h"
@@ -189,6 +190,14 @@ absl::StatusOr<BenchReport> RunCommand(const Options& options, const std::atomic
   }
 }
 
+int RunSelected(const Options& options, const std::atomic<bool>& cancelled) {
+  if (IsPlainLoad(options.command)) return RunAgainstCluster(options, cancelled);
+  const absl::StatusOr<BenchReport> report = RunCommand(options, cancelled);
+  if (!report.ok()) return Fail(report.status());
+  std::cout << report->text << std::flush;
+  return report->passed ? 0 : kFailure;
+}
+
 int Main(int argc, char** argv) {
   // A service that a drill plays in a process of its own; not for people.
   if (argc > 1 && std::string_view(argv[1]) == kServiceCommand) {
@@ -202,19 +211,10 @@ int Main(int argc, char** argv) {
   // Debian builds Abseil with deadlock detection on: a global lock and a graph for each Mutex.
   absl::SetMutexDeadlockDetectionMode(absl::OnDeadlockCycle::kIgnore);
   const std::atomic<bool>& cancelled = CatchInterrupts();
-  switch (parsed.options.command) {
-    case Command::kPut:
-    case Command::kGet:
-    case Command::kMixed:
-    case Command::kRun:
-      return RunAgainstCluster(parsed.options, cancelled);
-    default:
-      break;
-  }
-  const absl::StatusOr<BenchReport> report = RunCommand(parsed.options, cancelled);
-  if (!report.ok()) return Fail(report.status());
-  std::cout << report->text;
-  return report->passed ? 0 : kFailure;
+  std::cerr << parsed.text;
+  const int code = RunSelected(parsed.options, cancelled);
+  const bool is_clean = !parsed.options.clean_up || RemoveNumberedKeys(parsed.options);
+  return code == 0 && !is_clean ? kFailure : code;
 }
 
 }  // namespace

@@ -10,6 +10,7 @@
 #include "absl/strings/str_split.h"
 #include "base/endpoint.h"
 #include "base/strings.h"
+#include "base/user_text.h"
 #include "bench/cluster/connect.h"
 #include "etcd/rpc.grpc.pb.h"
 
@@ -39,7 +40,7 @@ absl::StatusOr<std::string> ParseEndpoint(std::string_view text, bool tls) {
 absl::StatusOr<std::vector<std::string>> ParseEndpoints(std::string_view list, bool tls) {
   std::vector<std::string> endpoints;
   for (absl::string_view part : absl::StrSplit(base::ToAbsl(list), ',')) {
-    absl::StatusOr<std::string> endpoint = ParseEndpoint(base::ToStd(part), tls);
+    absl::StatusOr<std::string> endpoint = ParseEndpoint(base::Trim(base::ToStd(part)), tls);
     if (!endpoint.ok()) return endpoint.status();
     endpoints.push_back(*std::move(endpoint));
   }

@@ -112,11 +112,17 @@ absl::Status LogInTo(const std::vector<std::string>& endpoints, const Credential
     SetLoginOf(endpoints, {credentials, secret});
     return absl::OkStatus();
   }
-  UserCalls calls(endpoints[0]);
-  const absl::Status status = calls.LogIn(given->user, secret);
+  size_t at = 0;
+  UserCalls calls(endpoints[at]);
+  absl::Status status = calls.LogIn(given->user, secret);
+  while ((absl::IsUnavailable(status) || absl::IsDeadlineExceeded(status)) &&
+         at + 1 < endpoints.size()) {
+    calls = UserCalls(endpoints[++at]);
+    status = calls.LogIn(given->user, secret);
+  }
   if (!status.ok() && status.message() != "etcdserver: authentication is not enabled") {
     return {status.code(),
-            fmt::format("cannot log in at {}: {}", endpoints[0], base::Message(status))};
+            fmt::format("cannot log in at {}: {}", endpoints[at], base::Message(status))};
   }
   SetLoginOf(endpoints, {credentials, calls.token()});
   return absl::OkStatus();

@@ -57,9 +57,9 @@ class UserCalls {
   absl::Duration timeout_;
 };
 
-// Logs in at the first endpoint, unless `credentials` are a token already. Registers the result as
-// the login of all these endpoints, which LoginOf() in bench/cluster/connect.h then returns.
-// Servers without auth are used without a token.
+// Logs in at the first endpoint that responds, unless `credentials` are a token already. Registers
+// the result as the login of all these endpoints, which LoginOf() in bench/cluster/connect.h then
+// returns. Servers without auth are used without a token.
 absl::Status LogInTo(const std::vector<std::string>& endpoints, const Credentials& credentials);
 
 // Creates root, the role kBenchRole that may read and write `prefix`, and `users` with that role,

@@ -1,11 +1,7 @@
 #include "bench/harness/client_storm.h"
 
-#include <arpa/inet.h>
 #include <fmt/format.h>
-#include <netinet/tcp.h>
-#include <nghttp2/nghttp2.h>
 #include <sys/epoll.h>
-#include <sys/resource.h>
 #include <unistd.h>
 
 #include <array>
@@ -17,195 +13,88 @@
 #include "base/check.h"
 #include "bench/cluster/monotonic.h"
 #include "bench/harness/auth_calls.h"
+#include "bench/harness/light_connection.h"
 #include "etcd/auth.pb.h"
 
 namespace holdfast::bench {
 namespace {
 
 constexpr int64_t kStormResponseTimeoutNs = 60'000'000'000;
-constexpr size_t kSpareDescriptors = 200;
-constexpr size_t kGrpcPrefixBytes = 5;  // The compression flag and the length.
 
-std::string_view TextOf(const uint8_t* bytes, size_t size) {
-  return {reinterpret_cast<const char*>(bytes), size};
-}
-
-// nghttp2 copies the name and the value.
-nghttp2_nv HeaderField(std::string_view name, std::string_view value) {
-  const auto bytes = [](std::string_view text) {
-    return reinterpret_cast<uint8_t*>(const_cast<char*>(text.data()));
-  };
-  return {bytes(name), bytes(value), name.size(), value.size(), NGHTTP2_NV_FLAG_NONE};
-}
-
-// One client of the storm. It has only one small call in flight at a time, which bounds its
-// buffers.
+// One client of the storm.
 class StormConnection {
  public:
-  StormConnection(const StormClient& client, const std::string& key)
-      : key_(key), logs_in_(!client.user.empty()) {
-    nghttp2_session_callbacks* callbacks = nullptr;
-    CHECK(nghttp2_session_callbacks_new(&callbacks) == 0);
-    nghttp2_session_callbacks_set_on_header_callback(callbacks, OnHeader);
-    nghttp2_session_callbacks_set_on_data_chunk_recv_callback(callbacks, OnData);
-    nghttp2_session_callbacks_set_on_stream_close_callback(callbacks, OnClose);
-    CHECK(nghttp2_session_client_new(&session_, callbacks, this) == 0);
-    nghttp2_session_callbacks_del(callbacks);
-    CHECK(nghttp2_submit_settings(session_, NGHTTP2_FLAG_NONE, nullptr, 0) == 0);
-    if (logs_in_) {
-      etcdserverpb::AuthenticateRequest login;
-      login.set_name(client.user);
-      login.set_password(kBenchPassword);
-      StartCall(kAuthenticateMethod, login, client.token);
-    } else {
+  StormConnection(const LightEndpoint& member, const StormClient& client, const std::string& key)
+      : key_(key), connection_(member) {
+    if (client.user.empty()) {
       StartRead(client.token);
+      return;
     }
+    etcdserverpb::AuthenticateRequest login;
+    login.set_name(client.user);
+    login.set_password(kBenchPassword);
+    Call("login", kAuthenticateMethod, login, client.token, [this](std::string_view bytes) {
+      etcdserverpb::AuthenticateResponse response;
+      if (ParseMessage(bytes, &response)) StartRead(response.token());
+    });
   }
-  ~StormConnection() {
-    nghttp2_session_del(session_);
-    if (fd_ >= 0) close(fd_);
-  }
-  StormConnection(const StormConnection&) = delete;
-  StormConnection& operator=(const StormConnection&) = delete;
 
-  absl::Status Connect(int port, int poller, uint64_t number) {
-    fd_ = socket(AF_INET, SOCK_STREAM | SOCK_NONBLOCK | SOCK_CLOEXEC, 0);
-    if (fd_ < 0) return absl::ErrnoToStatus(errno, "a socket of the login storm");
-    const int on = 1;
-    setsockopt(fd_, IPPROTO_TCP, TCP_NODELAY, &on, sizeof(on));
-    // Close with a reset, because sockets in TIME_WAIT would hold the ports that the next storm
-    // needs.
-    const linger reset = {.l_onoff = 1, .l_linger = 0};
-    setsockopt(fd_, SOL_SOCKET, SO_LINGER, &reset, sizeof(reset));
-    const sockaddr_in member = {AF_INET, htons(uint16_t(port)), {htonl(INADDR_LOOPBACK)}, {}};
-    epoll_event wanted = {.events = EPOLLIN | EPOLLOUT | EPOLLET, .data = {.u64 = number}};
-    const bool begun =
-        connect(fd_, reinterpret_cast<const sockaddr*>(&member), sizeof(member)) == 0 ||
-        errno == EINPROGRESS;
+  absl::Status Connect(int poller, uint32_t number) {
+    Check("connection", connection_.Connect(poller, number, /*own_address=*/false));
     // Send immediately, because a member limits the connections that have not sent anything yet.
-    if (begun && epoll_ctl(poller, EPOLL_CTL_ADD, fd_, &wanted) == 0) return PumpSocket();
-    return absl::ErrnoToStatus(errno, "a connection of the login storm");
+    return PumpSocket(0);
   }
 
   // Receives and sends as much as the socket allows without blocking.
-  absl::Status PumpSocket() {
-    std::array<uint8_t, 4096> bytes;
-    ssize_t size = 0;
-    while ((size = recv(fd_, bytes.data(), bytes.size(), 0)) > 0) {
-      if (nghttp2_session_mem_recv(session_, bytes.data(), size_t(size)) < 0) break;
-    }
-    if (size >= 0 || errno != EAGAIN) Fail("the connection was closed");
-    const uint8_t* next = nullptr;
-    while ((size = nghttp2_session_mem_send(session_, &next)) > 0)
-      unsent_ += TextOf(next, size_t(size));
-    if (unsent_.empty()) return status_;
-    size = send(fd_, unsent_.data(), unsent_.size(), MSG_NOSIGNAL);
-    if (size > 0) unsent_.erase(0, size_t(size));  // The next recv() reports any error.
+  absl::Status PumpSocket(uint32_t events) {
+    Check("connection", connection_.Receive(events));
+    Check("connection", connection_.Flush());
     return status_;
   }
 
   bool served() const { return served_; }
 
  private:
-  void StartCall(std::string_view method, const google::protobuf::MessageLite& request,
-                 const std::string& token) {
-    const uint32_t size = htonl(uint32_t(request.ByteSizeLong()));
-    request_.assign(1, '\0').append(reinterpret_cast<const char*>(&size), sizeof(size));
-    CHECK(request.AppendToString(&request_));
-    response_.clear();
-    const std::array fields = {HeaderField(":method", "POST"),
-                               HeaderField(":scheme", "http"),
-                               HeaderField(":path", method),
-                               HeaderField(":authority", "127.0.0.1"),
-                               HeaderField("content-type", "application/grpc"),
-                               HeaderField("te", "trailers"),
-                               HeaderField("token", token)};
-    const nghttp2_data_provider body = {.source = {}, .read_callback = OnBody};
-    const size_t count = fields.size() - (token.empty() ? 1 : 0);
-    if (nghttp2_submit_request(session_, nullptr, fields.data(), count, &body, nullptr) < 0) {
-      Fail("the connection accepts no calls");
-    }
+  void Call(const char* what, const char* method, const LightConnection::Message& request,
+            const std::string& token, LightConnection::OnMessage on_response) {
+    const auto on_end = [this, what](const absl::Status& status, absl::Duration) {
+      Check(what, status);
+    };
+    connection_.Send(connection_.Start(method, token, std::move(on_response), on_end), request,
+                     /*is_last=*/true);
   }
 
   void StartRead(const std::string& token) {
     etcdserverpb::RangeRequest read;
     read.set_key(key_);
     read.set_serializable(true);
-    StartCall(kKvRangeMethod, read, token);
+    Call("read", kKvRangeMethod, read, token, [this](std::string_view bytes) {
+      etcdserverpb::RangeResponse response;
+      served_ = ParseMessage(bytes, &response) && response.kvs_size() == 1;
+      if (!served_) Check("read", absl::NotFoundError("the response lacks the key"));
+    });
   }
 
-  bool ParseResponse(google::protobuf::MessageLite& response) const {
-    return response_.size() >= kGrpcPrefixBytes &&
-           response.ParseFromString(response_.substr(kGrpcPrefixBytes));
-  }
-
-  void CallEnded() {
-    etcdserverpb::AuthenticateResponse login;
-    etcdserverpb::RangeResponse read;
-    if (logs_in_ && ParseResponse(login)) {
-      logs_in_ = false;
-      StartRead(login.token());
-    } else if (!logs_in_ && ParseResponse(read) && read.kvs_size() == 1) {
-      served_ = true;
-    } else {
-      Fail("no response, or a response without the key");
-    }
-  }
-
-  void Fail(std::string_view why) {
+  void Check(const char* what, const absl::Status& status) {
+    if (status.ok()) return;
     status_.Update(absl::UnavailableError(
-        fmt::format("a {} in the login storm failed: {}", logs_in_ ? "login" : "read", why)));
-  }
-
-  static ssize_t OnBody(nghttp2_session*, int32_t, uint8_t* out, size_t capacity, uint32_t* flags,
-                        nghttp2_data_source*, void* self) {
-    std::string& request = static_cast<StormConnection*>(self)->request_;
-    const size_t size = request.copy(reinterpret_cast<char*>(out), capacity);
-    if (request.erase(0, size).empty()) *flags |= NGHTTP2_DATA_FLAG_EOF;
-    return ssize_t(size);
-  }
-  static int OnHeader(nghttp2_session*, const nghttp2_frame*, const uint8_t* name, size_t name_size,
-                      const uint8_t* value, size_t value_size, uint8_t, void* self) {
-    if (TextOf(name, name_size) == "grpc-message" && value_size > 0) {
-      static_cast<StormConnection*>(self)->Fail(TextOf(value, value_size));
-    }
-    return 0;
-  }
-  static int OnData(nghttp2_session*, uint8_t, int32_t, const uint8_t* data, size_t size,
-                    void* self) {
-    static_cast<StormConnection*>(self)->response_ += TextOf(data, size);
-    return 0;
-  }
-  static int OnClose(nghttp2_session*, int32_t, uint32_t, void* self) {
-    static_cast<StormConnection*>(self)->CallEnded();
-    return 0;
+        fmt::format("a {} in the login storm failed: {}", what, std::string(status.message()))));
   }
 
   const std::string& key_;
-  bool logs_in_;
+  LightConnection connection_;
   bool served_ = false;
-  int fd_ = -1;
-  nghttp2_session* session_ = nullptr;
-  std::string request_, unsent_, response_;
   absl::Status status_;
 };
 
-absl::Status AllowDescriptors(size_t count) {
-  rlimit limit = {};
-  getrlimit(RLIMIT_NOFILE, &limit);
-  limit.rlim_cur = limit.rlim_max;
-  if (limit.rlim_max >= count && setrlimit(RLIMIT_NOFILE, &limit) == 0) return absl::OkStatus();
-  return absl::FailedPreconditionError(fmt::format(
-      "the login storm needs {} file descriptors: raise `ulimit -Hn`, or lower --crowd", count));
-}
-
 }  // namespace
-
 absl::StatusOr<LatencyHistogram> RunClientStorm(const StormPlan& plan,
                                                 std::atomic<bool>& all_served,
                                                 const std::atomic<bool>& cancelled) {
   const size_t count = plan.clients.size();
-  absl::Status status = AllowDescriptors(count + kSpareDescriptors);
+  absl::Status status = AllowConnections(count, "--crowd");
+  const auto member = LightEndpoint::Resolve(fmt::format("127.0.0.1:{}", plan.port));
+  if (!member.ok()) return member.status();
   const int poller = epoll_create1(EPOLL_CLOEXEC);
   if (poller < 0) return absl::ErrnoToStatus(errno, "epoll");
   const absl::Cleanup close_poller = [poller] { close(poller); };
@@ -225,14 +114,15 @@ absl::StatusOr<LatencyHistogram> RunClientStorm(const StormPlan& plan,
           "the member stopped responding after {} of {} clients", waits.count(), count));
     }
     for (size_t i = connections.size(); status.ok() && i < count && due_ns(i) <= now_ns; ++i) {
-      status = connections.emplace_back(plan.clients[i], plan.key).Connect(plan.port, poller, i);
+      status = connections.emplace_back(*member, plan.clients[i], plan.key)
+                   .Connect(poller, static_cast<uint32_t>(i));
     }
     std::array<epoll_event, 256> events;
     const int ready = epoll_wait(poller, events.data(), int(events.size()), /*timeout=*/1);
     for (int e = 0; e < ready; ++e) {
-      const size_t i = events[size_t(e)].data.u64;
+      const size_t i = events[size_t(e)].data.u32;
       const bool waited = !connections[i].served();
-      status.Update(connections[i].PumpSocket());
+      status.Update(connections[i].PumpSocket(events[size_t(e)].events));
       if (!waited || !connections[i].served()) continue;
       last_response_ns = MonotonicNs();
       waits.Record(last_response_ns - due_ns(i));

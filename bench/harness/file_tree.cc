@@ -11,6 +11,7 @@
 #include "absl/strings/match.h"
 #include "absl/strings/str_join.h"
 #include "base/strings.h"
+#include "bench/cluster/connect.h"
 #include "bench/cluster/monotonic.h"
 #include "bench/harness/run_program.h"
 
@@ -70,6 +71,7 @@ std::vector<std::string> ApplyCommand(const Options& options, const Servers& ser
                                       "--prune",
                                       "--yes",
                                       "--keys-only"};
+  for (const std::string& flag : TlsFlagsOf(servers.endpoints[0])) command.push_back(flag);
   if (files > kFilesInOneRevision) command.emplace_back("--in-batches");
   return command;
 }

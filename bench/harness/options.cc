@@ -6,70 +6,39 @@
 #include <algorithm>
 #include <map>
 #include <optional>
-#include <sstream>
 
 #include "absl/strings/numbers.h"
 #include "absl/strings/str_join.h"
 #include "absl/strings/str_split.h"
-#include "base/command_line.h"
 #include "base/strings.h"
 #include "base/user_text.h"
-#include "bench/cluster/endpoint.h"
-#include "bench/cluster/local_cluster.h"
+#include "bench/harness/existing_cluster.h"
 #include "bench/load/operation.h"
-#include "holdfast/options.h"
 
 namespace holdfast::bench {
 namespace {
 
-constexpr int kUsageError = 2;
-constexpr uint64_t kDefaultKeySpace = 100'000;
-constexpr uint64_t kDefaultCompareKeys = 10'000;
-constexpr uint32_t kDrillClients = 12;
-// Large values, so that gigabytes do not take all day; few enough keys a second for small machines.
-constexpr size_t kCatchupValueSize = 16 * 1024;
-constexpr absl::Duration kCatchupDuration = absl::Seconds(10);
-constexpr double kSuiteRate = 1000;  // puts a second, of watch, compaction and lease
-
 const char* const kAbout =
     "Measures throughput and latency of a Holdfast or etcd cluster over the etcd v3 gRPC API.\n"
     "\n"
-    "  holdfast-bench put   --endpoints 127.0.0.1:2379 --clients 100 --duration 10s\n"
-    "  holdfast-bench get   --endpoints a:2379,b:2379,c:2379 --load 100000 --keys zipf\n"
-    "  holdfast-bench mixed --endpoints a:2379 --read-ratio 0.95 --rate 5000 --poisson\n"
-    "  holdfast-bench put   --local 3\n"
-    "  holdfast-bench run --workload ycsb-a,ycsb-d --api native --clients 1000 --local 3\n"
-    "  holdfast-bench compare --local 3 --local-etcd 3 --html report.html\n"
-    "  holdfast-bench compare --workloads ycsb-a,ycsb-f --runs 3\n"
-    "  holdfast-bench failover --how kill --rounds 50 --local-etcd 3\n"
-    "  holdfast-bench catchup --bytes 2G\n"
-    "  holdfast-bench members\n"
-    "  holdfast-bench watch --watchers 10000 --streams 100 --rate 1000 --local 3 --local-etcd 3\n"
-    "  holdfast-bench scale --keys 100000,1000000 --local 3 --local-etcd 3\n"
-    "  holdfast-bench compaction --revisions 1000000 --local 3 --local-etcd 3\n"
-    "  holdfast-bench lease --leases 1000000 --local 3 --local-etcd 3\n"
-    "  holdfast-bench mirror --mirrors 200 --large 1000000 --local 3\n"
-    "  holdfast-bench put   --endpoints https://a:2379 --cacert ca.crt --cert me.crt --key me.key\n"
-    "  holdfast-bench put   --endpoints a:2379 --user bench --password-file bench.password\n"
-    "  holdfast-bench go-client\n"
-    "  holdfast-bench auth --parts cost\n"
-    "  holdfast-bench accounts --accounts 10000\n"
-    "  holdfast-bench write-path --before /usr/bin/holdfastd\n"
-    "  holdfast-bench agent --parts calls\n"
+    "These commands measure an existing cluster, with the credentials of holdfastctl:\n"
+    "  put, get, mixed, run, watch, mirror, lease, compaction, go-client\n"
+    "\n"
+    "  holdfast-bench put    --endpoints a:2379,b:2379,c:2379 --clients 100 --clean-up\n"
+    "  holdfast-bench get    --service-dir ~/prod/clients/bench --load 100000 --clean-up\n"
+    "  holdfast-bench mixed  --endpoints a:2379 --user bench --password-file FILE --rate 5000\n"
+    "  holdfast-bench mirror --endpoints https://a:2379 --cacert ca.crt --fleet 10000\n"
+    "\n"
+    "With --local 3, they start their own cluster on this machine instead. All other commands\n"
+    "always start their own, except for model, which needs none.\n"
+    "\n"
+    "  holdfast-bench compare --html report.html\n"
+    "  holdfast-bench scale --keys 1000000 --parts rebuild,backup,restore\n"
     "  holdfast-bench drill june-12 --out figures\n"
-    "  holdfast-bench stages --at 1,100,1000 -w json\n"
-    "  holdfast-bench model --stages stages.json --out figures\n"
     "\n"
     "Without --rate the load is a closed loop: each client sends its next request when it\n"
     "receives a response. With --rate it is an open loop, and latency is measured from the time\n"
     "at which a request was due, so that the results show a server that stalls.";
-
-constexpr absl::Duration kCompareDuration = absl::Seconds(6);
-constexpr absl::Duration kSitesDuration = absl::Seconds(3);
-constexpr uint32_t kCompareRuns = 3;
-constexpr uint32_t kGoCalls = 1000;
-constexpr uint32_t kGoConnections = 100;
-constexpr absl::Duration kTurnDuration = absl::Seconds(4);
 
 void AddDuration(CLI::App* app, const std::string& name, absl::Duration* out,
                  const std::string& help) {
@@ -105,13 +74,6 @@ void AddChoice(CLI::App* app, const std::string& name, T* out,
          },
          help)
       ->type_name(list);
-}
-
-// A list whose parts are checked one by one.
-void AddPids(CLI::App* app, std::vector<pid_t>* pids) {
-  app->add_option("--pids", *pids, "process ids of the servers, to report their memory and CPU")
-      ->delimiter(',')
-      ->type_name("PID,...");
 }
 
 CLI::Option* AddWorkloads(CLI::App* app, const std::string& names, std::vector<Workload>* out,
@@ -176,11 +138,15 @@ void AddLoadFlags(CLI::App* app, Options& o) {
   AddWriteOut(app, o);
 }
 
+void AddKeyPrefix(CLI::App* app, Options& o) {
+  app->add_option("--key-prefix", o.key_prefix, "prefix of every key")->capture_default_str();
+}
+
 void AddDataFlags(CLI::App* app, Options& o) {
   app->add_option("--key-size", o.key_size, "bytes in each key")->capture_default_str();
   app->add_option("--value-size", o.value_size, "bytes in each value (random data)")
       ->capture_default_str();
-  app->add_option("--key-prefix", o.key_prefix, "prefix of every key")->capture_default_str();
+  AddKeyPrefix(app, o);
   AddChoice<KeyOrder>(app, "--keys", &o.order,
                       {{"sequential", KeyOrder::kSequential},
                        {"random", KeyOrder::kRandom},
@@ -188,48 +154,6 @@ void AddDataFlags(CLI::App* app, Options& o) {
                       "order of the keys (default random)");
   app->add_option("--txn-ops", o.txn_ops, "puts per transaction while loading keys")
       ->capture_default_str();
-}
-
-void ReadServiceDir(Options& o) {
-  if (o.service_dir.empty()) return;
-  ClientOptions client;
-  if (!o.endpoints.empty()) client.endpoints = {o.endpoints};
-  if (const absl::Status status = client.UseServiceDir(o.service_dir); !status.ok())
-    throw CLI::ValidationError(std::string(base::Message(status)));
-  o.endpoints = absl::StrJoin(client.endpoints, ",");
-  o.ca_file = client.tls.ca_file;
-  o.cert_file = client.tls.cert_file;
-  o.key_file = client.tls.key_file;
-}
-
-void AddEndpoints(CLI::App* app, Options& o) {
-  app->add_option("--endpoints", o.endpoints,
-                  "running servers to measure, [https://]host:port,...");
-  app->add_option("--cacert", o.ca_file,
-                  "TLS: CA certificates to verify the servers (default: the system's)")
-      ->type_name("FILE");
-  app->add_option("--cert", o.cert_file, "TLS: client certificate")->type_name("FILE");
-  app->add_option("--key", o.key_file, "TLS: private key of the client certificate")
-      ->type_name("FILE");
-  app->add_option("--service-dir", o.service_dir,
-                  "endpoints and certificates from `holdfastctl service add`")
-      ->type_name("DIR")
-      ->check([](const std::string& dir) { return dir.empty() ? "it is empty" : ""; })
-      ->excludes("--cacert", "--cert", "--key");
-  app->add_option("--user", o.user, "log in as this user")->type_name("NAME");
-  app->add_option("--password-file", o.password_file, "file with the user's password")
-      ->type_name("FILE");
-  app->add_option("--token-file", o.token_file, "file with a token, instead of a login")
-      ->type_name("FILE");
-  // Known, for the complaint about an unknown flag would repeat the password.
-  app->add_option_function<std::string>(
-      "--password",
-      [](const std::string&) {
-        throw CLI::ValidationError(
-            "--password", "reports include the command line: give --password-file instead");
-      },
-      "always rejected, because reports include the command line");
-  AddPids(app, &o.pids);
 }
 
 void AddClusterFlags(CLI::App* app, Options& o) {
@@ -404,7 +328,10 @@ void AddCatchup(CLI::App& app, Options& o) {
 // watch, scale, compaction, lease and mirror: one command line for both sides.
 CLI::App* AddSuite(CLI::App& app, Options& o, const std::string& name, const std::string& about) {
   CLI::App* command = app.add_subcommand(name, about);
-  if (name != "scale") AddEndpoints(command, o);
+  if (name != "scale") {
+    AddEndpoints(command, o);
+    AddKeyPrefix(command, o);
+  }
   command->add_option("--local", o.local,
                       "start this many holdfastd members (default 3, if no servers are given)");
   command->add_option("--local-etcd", o.local_etcd,
@@ -460,6 +387,18 @@ void AddScale(CLI::App& app, Options& o) {
   AddDuration(command, "--time-limit", &o.scale.time_limit,
               "time limit for the whole command (default 2h)");
   AddBefore(command, o);
+  command->add_option("--parts", o.scale.parts, "parts to measure (default rates,ranges,restarts)")
+      ->delimiter(',')
+      ->check(CLI::IsMember(
+          {"rates", "batched", "ranges", "restarts", "backup", "rebuild", "check", "restore"}))
+      ->type_name("LIST");
+  command
+      ->add_option("--holdfastctl", o.holdfastctl,
+                   "the holdfastctl binary (default: next to holdfast-bench)")
+      ->type_name("PROGRAM");
+  command->add_option("--before-ctl", o.scale.before_ctl, "the holdfastctl to use with --before")
+      ->type_name("PROGRAM")
+      ->needs("--before");
 }
 
 void AddClosed(CLI::App* app, Options& o) {
@@ -468,8 +407,8 @@ void AddClosed(CLI::App* app, Options& o) {
 }
 
 void AddCompaction(CLI::App& app, Options& o) {
-  CLI::App* command =
-      AddSuite(app, o, "compaction", "Measure put latency while a long history is compacted");
+  CLI::App* command = AddSuite(app, o, "compaction",
+                               "Measure put latency while the history of ALL keys is compacted");
   AddClosed(command, o);
   command
       ->add_option("--revisions", o.compaction.revisions, "key versions to write and then compact")
@@ -519,6 +458,13 @@ void AddMirror(CLI::App& app, Options& o) {
       ->add_option("--python", o.mirror.python,
                    "also measure callbacks in this Python, which must find the module holdfast")
       ->type_name("PROGRAM");
+  command
+      ->add_option("--fleet", o.mirror.fleet,
+                   "instead, measure fleets of this many light clients; the defaults are "
+                   "then\n--mirrors 10 --keys 100 --many-rate 1 --warmup 7s")
+      ->delimiter(',')
+      ->type_name("N,...")
+      ->excludes("--python", "--large", "--disk-bytes", "--idle-rate", "--rate");
 }
 
 // Of the suites that measure beside etcd unless they are told otherwise.
@@ -550,8 +496,14 @@ CLI::App* AddGoSuite(CLI::App& app, Options& o, const std::string& name, const s
   return command;
 }
 
+void AddGoClient(CLI::App& app, Options& o) {
+  CLI::App* command =
+      AddGoSuite(app, o, "go-client", "Measure puts and gets from etcd's Go client");
+  AddEndpoints(command, o);
+  AddKeyPrefix(command, o);
+}
+
 void AddGoSuites(CLI::App& app, Options& o) {
-  AddEndpoints(AddGoSuite(app, o, "go-client", "Measure puts and gets from etcd's Go client"), o);
   AddGoSuite(app, o, "tls", "Measure puts and gets from etcd's Go client with and without TLS");
   CLI::App* idle =
       AddGoSuite(app, o, "idle", "Measure the memory of idle connections and their effect on puts");
@@ -764,115 +716,6 @@ void AddModel(CLI::App& app, Options& o) {
   command->add_option("--seed", o.seed, "seed for the simulations (default 1)");
 }
 
-void FillTurnDefaults(Options& o) {
-  if (o.endpoints.empty() && o.local == 0 && o.local_etcd == 0) o.local = o.local_etcd = 3;
-  if (o.duration == absl::ZeroDuration()) o.duration = kTurnDuration;
-  if (o.key_space == 0) o.key_space = kDefaultCompareKeys;
-}
-
-void FillGoDefaults(Options& o) {
-  FillTurnDefaults(o);
-  if (o.connections == 0) o.connections = kGoConnections;
-  if (o.port.go_load.empty()) o.port.go_load = BinaryBesideOwn("holdfast-go-load");
-  o.closed = true;
-}
-
-void FillSuiteDefaults(Options& o) {
-  if (o.endpoints.empty() && o.local == 0 && o.local_etcd == 0) o.local = 3;
-  if (o.scale.keys.empty()) o.scale.keys = {100'000, 1'000'000, 10'000'000};
-  if (o.command == Command::kScale) {
-    o.key_space = *std::ranges::max_element(o.scale.keys);
-  } else if (o.command == Command::kWatch && !o.watch.whole_prefix) {
-    o.key_space = 20 * o.watch.watchers;  // at least what WatchLayout makes of it
-  } else if (o.command == Command::kCompaction && o.key_space == 0) {
-    o.key_space = std::max<uint64_t>(o.compaction.revisions / 10, o.txn_ops);
-  } else if (o.command == Command::kLease) {
-    o.key_space = o.lease.leases + o.lease.expire + 2 * o.lease.ttl_keys + kDefaultKeySpace;
-  } else if (o.command == Command::kMirror) {
-    o.key_space = o.mirror.keys;
-  }
-  const bool open_loop = o.command != Command::kScale;
-  if (open_loop && !o.closed && o.rate == 0) o.rate = kSuiteRate;
-}
-
-void FillDrillDefaults(const std::string& command, Options& o) {
-  if (command == "accounts") o.runs = kAccountsRuns;
-  if (command == "compare" || command == "write-path" || command == "agent") o.runs = kCompareRuns;
-  if (command == "changes") o.runs = kCompareRuns;
-  if (command == "agent" || command == "changes") o.rate = kSuiteRate;
-  if (command == "go-client" || command == "tls" || command == "idle") {
-    o.runs = kCompareRuns;
-    o.clients = kGoCalls;
-  }
-  if (command != "failover" && command != "catchup" && command != "members") return;
-  o.clients = command == "catchup" ? 16 : kDrillClients;
-  o.key_prefix = "drill/";
-  if (command == "catchup") o.value_size = kCatchupValueSize;
-}
-
-void FillDefaults(Options& o) {
-  if (o.command == Command::kDrill) {
-    o.local = 3;
-    std::replace(o.drill.names.begin(), o.drill.names.end(), std::string("LIST"),
-                 std::string("list"));
-  }
-  if (o.command == Command::kAuth || o.command == Command::kAccounts ||
-      o.command == Command::kAgent || o.command == Command::kChanges) {
-    o.local = 3;
-    o.key_space = kDefaultCompareKeys;
-  }
-  if (o.command == Command::kWritePath || o.command == Command::kAgent) FillTurnDefaults(o);
-  if (UsesGoLoad(o.command)) FillGoDefaults(o);
-  if (IsSuite(o.command)) FillSuiteDefaults(o);
-  if (IsDrill(o.command)) {
-    if (o.local == 0) o.local = 3;
-    if (o.duration == absl::ZeroDuration()) o.duration = kCatchupDuration;
-    // Every key once, so that what is written is what has to be sent.
-    if (o.command == Command::kCatchup) o.key_space = kMaxKeySpace;
-  }
-  if (o.command == Command::kCompare && o.total == 0 && o.duration == absl::ZeroDuration()) {
-    o.duration = o.compare.round_trips_ms.empty() ? kCompareDuration : kSitesDuration;
-  }
-  if (o.command == Command::kModel && o.seed == 0) o.seed = 1;
-  if (o.seed == 0) o.seed = DrawSeed();
-  if (o.total == 0 && o.duration == absl::ZeroDuration()) o.duration = absl::Seconds(10);
-  if (o.command == Command::kPut) o.workloads = {PutWorkload()};
-  if (o.command == Command::kGet) o.workloads = {GetWorkload()};
-  if (o.command == Command::kMixed) {
-    o.workloads = {MixedWorkload(std::clamp(o.read_ratio, 0.0, 1.0))};
-  }
-  if ((o.command == Command::kGet || o.command == Command::kMixed) && o.serializable) {
-    o.workloads[0].read = ReadLevel::kSerializable;
-  }
-  if (o.command == Command::kStages) {
-    o.leader_only = true;  // what a follower passes on costs it as well, and is another figure
-    if (o.local == 0) o.local = 3;
-    if (o.load == 0) o.load = kDefaultCompareKeys;
-    if (o.stages.clients.empty()) o.stages.clients = {1, 10, 100, 1000};
-    if (o.workloads.empty()) o.workloads = {PutWorkload(), GetWorkload()};
-  }
-  if (o.command == Command::kCompare) {
-    if (o.local == 0) o.local = 3;
-    if (o.local_etcd == 0) o.local_etcd = 3;
-    if (o.load == 0) o.load = kDefaultCompareKeys;
-    if (!o.compare.round_trips_ms.empty() && o.workloads.empty()) {
-      o.workloads = {GetWorkload(), PutWorkload()};
-    }
-    o.compare.goals = o.workloads.empty() || o.goals;
-  }
-  if (o.key_space == 0) o.key_space = o.load > 0 ? o.load : kDefaultKeySpace;
-  if (o.holdfastd.empty()) o.holdfastd = BinaryBesideOwn("holdfastd");
-  if (o.holdfastctl.empty()) o.holdfastctl = BinaryBesideOwn("holdfastctl");
-  if (o.agent.program.empty()) o.agent.program = BinaryBesideOwn("holdfast-agent");
-}
-
-ParseResult UsageError(std::string_view text) {
-  return {.run = false,
-          .exit_code = kUsageError,
-          .text = fmt::format("holdfast-bench: {}\nRun with --help for more information.\n", text),
-          .options = {}};
-}
-
 }  // namespace
 
 void Declare(CLI::App& app, Options& o) {
@@ -888,20 +731,18 @@ void Declare(CLI::App& app, Options& o) {
   CLI::App* run = AddRunCommand(app, o, "run", "Measure any of the workloads listed below");
   AddWorkloads(run, "--workload,--workloads", &o.workloads, "workloads, as listed below")
       ->required();
+  AddWatch(app, o);
+  AddMirror(app, o);
+  AddLease(app, o);
+  AddCompaction(app, o);
+  AddGoClient(app, o);
   AddCompare(app, o);
-  app.footer(
-      "Workloads of run and compare:\n" + WorkloadsHelp() +
-      "Other kinds of load have their own commands: watch, lease, scale, compaction, mirror,\n"
-      "failover, catchup and members.");
+  app.footer("Workloads of run and compare:\n" + WorkloadsHelp());
   run->footer("Workloads:\n" + WorkloadsHelp());
   AddFailover(app, o);
   AddCatchup(app, o);
   AddDrill(app, o, "members", "Add two voters and remove two, under load");
-  AddWatch(app, o);
   AddScale(app, o);
-  AddCompaction(app, o);
-  AddLease(app, o);
-  AddMirror(app, o);
   AddGoSuites(app, o);
   AddAuth(app, o);
   AddAccounts(app, o);
@@ -916,65 +757,10 @@ void Declare(CLI::App& app, Options& o) {
     app.get_subcommand(name)->add_flag(
         "--goals", o.goals, "also show the project's performance goals, and whether each is met");
   }
-}
-
-ParseResult ParseCommandLine(const std::vector<std::string>& args) {
-  ParseResult result;
-  Options& o = result.options;
-  CLI::App app;
-  Declare(app, o);
-  // Declare() shows what is in the options by then: the defaults of all commands.
-  if (!args.empty()) FillDrillDefaults(args[0], o);
-
-  // CLI11 would only say that a subcommand is missing.
-  const std::vector<CLI::App*> commands = app.get_subcommands([](CLI::App*) { return true; });
-  if (!args.empty() && !args[0].starts_with('-') &&
-      std::none_of(commands.begin(), commands.end(),
-                   [&args](const CLI::App* command) { return command->get_name() == args[0]; })) {
-    return UsageError(fmt::format("unknown command '{}'", args[0]));
+  for (CLI::App* command : app.get_subcommands({})) {
+    if (command->get_option_no_throw("--endpoints") == nullptr && command->get_name() != "model")
+      command->footer("This command starts its own cluster on this machine.");
   }
-  try {
-    base::ParseCommandLine(app, args);
-    ReadServiceDir(o);
-  } catch (const CLI::ParseError& error) {
-    if (error.get_exit_code() != 0) return UsageError(error.what());
-    std::ostringstream text;
-    app.exit(error, text, text);
-    result.text = text.str();
-    return result;
-  }
-  static const auto& by_name =
-      *new std::map<std::string, Command>{{"put", Command::kPut},
-                                          {"get", Command::kGet},
-                                          {"mixed", Command::kMixed},
-                                          {"run", Command::kRun},
-                                          {"compare", Command::kCompare},
-                                          {"failover", Command::kFailover},
-                                          {"catchup", Command::kCatchup},
-                                          {"members", Command::kMembers},
-                                          {"watch", Command::kWatch},
-                                          {"scale", Command::kScale},
-                                          {"compaction", Command::kCompaction},
-                                          {"lease", Command::kLease},
-                                          {"mirror", Command::kMirror},
-                                          {"go-client", Command::kGoClient},
-                                          {"tls", Command::kTls},
-                                          {"idle", Command::kIdle},
-                                          {"auth", Command::kAuth},
-                                          {"accounts", Command::kAccounts},
-                                          {"write-path", Command::kWritePath},
-                                          {"agent", Command::kAgent},
-                                          {"changes", Command::kChanges},
-                                          {"drill", Command::kDrill},
-                                          {"stages", Command::kStages},
-                                          {"model", Command::kModel}};
-  o.command = by_name.at(app.get_subcommands()[0]->get_name());
-  o.command_line = "holdfast-bench " + absl::StrJoin(args, " ");
-  FillDefaults(o);
-  const absl::Status status = o.Validate();
-  if (!status.ok()) return UsageError(base::Message(status));
-  result.run = true;
-  return result;
 }
 
 }  // namespace holdfast::bench

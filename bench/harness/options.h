@@ -60,6 +60,8 @@ enum class Command {
   kModel
 };
 
+// One of put, get, mixed and run.
+bool IsPlainLoad(Command command);
 // One of those that watch a whole cluster while something is done to it, load and all.
 bool IsSuite(Command command);
 // One of the suites whose load is etcd's Go client.
@@ -98,6 +100,7 @@ inline constexpr uint64_t kMaxScaleKeys = 1'000'000'000;
 inline constexpr uint64_t kMaxRevisions = 1'000'000'000;
 inline constexpr uint64_t kMaxLeases = 50'000'000;
 inline constexpr uint32_t kMaxMirrors = 10'000;  // a client with a thread each
+inline constexpr uint32_t kMaxFleet = 1'000'000;
 inline constexpr uint64_t kMaxMirrorKeys = 100'000'000;
 
 struct WatchOptions {
@@ -113,6 +116,8 @@ struct ScaleOptions {
   uint64_t range_keys = 100'000;  // of the range that is read
   uint64_t page = 1'000;          // keys of one page of it
   absl::Duration time_limit = absl::Hours(2);
+  std::vector<std::string> parts = {"rates", "ranges", "restarts"};
+  std::string before_ctl;  // The holdfastctl that goes with --before. Empty: the same as today's.
 };
 
 struct CompactionOptions {
@@ -131,7 +136,8 @@ struct LeaseOptions {
 };
 
 struct MirrorOptions {
-  uint64_t keys = 10'000;  // of the mirrors whose propagation is measured
+  uint64_t keys = 10'000;       // of the mirrors whose propagation is measured
+  std::vector<uint32_t> fleet;  // Numbers of light clients. If not empty, only fleets are measured.
   uint32_t mirrors = 200;
   double idle_rate = 20;
   double many_rate = 100;           // with all mirrors: each put is delivered to each of them
@@ -260,6 +266,9 @@ struct Options {
   std::string user, password_file, token_file;  // likewise
   bool tls = false;                             // of started servers, with client certificates
   bool peer_tls = false;                        // between started members
+  std::string password;                         // From the environment or a prompt.
+  bool insecure_skip_verify = false;
+  bool clean_up = false;
   bool leader_only = false;
   std::vector<pid_t> pids;
 
@@ -328,8 +337,8 @@ inline uint64_t DrawSeed() { return 1 + base::RandomSeed() % 1'000'000'000; }
 struct ParseResult {
   bool run = false;   // else print `text` and exit with exit_code
   int exit_code = 0;  // 0 for --help, 2 for a command line that is wrong
-  std::string text;
-  Options options;  // valid, defaults filled in
+  std::string text;   // With `run`, a note for the user.
+  Options options;    // valid, defaults filled in
 };
 // Every command and option; what is parsed goes into `options`, which must outlive `app`.
 void Declare(CLI::App& app, Options& options);

@@ -15,6 +15,11 @@
 
 namespace holdfast::bench {
 
+bool IsPlainLoad(Command command) {
+  return command == Command::kPut || command == Command::kGet || command == Command::kMixed ||
+         command == Command::kRun;
+}
+
 bool IsSuite(Command command) {
   return command == Command::kWatch || command == Command::kScale ||
          command == Command::kCompaction || command == Command::kLease ||
@@ -80,7 +85,7 @@ absl::Status ValidateEndpoints(const Options& o) {
   if (o.cert_file.empty() != o.key_file.empty()) {
     return absl::InvalidArgumentError("--cert and --key must be given together");
   }
-  const bool files = !o.ca_file.empty() || !o.cert_file.empty();
+  const bool files = !o.ca_file.empty() || !o.cert_file.empty() || o.insecure_skip_verify;
   if (o.endpoints.empty() ? files : o.tls) {
     return absl::InvalidArgumentError(
         "--cacert, --cert and --key need --endpoints; --tls is for local servers");
@@ -99,7 +104,7 @@ absl::Status ValidateEndpoints(const Options& o) {
 }
 
 absl::Status ValidateLogin(const Options& o) {
-  if (o.user.empty() != o.password_file.empty()) {
+  if (o.user.empty() != (o.password_file.empty() && o.password.empty())) {
     return absl::InvalidArgumentError(
         "--user NAME and --password-file FILE must be given together");
   }
@@ -140,6 +145,8 @@ absl::Status ValidateData(const Options& o) {
   if (o.key_space < 1 || o.key_space > kMaxKeySpace) {
     return OutOfRange("--key-space", fmt::format("1 to {}", kMaxKeySpace));
   }
+  if (o.clean_up && o.key_prefix.empty())
+    return absl::InvalidArgumentError("--clean-up needs a --key-prefix that is not empty");
   if (o.load > o.key_space) return OutOfRange("--load", "at most --key-space");
   if (o.key_size > kMaxKeySize)
     return OutOfRange("--key-size", fmt::format("at most {}", kMaxKeySize));
@@ -280,6 +287,10 @@ absl::Status ValidateScale(const Options& o) {
   }
   if (o.rate > 0)
     return absl::InvalidArgumentError("--rate does not apply to scale, which uses a closed loop");
+  for (const std::string& part : o.scale.parts) {
+    if ((part == "rebuild" || part == "check") && o.local < 3)
+      return OutOfRange("--local", "at least 3 for the part " + part);
+  }
   if (o.scale.range_keys < 1) return OutOfRange("--range-keys", "at least 1");
   if (o.scale.page < 1) return OutOfRange("--page", "at least 1");
   return absl::OkStatus();
@@ -328,6 +339,10 @@ absl::Status ValidateMirror(const Options& o) {
   }
   if (!(m.many_rate > 0 && m.many_rate <= kMaxRate)) {
     return OutOfRange("--many-rate", fmt::format("above 0, at most {:.0f}", kMaxRate));
+  }
+  for (const uint32_t size : m.fleet) {
+    if (size < 1 || size > kMaxFleet || std::ranges::count(m.fleet, size) > 1)
+      return OutOfRange("--fleet", fmt::format("distinct numbers from 1 to {}", kMaxFleet));
   }
   if (!m.python.empty() && (!o.endpoints.empty() || o.tls)) {
     return absl::InvalidArgumentError("--python needs --local, without --tls");

@@ -74,6 +74,8 @@ class PutLoad {
   // "" if the load kept its rate and nothing failed.
   std::string Complaint() const;
 
+  bool AllFailed() const { return Between(0, INT64_MAX).ok == 0; }
+
  private:
   class Recorder;
   explicit PutLoad(const PutLoadOptions& options);

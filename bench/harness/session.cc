@@ -10,6 +10,7 @@
 #include "bench/cluster/connect.h"
 #include "bench/cluster/endpoint.h"
 #include "bench/harness/auth_calls.h"
+#include "client/ctl/progress.h"
 
 namespace holdfast::bench {
 namespace {
@@ -20,6 +21,21 @@ constexpr absl::Duration kOpenTimeout = absl::Seconds(60);
 // A load is a closed loop of large requests; more in flight only makes servers queue them.
 constexpr uint32_t kLoadClients = 16;
 constexpr absl::Duration kLoadTimeout = absl::Seconds(60);
+
+class ShownSource : public OperationSource {
+ public:
+  ShownSource(std::unique_ptr<OperationSource> source, uint64_t keys)
+      : source_(std::move(source)), progress_("loading", keys, ctl::ProgressLine::Unit::kKeys) {}
+  Operation Next() override {
+    Operation next = source_->Next();
+    progress_.Add(next.keys);
+    return next;
+  }
+
+ private:
+  const std::unique_ptr<OperationSource> source_;
+  ctl::ProgressLine progress_;
+};
 
 }  // namespace
 
@@ -64,7 +80,7 @@ absl::StatusOr<LoadResult> Session::Write(uint64_t first, uint64_t keys, uint64_
   plan.total = LoadBatches(keys, batch);
   plan.timeout = kLoadTimeout;
   plan.source = [range](uint64_t worker, uint64_t workers) {
-    return NewWriteSource(range, worker, workers);
+    return std::make_unique<ShownSource>(NewWriteSource(range, worker, workers), range.keys);
   };
   absl::StatusOr<RunResult> result = Run(*connections_, shape_, plan, cancelled_);
   if (!result.ok()) return result.status();
@@ -133,14 +149,17 @@ absl::StatusOr<RunResult> Session::RunOnce(const RunRequest& request) {
                                 {.slots = slots, .read = plan.read, .timeout = plan.timeout});
     };
   }
+  const ctl::ProgressLine progress("measuring " + workload.name);
   absl::StatusOr<RunResult> result = Run(*connections_, shape, plan, cancelled_);
   if (result.ok()) result->kinds = KindsOf(workload);
   return result;
 }
 
 absl::StatusOr<std::vector<std::string>> GivenEndpoints(const Options& options) {
-  const TlsOptions tls = {
-      .ca_file = options.ca_file, .cert_file = options.cert_file, .key_file = options.key_file};
+  const TlsOptions tls = {.ca_file = options.ca_file,
+                          .cert_file = options.cert_file,
+                          .key_file = options.key_file,
+                          .insecure_skip_verify = options.insecure_skip_verify};
   auto endpoints = ParseEndpoints(options.endpoints, tls.given());
   if (!endpoints.ok()) return endpoints;
   for (const std::string& endpoint : *endpoints) {
@@ -148,8 +167,9 @@ absl::StatusOr<std::vector<std::string>> GivenEndpoints(const Options& options) 
   }
   if (options.user.empty() && options.token_file.empty()) return endpoints;
   const absl::Status status =
-      LogInTo(*endpoints, options.user.empty()
-                              ? Credentials::TokenFile(options.token_file)
+      LogInTo(*endpoints, options.user.empty() ? Credentials::TokenFile(options.token_file)
+                          : options.password_file.empty()
+                              ? Credentials::Password(options.user, options.password)
                               : Credentials::PasswordFile(options.user, options.password_file));
   if (!status.ok()) return status;
   return endpoints;

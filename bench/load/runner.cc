@@ -18,6 +18,8 @@ constexpr int64_t kCancelPollNs = 100'000'000;
 // With a transport that delivers: how often pauses that are over, and the end, are looked for.
 constexpr int64_t kDeliveredPollNs = 5'000'000;
 constexpr unsigned long kPacerTimerSlackNs = 1000;  // the kernel's default adds 50 us
+// A run that ends by a count stops once its requests have only failed for this long.
+constexpr int64_t kFailingLimitNs = 20'000'000'000;
 // Time for the threads to start before the first operation is due.
 constexpr int64_t kThreadStartNs = 5'000'000;
 
@@ -40,6 +42,7 @@ class Worker {
     absl::MutexLock lock(&mutex_);
     stats_.Record(completion.kind, schedule_.IntendedNs(completion.slot), now_ns,
                   completion.outcome);
+    (completion.outcome.code == 0 ? succeeded_ns_ : failed_ns_) = now_ns;
     source_.Ended(completion.kind, completion.first_key);
     const std::optional<Issue> next =
         schedule_.Complete(completion.slot, completion.outcome.code != 0, now_ns);
@@ -55,6 +58,11 @@ class Worker {
   void CancelOverdue() {
     absl::MutexLock lock(&mutex_);
     transport_.CancelOverdue(MonotonicNs());
+  }
+
+  bool KeepsFailing() {
+    absl::MutexLock lock(&mutex_);
+    return failed_ns_ - succeeded_ns_ > kFailingLimitNs;
   }
 
   bool Done() {
@@ -73,6 +81,8 @@ class Worker {
   Transport& transport_;
   OperationSource& source_ ABSL_GUARDED_BY(mutex_);
   RunStats& stats_ ABSL_GUARDED_BY(mutex_);
+  int64_t succeeded_ns_ ABSL_GUARDED_BY(mutex_) = MonotonicNs();
+  int64_t failed_ns_ ABSL_GUARDED_BY(mutex_) = 0;
   std::vector<Issue> due_ ABSL_GUARDED_BY(mutex_);
 };
 
@@ -192,6 +202,7 @@ void RunWorker(Schedule& schedule, Transport& transport, OperationSource& source
     if (MonotonicNs() < next_check_ns) continue;
     next_check_ns = MonotonicNs() + kCancelPollNs;
     worker.CancelOverdue();
+    if (stop_at_ns == kNever && worker.KeepsFailing()) worker.Stop(/*cancel_calls=*/true);
     // Both are harmless when repeated.
     if (cancelled || MonotonicNs() >= stop_at_ns) worker.Stop(/*cancel_calls=*/cancelled);
   }

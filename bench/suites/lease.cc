@@ -13,6 +13,7 @@
 #include "bench/harness/lease_streams.h"
 #include "bench/harness/put_load.h"
 #include "bench/harness/raw_calls.h"
+#include "bench/harness/session.h"
 #include "bench/load/keys.h"
 #include "bench/suites/expiring_keys.h"
 #include "etcd/rpc.pb.h"
@@ -68,6 +69,11 @@ class Bench {
     if (status.ok()) status = KeepAlive();
     if (status.ok()) status = Expire();
     if (status.ok()) status = Revoke();
+    if (options_.clean_up && side_ == Side::kGiven) {
+      status.Update(RevokeTheRest());
+      // A grant or a revocation that was in flight has an unknown outcome.
+      if (!status.ok()) Progress(side_, "some leases may be left; they expire within a day");
+    }
     if (!status.ok() && absl::IsCancelled(status)) return status;
     // The tables of the steps before are still worth telling.
     if (!status.ok()) turn_.wrong.push_back(std::string(base::Message(status)));
@@ -282,7 +288,8 @@ class Bench {
     AddPuts("before_", (*puts)->Between(before_ns, grant_ns), &table.metrics);
     AddPuts("expiring_", (*puts)->Between(due_first_ns, end_ns), &table.metrics);
     turn_.tables.push_back(std::move(table));
-    if (const std::string text = (*puts)->Complaint(); !text.empty()) turn_.notes.push_back(text);
+    if (const std::string text = (*puts)->Complaint(); !text.empty())
+      ((*puts)->AllFailed() ? turn_.wrong : turn_.notes).push_back(text);
     return absl::OkStatus();
   }
 
@@ -324,19 +331,39 @@ class Bench {
     }
   }
 
-  absl::Status Revoke() {
-    const uint64_t count = std::min<uint64_t>(options_.lease.revoke, leases_);
-    if (count == 0) return absl::OkStatus();
-    Progress(side_, fmt::format("revoking {} leases", count));
+  CallPlan RevokePlan(uint64_t count) {
     CallPlan plan;
     plan.method = "/etcdserverpb.Lease/LeaseRevoke";
     plan.calls = count;
     plan.clients = options_.clients;
     plan.request = [this](uint64_t n) {
       etcdserverpb::LeaseRevokeRequest request;
-      request.set_id(granted_[n].id);
+      request.set_id(std::exchange(granted_[n].id, 0));
       return Pack(request);
     };
+    return plan;
+  }
+
+  absl::Status RevokeTheRest() {
+    std::erase_if(granted_, [](const Granted& lease) { return lease.id == 0; });
+    Progress(side_, fmt::format("revoking the remaining {} leases", granted_.size()));
+    const auto endpoints = GivenEndpoints(options_);  // The first token may have expired.
+    if (!endpoints.ok()) return endpoints.status();
+    absl::Status status;
+    for (const std::string& endpoint : *endpoints) {
+      const auto channels = RawChannels::Open({endpoint}, 1);
+      status = channels.status();
+      if (status.ok())
+        return RunCalls(**channels, RevokePlan(granted_.size()), /*cancelled=*/false).status();
+    }
+    return status;
+  }
+
+  absl::Status Revoke() {
+    const uint64_t count = std::min<uint64_t>(options_.lease.revoke, leases_);
+    if (count == 0) return absl::OkStatus();
+    Progress(side_, fmt::format("revoking {} leases", count));
+    const CallPlan plan = RevokePlan(count);
     const auto calls = RunCalls(*channels_, plan, cancelled_);
     if (!calls.ok()) return calls.status();
     Table table{.title = "revoke", .metrics = {}};

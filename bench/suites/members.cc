@@ -25,7 +25,7 @@ constexpr int kAdded = 2;
 constexpr absl::Duration kQuiet = absl::Seconds(3);   // the first row: nothing changes
 constexpr absl::Duration kSettle = absl::Seconds(1);  // counts to the step before
 constexpr absl::Duration kPoll = absl::Milliseconds(20);
-constexpr absl::Duration kCallTimeout = absl::Seconds(5);
+constexpr absl::Duration kCallTimeout = absl::Seconds(30);
 constexpr absl::Duration kStepTimeout = absl::Minutes(5);
 
 std::unique_ptr<etcdserverpb::Cluster::Stub> ClusterStub(const std::string& endpoint) {

@@ -15,6 +15,8 @@
 #include "base/strings.h"
 #include "bench/cluster/connect.h"
 #include "bench/cluster/monotonic.h"
+#include "bench/harness/own_keys.h"
+#include "bench/harness/phase.h"
 #include "bench/harness/put_load.h"
 #include "bench/harness/session.h"
 #include "bench/load/keys.h"
@@ -145,8 +147,10 @@ Policy TakesAll() {
 
 class Bench {
  public:
-  Bench(const Options& options, Side side, const std::atomic<bool>& cancelled)
+  Bench(const Options& options, std::string run_prefix, Side side,
+        const std::atomic<bool>& cancelled)
       : options_(options),
+        run_prefix_(std::move(run_prefix)),
         side_(side),
         cancelled_(cancelled),
         shape_(options.key_prefix, options.key_size, options.value_size, options.seed) {}
@@ -194,8 +198,11 @@ class Bench {
 
   // REQUIRES: the prefix has `keys` keys.
   absl::Status OpenMirrors(const std::string& prefix, uint64_t keys, size_t count, Mirrors* out) {
+    TimedPhase phase(side_, "opening mirrors", kOpenLimit, cancelled_);
     while (out->clients.size() < count) {
-      if (cancelled_) return absl::CancelledError("interrupted");
+      absl::Status status = phase.Continue(
+          fmt::format("{} of {} are open; --fleet has lighter ones", out->clients.size(), count));
+      if (!status.ok()) return status;
       auto client = OpenClient(prefix, TakesAll().MemoryOnly());
       if (!client.ok()) return client.status();
       Mirror* mirror = (*client)->mirror(prefix);
@@ -265,7 +272,8 @@ class Bench {
     (*puts)->Stop();
     if (!status.ok()) return status;
     const PutLoad::Summary summary = (*puts)->Between(from_ns, to_ns);
-    if (const std::string text = (*puts)->Complaint(); !text.empty()) turn_.notes.push_back(text);
+    if (const std::string text = (*puts)->Complaint(); !text.empty())
+      ((*puts)->AllFailed() ? turn_.wrong : turn_.notes).push_back(text);
     status = Drain(summary.ok, mirrors);
     if (status.ok()) Report(title, summary, begin, end, mirrors);
     return status;
@@ -322,7 +330,7 @@ class Bench {
     const uint64_t keys = options_.mirror.large_keys;
     if (keys == 0) return absl::OkStatus();
     Options large = options_;
-    large.key_prefix = "large/";
+    large.key_prefix = run_prefix_ + "l/";
     large.key_space = keys;
     large.key_size = large.key_prefix.size() + DataShape::DigitsFor(keys);
     if (absl::Status status = Load(large, keys); !status.ok()) return status;
@@ -354,7 +362,7 @@ class Bench {
   absl::Status Disk() {
     if (options_.mirror.disk_bytes == 0) return absl::OkStatus();
     Options small = options_;
-    small.key_prefix = "disk/";
+    small.key_prefix = run_prefix_ + "d/";
     small.value_size = kDiskValueSize;
     small.key_space = std::max<uint64_t>(options_.mirror.disk_bytes / kDiskValueSize, 1);
     small.key_size = small.key_prefix.size() + DataShape::DigitsFor(small.key_space);
@@ -419,6 +427,7 @@ class Bench {
   }
 
   const Options& options_;
+  const std::string run_prefix_;
   const Side side_;
   const std::atomic<bool>& cancelled_;
   const DataShape shape_;
@@ -426,18 +435,33 @@ class Bench {
   Turn turn_;
 };
 
-}  // namespace
-
-absl::StatusOr<BenchReport> MirrorBench(const Options& options,
-                                        const std::atomic<bool>& cancelled) {
+absl::StatusOr<BenchReport> MeasureMirrors(const Options& options, const std::string& run_prefix,
+                                           const std::atomic<bool>& cancelled) {
   const std::string load = fmt::format(
       "mirrors of {} keys; puts: {} per second, then {}; with {} mirrors {} per second; then one "
       "mirror of {} keys",
       options.mirror.keys, options.mirror.idle_rate, LoopName(options), options.mirror.mirrors,
       options.mirror.many_rate, options.mirror.large_keys);
   return SideBySide(
-      options, load, [&](Side side, uint32_t) { return Bench(options, side, cancelled).Run(); },
+      options, load,
+      [&](Side side, uint32_t) { return Bench(options, run_prefix, side, cancelled).Run(); },
       PythonCallbackGoals(options));
+}
+
+}  // namespace
+
+absl::StatusOr<BenchReport> MirrorBench(const Options& given, const std::atomic<bool>& cancelled) {
+  // A prefix of its own keeps out the keys of other commands, and of a run on another machine.
+  const std::string run_prefix =
+      fmt::format("{}m{:08x}/", given.key_prefix, static_cast<uint32_t>(base::RandomSeed()));
+  Options options = given;
+  options.key_prefix = run_prefix + "m/";
+  options.key_size =
+      std::max(given.key_size, options.key_prefix.size() + DataShape::DigitsFor(given.key_space));
+  auto report = options.mirror.fleet.empty() ? MeasureMirrors(options, run_prefix, cancelled)
+                                             : MirrorFleetBench(options, cancelled);
+  if (!RemoveKeysUnder(given, run_prefix) && report.ok()) report->passed = false;
+  return report;
 }
 
 }  // namespace holdfast::bench

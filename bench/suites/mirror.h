@@ -23,6 +23,10 @@ namespace holdfast::bench {
 // Not passed if a mirror missed a change, or did not have what was loaded. Progress goes to stderr.
 absl::StatusOr<BenchReport> MirrorBench(const Options& options, const std::atomic<bool>& cancelled);
 
+// With --fleet.
+absl::StatusOr<BenchReport> MirrorFleetBench(const Options& options,
+                                             const std::atomic<bool>& cancelled);
+
 // The phase "python". REQUIRES: the servers are local, and have the keys of --keys.
 absl::Status MeasurePythonCallbacks(const Options& options, const Servers& servers, Turn& turn);
 std::vector<SuiteGoal> PythonCallbackGoals(const Options& options);

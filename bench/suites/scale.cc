@@ -27,6 +27,7 @@ namespace {
 
 constexpr double kMebibyte = 1024.0 * 1024.0;
 constexpr double kGoal = 0.2;  // of the first size's rate may be lost
+constexpr double kLooseGoal = 0.3;
 // A key takes so much beside its own bytes, in every member: the same bytes in the log, in what the
 // store keeps of history, and once more while files are merged.
 constexpr uint64_t kDiskCopies = 3;
@@ -88,6 +89,7 @@ struct RangePart {
   uint64_t end = 0;
   int64_t limit = 0;
   bool count_only = false;
+  bool keys_only = false;
 };
 
 // Asks for each part in turn, over one connection. `*kvs` and `*count` sum up the answers.
@@ -111,6 +113,7 @@ absl::StatusOr<double> Ask(const std::string& endpoint, const DataShape& shape,
     request.mutable_range_end()->push_back('\0');
     request.set_limit(parts[n].limit);
     request.set_count_only(parts[n].count_only);
+    request.set_keys_only(parts[n].keys_only);
     return Pack(request);
   };
   plan.reply = [&](uint64_t, int64_t, int64_t, const grpc::ByteBuffer& bytes) {
@@ -158,9 +161,20 @@ class Bench {
     if (!session.ok()) return session.status();
     session_ = *std::move(session);
     absl::Status status = Load();
-    if (status.ok()) status = Rates();
-    if (status.ok()) status = Ranges();
-    if (status.ok()) status = Restarts();
+    const auto wants = [&](const char* part) {
+      return status.ok() && std::ranges::count(options_.scale.parts, part) > 0;
+    };
+    if (wants("rates")) status = Rate("put", {.workload = PutWorkload()});
+    if (wants("rates")) status = Rate("get", {.workload = GetWorkload()});
+    if (wants("batched") && side_ != Side::kEtcd)
+      status = Rate("batched_put", {.workload = PutWorkload(),
+                                    .api = Api::kNative,
+                                    .clients = options_.compare.native_callers});
+    if (wants("ranges")) status = Ranges();
+    if (wants("restarts")) status = Restarts();
+    if (status.ok() && side_ != Side::kEtcd)
+      status = MeasureRecovery(options_, side_, servers_,
+                               absl::Nanoseconds(give_up_ns_ - MonotonicNs()), cancelled_, &table_);
     if (!status.ok()) return status;
     return table_;
   }
@@ -169,12 +183,11 @@ class Bench {
   static Options OptionsFor(Options options, uint64_t keys) {
     options.key_space = keys;
     options.load = keys;
-    // The store's quota must not end the load. Both servers know the flag.
+    // etcd's default quota must not end the load. Holdfast has none.
     const std::string quota = fmt::format(
         "--quota-backend-bytes={}",
         std::max<uint64_t>(uint64_t{8} << 30,
                            8 * keys * (options.key_size + options.value_size + kDiskPerKey)));
-    options.holdfastd_args.insert(options.holdfastd_args.begin(), quota);
     options.etcd_args.insert(options.etcd_args.begin(), quota);
     return options;
   }
@@ -234,22 +247,25 @@ class Bench {
     return absl::OkStatus();
   }
 
-  absl::Status Rates() {
-    for (const bool reads : {false, true}) {
-      if (absl::Status status = InTime(); !status.ok()) return status;
-      const std::string name = reads ? "get" : "put";
-      Say(name + "s");
-      const auto result = session_->RunOnce({.workload = reads ? GetWorkload() : PutWorkload()});
-      if (!result.ok()) return result.status();
-      const RunStats& stats = result->stats;
-      if (stats.ok() == 0) return absl::UnavailableError("no request succeeded");
-      const LatencyHistogram latency = stats.AllLatencies();
-      Add(name + "_rate", "/s", stats.Throughput(), Better::kHigher);
-      Add(name + "_p50", "ms", double(latency.QuantileNs(0.5)) * 1e-6, Better::kLower);
-      Add(name + "_p99", "ms", double(latency.QuantileNs(0.99)) * 1e-6, Better::kLower);
-      Add(name + "_max", "ms", double(latency.max_ns()) * 1e-6, Better::kLower);
-      Add(name + "_errors", "", double(stats.failed()), Better::kLower);
-    }
+  absl::Status Rate(const std::string& name, const RunRequest& request) {
+    if (absl::Status status = InTime(); !status.ok()) return status;
+    // Background work of the previous step would count as CPU time of this one.
+    const auto quiet = SleepUntilQuiet(servers_.pids, kSettleLimit, cancelled_, kBrieflyQuiet);
+    if (!quiet.ok()) return quiet.status();
+    Say(name + "s");
+    const auto result = session_->RunOnce(request);
+    if (!result.ok()) return result.status();
+    const RunStats& stats = result->stats;
+    if (stats.ok() == 0) return absl::UnavailableError("no request succeeded");
+    const LatencyHistogram latency = stats.AllLatencies();
+    Add(name + "_rate", "/s", stats.Throughput(), Better::kHigher);
+    Add(name + "_p50", "ms", double(latency.QuantileNs(0.5)) * 1e-6, Better::kLower);
+    Add(name + "_p99", "ms", double(latency.QuantileNs(0.99)) * 1e-6, Better::kLower);
+    Add(name + "_max", "ms", double(latency.max_ns()) * 1e-6, Better::kLower);
+    Add(name + "_errors", "", double(stats.failed()), Better::kLower);
+    double cpu_seconds = 0;
+    for (const auto& server : result->servers) cpu_seconds += server.cpu_seconds;
+    Add(name + "_cpu", "us", cpu_seconds * 1e6 / double(stats.ok()), Better::kLower);
     return absl::OkStatus();
   }
 
@@ -339,6 +355,7 @@ absl::StatusOr<std::vector<Metric>> MeasureRanges(const Options& options,
        std::min<uint64_t>(options.load, kFirstPageKeys),
        options.load,
        kQuickReads},
+      {"keys_only", {{.first = first, .end = first + keys, .keys_only = true}}, keys, keys, 3},
       {"range_in_one", {{.first = first, .end = first + keys}}, keys, keys, 1},
       {"range_in_pages", pages, keys, std::nullopt, 1}};
   std::vector<Metric> metrics;
@@ -387,7 +404,14 @@ absl::Status CheckDiskSpace(uint64_t needed_bytes, const std::string& root) {
 std::vector<std::string> ScaleNotes(const std::vector<Table>& tables, bool goals) {
   std::vector<std::string> notes;
   for (size_t i = 1; i < tables.size(); ++i) {
-    for (const char* name : {"put_rate", "get_rate", "put_p99", "get_p99"}) {
+    for (const auto& [name, loss] : {std::pair{"put_rate", kGoal},
+                                     {"get_rate", kGoal},
+                                     {"put_p99", kGoal},
+                                     {"get_p99", kGoal},
+                                     {"batched_put_rate", kLooseGoal},
+                                     {"backup_per_key", kLooseGoal},
+                                     {"rebuild_per_key", kLooseGoal},
+                                     {"restore_per_key", kLooseGoal}}) {
       const Metric* first = Find(tables[0], name);
       const Metric* here = Find(tables[i], name);
       if (first == nullptr || here == nullptr || first->value <= 0) continue;
@@ -395,9 +419,8 @@ std::vector<std::string> ScaleNotes(const std::vector<Table>& tables, bool goals
       notes.push_back(fmt::format("{} at {}: {:.2f} of that at {}", name, tables[i].title, ratio,
                                   tables[0].title));
       if (!goals) continue;
-      const bool met = here->better == Better::kHigher ? ratio >= 1 - kGoal : ratio <= 1 + kGoal;
-      notes.back() +=
-          fmt::format("; goal within {:.0f} %: {}", kGoal * 100, met ? "met" : "MISSED");
+      const bool met = here->better == Better::kHigher ? ratio >= 1 - loss : ratio <= 1 + loss;
+      notes.back() += fmt::format("; goal within {:.0f} %: {}", loss * 100, met ? "met" : "MISSED");
     }
   }
   return notes;
@@ -412,31 +435,26 @@ absl::StatusOr<BenchReport> ScaleBench(const Options& options, const std::atomic
   if (absl::Status status = CheckDiskSpace(needed, options.data_dir_root); !status.ok()) {
     return status;
   }
-  const Hardware hardware = ReadHardware();
-  std::vector<SideTurns> sides;
-  for (const Side side : SidesOf(options)) sides.push_back({.side = side, .turns = {Turn()}});
-  for (const uint64_t keys : options.scale.keys) {
-    for (SideTurns& side : sides) {
-      Turn& turn = side.turns[0];
-      if (side.side == Side::kEtcd && keys > options.scale.etcd_max_keys) continue;
-      if (!turn.wrong.empty()) continue;  // a greater size would fare no better
-      auto table = Bench(options, keys, side.side, give_up_ns, cancelled).Run(&turn.version);
+  const auto take_turn = [&](Side side, uint32_t) -> absl::StatusOr<Turn> {
+    Turn turn;
+    for (const uint64_t keys : options.scale.keys) {
+      if (side == Side::kEtcd && keys > options.scale.etcd_max_keys) continue;
+      auto table = Bench(options, keys, side, give_up_ns, cancelled).Run(&turn.version);
       if (absl::IsCancelled(table.status())) return table.status();
-      if (table.ok()) {
-        turn.tables.push_back(*std::move(table));
-      } else {
+      if (!table.ok()) {
         turn.wrong.push_back(fmt::format("{} keys: {}", keys, base::Message(table.status())));
-        Progress(side.side, turn.wrong.back());
+        Progress(side, turn.wrong.back());
+        break;  // a greater size would fare no better
       }
+      turn.tables.push_back(*std::move(table));
     }
-  }
-  for (SideTurns& side : sides) {
-    side.turns[0].notes = ScaleNotes(side.turns[0].tables, options.goals || options.json);
-  }
+    turn.notes = ScaleNotes(turn.tables, options.goals || options.json);
+    return turn;
+  };
   const std::string load = fmt::format(
       "values of {} B, transactions of {} puts; {} clients in a closed loop, {} each",
       options.value_size, options.txn_ops, options.clients, absl::FormatDuration(options.duration));
-  return ReportOf(options, hardware, load, sides);
+  return SideBySide(options, load, take_turn);
 }
 
 }  // namespace holdfast::bench

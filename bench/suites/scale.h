@@ -40,4 +40,10 @@ std::vector<std::string> ScaleNotes(const std::vector<Table>& tables, bool goals
 // is not passed.
 absl::StatusOr<BenchReport> ScaleBench(const Options& options, const std::atomic<bool>& cancelled);
 
+// Measures those of the parts backup, rebuild, check and restore that the options name, within
+// `limit`. REQUIRES: the servers are local members of Holdfast, and have options.load keys.
+absl::Status MeasureRecovery(const Options& options, Side side, const Servers& servers,
+                             absl::Duration limit, const std::atomic<bool>& cancelled,
+                             Table* table);
+
 }  // namespace holdfast::bench

@@ -181,7 +181,8 @@ class Bench {
     (*puts)->Stop();
     if (!status.ok()) return status;
     phase->puts = (*puts)->Between(from_ns, to_ns);
-    if (const std::string text = (*puts)->Complaint(); !text.empty()) turn_.notes.push_back(text);
+    if (const std::string text = (*puts)->Complaint(); !text.empty())
+      ((*puts)->AllFailed() ? turn_.wrong : turn_.notes).push_back(text);
     *out = *std::move(puts);
     return absl::OkStatus();
   }

@@ -31,10 +31,13 @@ holdfast_python_test(bench_staged_drills_test process REAL_TIME staged_drills_te
 
 holdfast_python_test(bench_sites_test process REAL_TIME sites_test.py ${CMAKE_BINARY_DIR})
 
+holdfast_python_test(bench_own_cluster_test process REAL_TIME own_cluster_test.py
+  ${CMAKE_BINARY_DIR})
+
 # Drills play a policy's bound in a few real seconds, so a stall would fail them.
 holdfast_tests_need_a_core(drill_process_test bench_auth_test)
 
 # CI runs these only after a change of the bench.
 set_property(TEST local_cluster_test drill_process_test bench_port_test bench_auth_test
   bench_accounts_test bench_write_path_test bench_agent_test bench_changes_test
-  bench_staged_drills_test bench_sites_test APPEND PROPERTY LABELS long-bench)
+  bench_staged_drills_test bench_sites_test bench_own_cluster_test APPEND PROPERTY LABELS long-bench)

@@ -74,8 +74,8 @@ class Credentials(BenchTest):
 
     def test_the_suites_log_in(self):
         self.enable()
-        suites = ["mirror --keys 1000 --mirrors 2 --large 0 --disk-bytes 0",  # needs an empty store
-                  "watch --watchers 4 --streams 2",
+        suites = ["watch --watchers 4 --streams 2",
+                  "mirror --keys 1000 --mirrors 2 --large 0 --disk-bytes 0",
                   "lease --leases 20 --expire 2 --expire-ttl 1s --revoke 2"]
         if (BIN / "holdfast-go-load").exists():
             suites.append("go-client --connections 2 --key-space 10 --runs 1")
