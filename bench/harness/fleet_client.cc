@@ -85,13 +85,14 @@ void FleetClient::Disconnect() {
 }
 
 template <class Response, class Handler>
-int32_t FleetClient::Start(const char* method, Handler handler, LightConnection::OnEnd on_end) {
+int32_t FleetClient::Start(const char* method, Handler handler,
+                           const LightConnection::OnEnd& on_end) {
   const auto on_message = [this, handler](std::string_view bytes) {
     Response response;
     if (ParseMessage(bytes, &response)) return handler(response);
     link_->status.Update(absl::DataLossError("a response cannot be parsed"));
   };
-  return link_->connection.Start(method, context_.token, on_message, std::move(on_end));
+  return link_->connection.Start(method, context_.token, on_message, on_end);
 }
 
 void FleetClient::Load() {

@@ -77,7 +77,7 @@ class FleetClient {
   };
 
   template <class Response, class Handler>
-  int32_t Start(const char* method, Handler handler, LightConnection::OnEnd on_end);
+  int32_t Start(const char* method, Handler handler, const LightConnection::OnEnd& on_end);
   void RunTimers();
   void Disconnect();
   void Load();

@@ -20,7 +20,7 @@ constexpr uint64_t kDefaultKeySpace = 100'000;
 constexpr uint64_t kDefaultCompareKeys = 10'000;
 constexpr uint32_t kDrillClients = 12;
 // Large values, so that gigabytes do not take all day; few enough keys a second for small machines.
-constexpr size_t kCatchupValueSize = 16 * 1024;
+constexpr size_t kCatchupValueSize = size_t{16} << 10;
 constexpr absl::Duration kCatchupDuration = absl::Seconds(10);
 constexpr double kSuiteRate = 1000;  // puts a second, of watch, compaction and lease
 
