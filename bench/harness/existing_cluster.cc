@@ -111,9 +111,10 @@ void AddEndpoints(CLI::App* app, Options& o) {
 
 absl::StatusOr<std::string> FindExistingCluster(const CLI::App& command, Options& o) {
   if (command.get_option_no_throw("--endpoints") == nullptr) return "";
+  // NAME:PASSWORD is refused, because reports include the command line.
   if (o.user.find(':') != std::string::npos && o.password_file.empty())
     return absl::InvalidArgumentError(
-        "reports include the command line: give --user NAME and --password-file FILE");
+        "--user NAME and --password-file FILE must be given together");
   if (absl::Status status = ReadServiceDir(o); !status.ok()) return status;
   const std::string listed = TrimmedVariable("HOLDFAST_ENDPOINTS");
   std::string note;

@@ -3,6 +3,7 @@
 #include <sys/prctl.h>
 
 #include <algorithm>
+#include <cstdio>
 #include <thread>
 #include <utility>
 
@@ -202,7 +203,11 @@ void RunWorker(Schedule& schedule, Transport& transport, OperationSource& source
     if (MonotonicNs() < next_check_ns) continue;
     next_check_ns = MonotonicNs() + kCancelPollNs;
     worker.CancelOverdue();
-    if (stop_at_ns == kNever && worker.KeepsFailing()) worker.Stop(/*cancel_calls=*/true);
+    if (stop_at_ns == kNever && worker.KeepsFailing()) {
+      std::fputs("holdfast-bench: stopping early, because all requests are failing\n", stderr);
+      stop_at_ns = MonotonicNs();
+      worker.Stop(/*cancel_calls=*/true);
+    }
     // Both are harmless when repeated.
     if (cancelled || MonotonicNs() >= stop_at_ns) worker.Stop(/*cancel_calls=*/cancelled);
   }
