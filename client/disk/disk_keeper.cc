@@ -42,6 +42,13 @@ void DiskKeeper::NoteClaim(size_t slot, GenerationInfo info) {
   wake_.notify_one();
 }
 
+void DiskKeeper::SetFollowsStore(size_t slot, bool follows_store) {
+  const std::lock_guard lock(mutex_);
+  if (!std::exchange(slots_[slot]->follows_store, follows_store) || follows_store) return;
+  work_ = true;
+  wake_.notify_one();
+}
+
 void DiskKeeper::PollOverridesIfDue() {
   const std::lock_guard lock(mutex_);
   if (scheduler_->Now() < next_poll_) return;
@@ -145,12 +152,14 @@ void DiskKeeper::Serve(Slot& slot, std::unique_lock<std::mutex>& lock, bool all)
   const auto claim = std::exchange(slot.claim, std::nullopt);
   const auto good = std::exchange(slot.good, std::nullopt);
   const bool forget = std::exchange(slot.forget_suspects, false);
-  if (!claim.has_value() && !good.has_value() && !forget) return;
+  const bool keeps_lock = slot.follows_store;
+  if (!claim.has_value() && !good.has_value() && !forget && keeps_lock) return;
   lock.unlock();
   // A failure shows at the next Write, which is told.
   if (claim.has_value()) slot.files->NoteClaim(*claim).IgnoreError();
   if (good.has_value()) slot.files->MarkGood(*good).IgnoreError();
   if (forget) slot.files->ForgetSuspects().IgnoreError();
+  if (!keeps_lock) slot.files->ReleaseLock();
   lock.lock();
 }
 

@@ -53,6 +53,9 @@ class DiskKeeper {
   };
   void Write(size_t slot, Generation generation);
   void NoteClaim(size_t slot, GenerationInfo info);
+  // A mirror that does not follow the store keeps the writer's lock only while it writes, because
+  // other processes may have newer data.
+  void SetFollowsStore(size_t slot, bool follows_store);
   // The caller supplies the timer, so that an idle client has only one.
   void PollOverridesIfDue();
   void MarkGood(size_t slot, uint64_t revision);
@@ -73,6 +76,7 @@ class DiskKeeper {
     std::optional<uint64_t> good;
     bool forget_suspects = false;
     bool remove_all = false;
+    bool follows_store = true;
     // The thread's own.
     absl::Duration next_write;
   };

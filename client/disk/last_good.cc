@@ -62,6 +62,7 @@ class LastGoodImpl : public LastGood {
   absl::StatusOr<Loaded> Load(const Rejected& rejected) override;
   absl::Status WriteRecords(RecordScan records, const GenerationInfo& info, bool on_trial) override;
   bool writes() const override { return writes_; }
+  void ReleaseLock() override;
   absl::Status NoteClaim(const GenerationInfo& info) override;
   absl::Status NoteTrial(const std::vector<Suspect>& changes,
                          const std::optional<protocol::RecordDigest>& set) override;
@@ -104,7 +105,8 @@ class LastGoodImpl : public LastGood {
   absl::Status ForgetSuspects() override;
   absl::Status RemoveAll() override;
   absl::StatusOr<std::optional<Override>> PollOverride() override {
-    LeaveIfIdle();
+    const base::ClockSample now = options_.surroundings.clock->Sample();
+    if (absl::Nanoseconds(now.boot_ns - active_.boot_ns) >= kWriterIdle) ReleaseLock();
     return override_.Poll();
   }
 
@@ -123,6 +125,7 @@ class LastGoodImpl : public LastGood {
 
   void FollowFork();
   absl::StatusOr<bool> BecomeWriter();  // false: another process is
+  bool IsBehindNewestFile(const GenerationInfo& info) const;
   absl::StatusOr<Mine> WriteGenerationFile(RecordScan records, const GenerationInfo& info,
                                            bool on_trial);
   Health HealthOf(const GenerationName& name);
@@ -131,7 +134,6 @@ class LastGoodImpl : public LastGood {
 
   absl::Status WriteClaim(const GenerationInfo& info);
   void FlushClaim();
-  void LeaveIfIdle();
   absl::Status Rename(const Mine& mine) const;
 
   absl::Status EnsureTrialFile() ABSL_EXCLUSIVE_LOCKS_REQUIRED(trial_mutex_);
@@ -284,6 +286,17 @@ absl::StatusOr<bool> LastGoodImpl::BecomeWriter() {
   return true;
 }
 
+// A freshness proof from after the file was written would include the file's revision. If there is
+// one, the store has therefore lost that revision, and the file has to be replaced.
+bool LastGoodImpl::IsBehindNewestFile(const GenerationInfo& info) const {
+  const CacheFiles files = ListCacheFiles(place_.dir, place_.stem).value_or(CacheFiles());
+  if (files.generations.empty() || info.claim.proof != Proof::kProven) return false;
+  const auto newest = ReadGenerationHeader(place_.PathOf(files.generations.front()));
+  return newest.ok() && newest->prefix == options_.prefix && newest->store == info.store &&
+         newest->revision > std::max(info.revision, info.received_revision) &&
+         WasWrittenAfter(newest->claim, info.claim, options_.surroundings);
+}
+
 absl::StatusOr<LastGoodImpl::Mine> LastGoodImpl::WriteGenerationFile(RecordScan records,
                                                                      const GenerationInfo& info,
                                                                      bool on_trial) {
@@ -325,6 +338,10 @@ absl::Status LastGoodImpl::WriteRecords(RecordScan records, const GenerationInfo
   active_ = options_.surroundings.clock->Sample();
   const auto writer = BecomeWriter();
   if (!writer.ok() || !*writer) return writer.status();
+  if (IsBehindNewestFile(info)) {
+    ReleaseLock();
+    return absl::OkStatus();
+  }
   auto mine = WriteGenerationFile(records, info, on_trial);
   if (!mine.ok()) return mine.status();
   in_hand_ = *mine;
@@ -427,10 +444,8 @@ void LastGoodImpl::FlushClaim() {
   pending_claim_.reset();
 }
 
-void LastGoodImpl::LeaveIfIdle() {
+void LastGoodImpl::ReleaseLock() {
   if (!writes_ || getpid() != pid_) return;
-  const base::ClockSample now = options_.surroundings.clock->Sample();
-  if (absl::Nanoseconds(now.boot_ns - active_.boot_ns) < kWriterIdle) return;
   FlushClaim();
   claim_written_.reset();
   claim_file_ = Fd();  // its sequence goes on with others' records

@@ -68,6 +68,8 @@ struct GenerationInfo {
   uint64_t revision = 0;
   Claim claim = {};  // of the process that wrote it: in `clock`'s samples
   std::vector<SnapshotSummary> held_before = {};  // `ago`: as of now
+  // The newest revision that the writing process has received, served or not. It is not stored.
+  uint64_t received_revision = 0;
 };
 
 // All records, in key order, given to `visit` until it returns false. It may be called twice.
@@ -125,12 +127,15 @@ class LastGood {
   // there. While this one is on trial up to three are, for the newest good one is always among
   // them, and one whose probation ends before this one's. A generation written while `on_trial`
   // counts as good only once MarkGood said so. OK and nothing written: another process has the
-  // writer's part (see writes()). ResourceExhausted: the disk is full; others: it failed. Older
-  // generations are then untouched.
+  // writer's part (see writes()), or has written a revision that this one has yet to receive.
+  // ResourceExhausted: the disk is full; others: it failed. Older generations are then untouched.
   virtual absl::Status WriteRecords(RecordScan records, const GenerationInfo& info,
                                     bool on_trial) = 0;
   // True: this process has the writer's part, as of its last Write or NoteClaim.
   virtual bool writes() const = 0;
+  // Lets another process become the writer. The next Write or NoteClaim competes for the lock
+  // again.
+  virtual void ReleaseLock() = 0;
 
   // The newest claim for the newest written or loaded generation; info.revision is that
   // generation's, or nothing happens. info.claim.revision may be later, if no record of the prefix

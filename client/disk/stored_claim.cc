@@ -139,6 +139,12 @@ absl::Duration SinceWritten(const StoredClaim& stored, const Surroundings& surro
   return std::max(absl::ZeroDuration(), surroundings.wall().now - stored.wall.now);
 }
 
+bool WasWrittenAfter(const StoredClaim& stored, const Claim& claim,
+                     const Surroundings& surroundings) {
+  return SameClock(stored, surroundings, surroundings.clock->Sample()) &&
+         absl::Nanoseconds(claim.at.boot_ns - stored.written.boot_ns) < claim.extra;
+}
+
 const Claim& Better(const Claim& a, const Claim& b, const base::ClockSample& now,
                     double max_clock_slow) {
   if (a.proof != b.proof) return a.proof < b.proof ? a : b;

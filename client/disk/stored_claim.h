@@ -43,6 +43,10 @@ Claim ClaimNow(const StoredClaim& stored, const Surroundings& surroundings, doub
 absl::Duration SinceWritten(const StoredClaim& stored, const Surroundings& surroundings,
                             double max_clock_slow);
 
+// Returns true if `stored` was written in this boot, and after the moment that `claim` proves.
+bool WasWrittenAfter(const StoredClaim& stored, const Claim& claim,
+                     const Surroundings& surroundings);
+
 // The one with the better proof, then the smaller age.
 const Claim& Better(const Claim& a, const Claim& b, const base::ClockSample& now,
                     double max_clock_slow);

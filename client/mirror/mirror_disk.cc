@@ -83,6 +83,10 @@ void MirrorImpl::Run(const effect::RemoveCache&) {
   if (keeper_ != nullptr) keeper_->RemoveAll(slot_);
 }
 
+void MirrorImpl::SetFollowsStore(bool follows_store) {
+  if (keeper_ != nullptr) keeper_->SetFollowsStore(slot_, follows_store);
+}
+
 void MirrorImpl::WriteCacheFile() {
   if (keeper_ == nullptr) return;
   if (std::optional<MirrorCore::CacheFile> file = core_.TakeCacheFile()) {

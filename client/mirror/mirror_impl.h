@@ -132,6 +132,7 @@ class MirrorImpl : public MirrorReader, public std::enable_shared_from_this<Mirr
   void ForgetCrashedRollouts() { RemoveDeadTrials(std::exchange(rollout_records_, {})); }
   // Hands the served records to the disk's thread, unless it has them.
   void WriteSoon();
+  void SetFollowsStore(bool follows_store);
   // The last write. Call ReleaseDisk when the disk's thread has finished it.
   void Close();
   void ReleaseDisk() { files_.reset(); }

@@ -1177,6 +1177,32 @@ TEST_F(LastGoodTest, AWriterThatHasNothingToWriteLeavesItsPart) {
   EXPECT_EQ(Load()->info.revision, 30U);
 }
 
+TEST_F(LastGoodTest, AProcessThatLagsDoesNotReplaceNewerData) {
+  const GenerationInfo lagging = InfoAt(10);
+  machine_.Advance(absl::Seconds(1));
+  ASSERT_TRUE(Write(*Open(), kNew, InfoAt(20)).ok());
+  auto late = Open();
+  ASSERT_TRUE(Write(*late, kOld, lagging).ok());
+  EXPECT_FALSE(late->writes());
+  EXPECT_EQ(RecordsOf(*Load()), kNew);
+}
+
+TEST_F(LastGoodTest, AProcessThatHasRejectedNewerDataReplacesIt) {
+  GenerationInfo rejecting = InfoAt(10);
+  rejecting.received_revision = 20;
+  machine_.Advance(absl::Seconds(1));
+  ASSERT_TRUE(Write(*Open(), kNew, InfoAt(20)).ok());
+  ASSERT_TRUE(Write(*Open(), kOld, rejecting).ok());
+  EXPECT_EQ(RecordsOf(*Load()), kOld);
+}
+
+TEST_F(LastGoodTest, ARevisionThatTheStoreHasLostIsReplaced) {
+  ASSERT_TRUE(Write(*Open(), kNew, InfoAt(20)).ok());
+  machine_.Advance(absl::Seconds(1));
+  ASSERT_TRUE(Write(*Open(), kOld, InfoAt(10)).ok());
+  EXPECT_EQ(RecordsOf(*Load()), kOld);
+}
+
 TEST_F(LastGoodTest, AKilledWritersPartIsFreeAtOnce) {
   EXPECT_EQ(InChild([&] {
               auto last_good = Open();

@@ -54,10 +54,10 @@ def in_child(work):
     assert os.waitpid(child, 0)[1] == 0
 """
 
-    def python(self, program, given=""):
+    def python(self, program, given="", status=0):
         done = subprocess.run([sys.executable, "-c", program], cwd=self.folder, input=given,
                               capture_output=True, text=True, timeout=2 * PATIENCE, check=False)
-        self.assertEqual(done.returncode, 0, done.stderr)
+        self.assertEqual(done.returncode, status, done.stderr)
         self.log = done.stderr
         return done.stdout.split()
 
@@ -74,6 +74,15 @@ in_child(lambda: (step(1), in_child(lambda: step(2)), step(3)))
 step(4)"""), ["1", "2", "3", "4"])
             self.assertEqual(self.log, "")
             self.assert_no_crash()
+
+    def test_the_cache_keeps_what_a_child_served_while_its_parent_was_disconnected(self):
+        self.python(self.preamble() + """
+write("/c/a", "1")
+holdfast._session.REOPEN_AFTER_SECONDS = 3600
+in_child(lambda: write("/c/a", "2"))
+os.kill(os.getpid(), 15)""", status=-signal.SIGTERM)
+        self.member.kill()
+        self.assertEqual(self.python(self.preamble() + "print(value.value)"), ["2"])
 
     def test_a_watch_and_a_callback_get_only_what_is_new(self):
         self.assertEqual(self.python(self.preamble() + """

@@ -145,6 +145,7 @@ std::optional<MirrorCore::CacheFile> MirrorCore::TakeCacheFile() {
   }
   cache_.NoteAttempt(env_.now);
   GenerationInfo info = DescribeServed();
+  info.received_revision = head().revision;
   info.held_before = guards_.snapshot_history().Summaries(env_.now);
   // A trial pauses the probation, but must not start one for a mirror that has none.
   const bool is_good =
