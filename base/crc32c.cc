@@ -3,6 +3,9 @@
 #ifdef HOLDFAST_HAS_ISAL
 #include <isa-l/crc.h>
 #endif
+#ifdef __x86_64__
+#include <immintrin.h>
+#endif
 
 #include <algorithm>
 #include <array>
@@ -24,6 +27,17 @@ constexpr auto kCrcTables = [] {
   }
   return tables;
 }();
+
+// ISA-L 2.30 returns with the upper halves of the vector registers in use. On recent Intel CPUs,
+// all later code of the thread then stalls whenever it mixes SSE and AVX, as each memcpy does.
+#ifdef __x86_64__
+[[gnu::target("avx")]] void ZeroUpperHalves() { _mm256_zeroupper(); }
+#endif
+[[maybe_unused]] void ReleaseVectorRegisters() {
+#ifdef __x86_64__
+  if (__builtin_cpu_supports("avx")) ZeroUpperHalves();
+#endif
+}
 
 }  // namespace
 
@@ -57,6 +71,7 @@ uint32_t ExtendCrc32c(uint32_t crc, std::string_view bytes) {
     state = crc32_iscsi(data, static_cast<int>(n), state);
     bytes.remove_prefix(n);
   }
+  ReleaseVectorRegisters();
   return ~state;
 #else
   return ExtendCrc32cPortably(crc, bytes);

@@ -1,5 +1,8 @@
 // CRC32C, big endian numbers, printable texts, the end of a prefix, ids, CHECK.
 #include <gtest/gtest.h>
+#ifdef __x86_64__
+#include <cpuid.h>
+#endif
 
 #include "base/check.h"
 #include "base/crc32c.h"
@@ -27,6 +30,21 @@ TEST(Crc32c, ExtendsFromAnyCut) {
     EXPECT_EQ(ExtendCrc32c(Crc32c(text.substr(0, cut)), text.substr(cut)), Crc32c(text));
   }
 }
+
+#ifdef __x86_64__
+TEST(Crc32c, LeavesTheUpperHalvesOfVectorRegistersUnused) {
+  constexpr unsigned kHasStateInUse = 4;  // In CPUID leaf 13.1, and the bit of the halves there.
+  constexpr unsigned kUpperHalves = 4;
+  unsigned eax = 0;
+  unsigned other = 0;
+  if (!__builtin_cpu_supports("avx") ||
+      __get_cpuid_count(13, 1, &eax, &other, &other, &other) == 0 || (eax & kHasStateInUse) == 0)
+    return;  // This CPU cannot tell.
+  Crc32c(std::string(4096, 'x'));
+  asm volatile("xgetbv" : "=a"(eax), "=d"(other) : "c"(1));
+  EXPECT_EQ(eax & kUpperHalves, 0U);
+}
+#endif
 
 TEST(Crc32c, ThePortableCodeAgreesAtEveryLengthAndAlignment) {
   EXPECT_EQ(ExtendCrc32cPortably(0, "123456789"), 0xE3069283u);
