@@ -105,9 +105,10 @@ class PosixFile : public File {
     return no;
   }
 
-  void DropCache(uint64_t offset) const override {
+  void DropCache(uint64_t offset, uint64_t bytes) const override {
     // A hint: whatever the system answers is fine.
-    ::posix_fadvise(fd_.get(), static_cast<off_t>(offset), 0, POSIX_FADV_DONTNEED);
+    ::posix_fadvise(fd_.get(), static_cast<off_t>(offset), static_cast<off_t>(bytes),
+                    POSIX_FADV_DONTNEED);
   }
 
   void StartWriteBack(uint64_t offset, uint64_t bytes) override {

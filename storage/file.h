@@ -35,8 +35,9 @@ class File {
   // From here on nothing was ever written, and all reads as zeros: reserved blocks. The size where
   // the file system does not tell. What was read counts as written for as long as it is cached.
   virtual absl::StatusOr<uint64_t> WrittenEnd() const = 0;
-  // Drops from the system's cache what lies at or behind `offset` and need not go to the disk.
-  virtual void DropCache(uint64_t offset) const = 0;
+  // Drops these bytes from the page cache, unless they have yet to be written to the disk. If
+  // `bytes` is 0, the range extends to the end of the file.
+  virtual void DropCache(uint64_t offset, uint64_t bytes) const = 0;
   // A hint: these bytes may set out for the disk now. It promises nothing.
   virtual void StartWriteBack(uint64_t /*offset*/, uint64_t /*bytes*/) {}
 };

@@ -191,7 +191,14 @@ bool Skip(CodedInputStream& in, uint32_t tag) {
 
 bool ReadString(CodedInputStream& in, std::string* out) {
   int length = 0;
-  return ReadLength(in, &length) && in.ReadString(out, length);
+  if (!ReadLength(in, &length)) return false;
+  // CodedInputStream::ReadString would first fill the string with zeros.
+  const void* data = nullptr;
+  int available = 0;
+  in.GetDirectBufferPointerInline(&data, &available);
+  if (length > available) return false;
+  out->assign(static_cast<const char*>(data), static_cast<size_t>(length));
+  return in.Skip(length);
 }
 
 bool ReadEntry(CodedInputStream& in, storage::Entry* out, uint32_t* type) {

@@ -15,6 +15,8 @@ namespace holdfast::storage::mvcc {
 namespace {
 
 constexpr size_t kCopyBytes = size_t{1} << 20;
+// Store D5. The page cache keeps between one and two such steps at the end of a segment.
+constexpr uint64_t kCacheStepBytes = uint64_t{4} << 20;
 
 }  // namespace
 
@@ -121,6 +123,9 @@ absl::Status HistoryFiles::Append(std::string_view bytes) {
   if (absl::Status status = file->WriteAt(offset, bytes); !status.ok())
     return RecordFailure(status);
   if (from < to) file->StartWriteBack(from, to - from);
+  const uint64_t steps = size / kCacheStepBytes;
+  if (steps > std::max<uint64_t>(offset / kCacheStepBytes, 1))
+    file->DropCache(0, (steps - 1) * kCacheStepBytes);
   lock.lock();
   segments_.back().end += bytes.size();
   segments_.back().file_bytes = size;

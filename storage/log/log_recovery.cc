@@ -179,7 +179,7 @@ class Recovery {
       return Damaged(RecoveryRow::kMissingEntries, dir_, {}, "the segments before the first one",
                      lost);
     }
-    last.file->DropCache(written_end_);
+    last.file->DropCache(written_end_, /*bytes=*/0);
     replay_.MoveTo(out_);
     return std::move(out_);
   }

@@ -16,6 +16,8 @@ static_assert(std::is_trivially_destructible_v<Version> &&
                   std::is_trivially_destructible_v<WriteBufferTable::Node>,
               "the arena runs no destructors");
 
+constexpr size_t kUsualNodeBytes = 128;  // With its links and its key.
+
 HashedKey::HashedKey(std::string_view key)
     : key(key), hash(absl::Hash<absl::string_view>()(base::ToAbsl(key))) {}
 
@@ -54,7 +56,6 @@ const WriteBufferTable::Node* WriteBufferTable::Find(const HashedKey& key) const
 
 // Each pass prefetches the memory that the next pass reads.
 void WriteBufferTable::Prefetch(absl::Span<const HashedKey> keys) const {
-  constexpr size_t kNodeBytes = 128;
   const Slots& slots = *slots_.load(std::memory_order_acquire);
   const size_t mask = slots.size() - 1;
   const auto by_hash = [&](const HashedKey& key) {
@@ -65,7 +66,7 @@ void WriteBufferTable::Prefetch(absl::Span<const HashedKey> keys) const {
   };
   for (const HashedKey& key : keys) base::PrefetchMemory(&slots[key.hash & mask], sizeof(Slot));
   for (const HashedKey& key : keys) {
-    if (const Node* const node = by_hash(key)) base::PrefetchMemory(node, kNodeBytes);
+    if (const Node* const node = by_hash(key)) base::PrefetchMemory(node, kUsualNodeBytes);
   }
   for (const HashedKey& key : keys) {
     if (const Node* const node = by_hash(key)) node->Prefetch();
@@ -79,13 +80,22 @@ void WriteBufferTable::Node::Prefetch() const {
 }
 
 void WriteBufferTable::Descend(std::string_view key, Path* path) const {
+  // Returns the node that follows on `level`. The search goes on with that node or with the one a
+  // level below, so both are requested from memory at once.
+  const auto follow = [](const Node* node, size_t level) {
+    Node* const next = node->next_[level].load(std::memory_order_acquire);
+    base::PrefetchMemory(next, kUsualNodeBytes);
+    if (level > 0)
+      base::PrefetchMemory(node->next_[level - 1].load(std::memory_order_relaxed), kUsualNodeBytes);
+    return next;
+  };
   Node* at = head_;
   const Node* beyond = nullptr;  // Known to be at or after `key`.
   for (size_t level = kHeightMax; level-- > 0;) {
-    Node* next = at->next_[level].load(std::memory_order_acquire);
+    Node* next = follow(at, level);
     while (next != nullptr && next != beyond && next->key_ < key) {
       at = next;
-      next = at->next_[level].load(std::memory_order_acquire);
+      next = follow(at, level);
     }
     beyond = next;
     (*path)[level] = at;

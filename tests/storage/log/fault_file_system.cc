@@ -76,7 +76,7 @@ class FaultFile : public File {
     return std::min<uint64_t>((last / kSector + 1) * kSector, inode_->cached.size());
   }
 
-  void DropCache(uint64_t) const override {}
+  void DropCache(uint64_t, uint64_t) const override {}
 
  private:
   absl::Status Alive() const {

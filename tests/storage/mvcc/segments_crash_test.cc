@@ -79,7 +79,7 @@ class LockedFileSystem : public FileSystem {
     }
     absl::Status Allocate(uint64_t /*bytes*/) override { return absl::UnimplementedError(""); }
     absl::StatusOr<uint64_t> WrittenEnd() const override { return Size(); }
-    void DropCache(uint64_t /*offset*/) const override {}
+    void DropCache(uint64_t /*offset*/, uint64_t /*bytes*/) const override {}
 
    private:
     const std::unique_ptr<File> file_;
