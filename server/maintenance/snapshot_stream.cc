@@ -47,25 +47,9 @@ class SnapshotStreams::Stream : public Reactor {
 
   // On the stream's thread. What Finish is to be called with.
   absl::Status Run() {
-    Sha256 sha;
-    while (!source_->done()) {
-      if (options_.permits) {
-        if (absl::Status may = options_.permits(context_->caller()); !may.ok()) return may;
-      }
-      absl::StatusOr<std::string> piece = source_->Next(kPieceBytes);
-      if (!piece.ok()) {
-        if (options_.on_damage && storage::DamageOf(piece.status())) {
-          options_.on_damage(piece.status());
-        }
-        return piece.status();
-      }
-      if (piece->empty()) break;
-      sha.Add(*piece);
-      const uint64_t left = source_->done() ? 0 : source_->remaining_bytes_estimate();
-      if (absl::Status sent = Send(*std::move(piece), left); !sent.ok()) return sent;
-    }
-    Release();
-    return Send(sha.Finish(), 0);
+    absl::Status status = SendPieces();
+    status.Update(AwaitWrite());
+    return status;
   }
 
   // On the stream's thread: what the view holds back on the disk may go.
@@ -91,7 +75,31 @@ class SnapshotStreams::Stream : public Reactor {
   void OnDone() override { const std::shared_ptr<Stream> last = std::move(self_); }
 
  private:
+  absl::Status SendPieces() {
+    Sha256 sha;
+    while (!source_->done()) {
+      absl::StatusOr<std::string> piece = source_->Next(kPieceBytes);
+      if (!piece.ok()) {
+        if (options_.on_damage && storage::DamageOf(piece.status())) {
+          options_.on_damage(piece.status());
+        }
+        return piece.status();
+      }
+      if (piece->empty()) break;
+      sha.Add(*piece);
+      const uint64_t left = source_->done() ? 0 : source_->remaining_bytes_estimate();
+      if (absl::Status sent = Send(*std::move(piece), left); !sent.ok()) return sent;
+    }
+    Release();
+    return Send(sha.Finish(), 0);
+  }
+
+  // Returns while the write is in flight, so that the next piece is read meanwhile.
   absl::Status Send(std::string blob, uint64_t remaining) {
+    if (absl::Status written = AwaitWrite(); !written.ok()) return written;
+    if (options_.permits) {
+      if (absl::Status may = options_.permits(context_->caller()); !may.ok()) return may;
+    }
     message_.Clear();
     message_.set_blob(std::move(blob));
     message_.set_remaining_bytes(remaining);
@@ -102,7 +110,11 @@ class SnapshotStreams::Stream : public Reactor {
     writing_ = true;
     lock.unlock();
     StartWrite(&message_);
-    lock.lock();
+    return absl::OkStatus();
+  }
+
+  absl::Status AwaitWrite() {
+    std::unique_lock lock(mutex_);
     const bool in_time = changed_.WaitFor(&lock, options_.stall_max,
                                           [this] { return !writing_ || stopping_ || broken_; });
     if (!writing_ && !broken_) return absl::OkStatus();
