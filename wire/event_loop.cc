@@ -15,6 +15,8 @@
 namespace holdfast::server {
 namespace {
 
+// So many deferred tasks run without waiting for the rest of the posted ones.
+constexpr size_t kDeferredMax = 256;
 constexpr int kEventsPerRound = 128;
 constexpr int kWorkPerChores = 8;
 // So long tasks that bring further tasks go on before sockets have their turn again.
@@ -143,9 +145,21 @@ bool EventLoop::RunPosted() {
     running_.swap(posted_);
   }
   if (running_.empty()) return false;
-  for (Task& task : running_) std::exchange(task, nullptr)();
+  for (Task& task : running_) {
+    std::exchange(task, nullptr)();
+    // An event for thousands of connections is written while each is still in the CPU's cache.
+    if (deferred_.size() >= deferred_next_round_ + kDeferredMax) RunDeferred();
+  }
   running_.clear();
   return true;
+}
+
+void EventLoop::RunDeferred() {
+  const size_t end = deferred_.size();
+  for (size_t i = deferred_next_round_; i < end; ++i) std::exchange(deferred_[i], nullptr)();
+  deferred_.erase(deferred_.begin() + static_cast<ptrdiff_t>(deferred_next_round_),
+                  deferred_.begin() + static_cast<ptrdiff_t>(end));
+  deferred_next_round_ = deferred_.size();
 }
 
 bool EventLoop::RunChores() {
@@ -190,9 +204,8 @@ bool EventLoop::Round(int timeout_ms) {
     }
   }
   const bool had_deferred = !deferred_.empty();
-  running_.swap(deferred_);
-  for (Task& task : running_) std::move(task)();
-  running_.clear();
+  RunDeferred();
+  deferred_next_round_ = 0;
   return RunChores() || count > 0 || had_posts || had_deferred;
 }
 

@@ -42,8 +42,8 @@ class EventLoop {
   // False, and the task is dropped: the loop was stopped. In a base::Burst the loop is woken at its
   // end: until then the caller neither waits for the task nor destroys the loop.
   bool Post(Task task);
-  // Runs it at the end of the round, after what was posted: many answers then share one write. What
-  // such a task defers waits for the next round, so that others have their turn.
+  // Runs it at the end of the round, or once hundreds are waiting: many answers then share one
+  // write. What such a task defers waits for the next round, so that others have their turn.
   void Defer(Task task) { deferred_.push_back(std::move(task)); }
   // For what comes by the thousand and can wait: a round does one chore, and more for an eighth of
   // the time that its other work took. So a crowd that connects does not stand before those who are
@@ -73,6 +73,7 @@ class EventLoop {
   // False: there was nothing to do.
   bool Round(int timeout_ms);
   bool RunPosted();
+  void RunDeferred();
   bool RunChores();
   void Wake() const;
 
@@ -91,7 +92,8 @@ class EventLoop {
   Clock::time_point last_sweep_ = now_;
   bool stepped_ = true;
   std::vector<Task> deferred_;
-  std::deque<Task> chores_;  // one for each connection at most, and the sweep's
+  size_t deferred_next_round_ = 0;  // So many at the front of deferred_ wait for the next round.
+  std::deque<Task> chores_;         // one for each connection at most, and the sweep's
   std::vector<Task> running_;
 
   // Threads inside Post whose task may have run already, and have led to the loop's end.

@@ -121,5 +121,28 @@ TEST(FieldCount, ARequestWithTooManyFieldsNeverReachesItsService) {
   EXPECT_TRUE(client.IsServed(3));
 }
 
+TEST(EventLoopTest, WritesToManyConnectionsBeginBeforeTheLastIsQueued) {
+  constexpr int kConnections = 1000;
+  const auto loop = EventLoop::Stepped(nullptr);
+  std::vector<int> queued_at_write;
+  int queued = 0;
+  int continued = 0;
+  for (int i = 0; i < kConnections; ++i) {
+    loop->Post([&] {
+      ++queued;
+      loop->Defer([&] {
+        queued_at_write.push_back(queued);
+        loop->Defer([&] { ++continued; });
+      });
+    });
+  }
+  loop->Turn({});
+  ASSERT_EQ(queued_at_write.size(), size_t{kConnections});
+  EXPECT_THAT(queued_at_write.front(), testing::AllOf(testing::Gt(100), testing::Lt(500)));
+  EXPECT_EQ(continued, 0) << "what a deferred task defers waits for the next round";
+  loop->Turn({});
+  EXPECT_EQ(continued, kConnections);
+}
+
 }  // namespace
 }  // namespace holdfast::server::frames
