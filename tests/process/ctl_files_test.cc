@@ -72,6 +72,21 @@ TEST_F(CtlFilesTest, ABackupIsRestoredFromAPipeOntoAFreshDisk) {
       "--initial-cluster 'default = http://localhost:2380, '; diff -r file/restore no/restore");
 }
 
+TEST_F(CtlFilesTest, AnInterruptedRestoreCanBeRepeated) {
+  ExpectSuccess(
+      "ctl snapshot save whole; ctl snapshot restore whole --data-dir done; "
+      "mkdir -p cut/restore own/restore; cd cut/restore; touch backup-00000.part new.part; "
+      "cd ../..; touch own/restore/backup-00000.db");
+  EXPECT_THAT(
+      shell_->Run("exec 9<cut/restore; flock 9; ctl snapshot restore whole --data-dir cut").err,
+      HasSubstr("another restore is using cut"));
+  ExpectSuccess("ctl snapshot restore - --data-dir cut <whole; diff -r done/restore cut/restore");
+  for (const std::string dir : {"done", "own"}) {
+    EXPECT_THAT(shell_->Run("ctl snapshot restore whole --data-dir " + dir).err,
+                HasSubstr("is not empty"));
+  }
+}
+
 TEST_F(CtlFilesTest, AnIncrementWithoutItsPredecessorIsReported) {
   ExpectSuccess(
       "ctl backup b; ctl put k w; ctl backup b; ctl put k x; ctl backup b; ctl backup verify b");

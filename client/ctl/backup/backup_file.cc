@@ -305,7 +305,8 @@ absl::StatusOr<base::FrameReader::Source> OpenSource(const std::string& path) {
 absl::StatusOr<BackupInfo> ReadBackup(const base::FrameReader::Source& source,
                                       const std::function<absl::Status(const Frame&)>& visit,
                                       uint64_t total_bytes) {
-  ProgressLine progress("reading the backup", total_bytes);
+  ProgressLine progress(total_bytes > 0 ? "verifying the backup" : "receiving the backup",
+                        total_bytes);
   BackupInfo info;
   BackupBytes bytes(source);
   Sha256 hash;

@@ -1,8 +1,11 @@
 // Implements `holdfastctl snapshot restore`.
 #include <fcntl.h>
+#include <fnmatch.h>
+#include <sys/file.h>
 #include <unistd.h>
 
 #include <algorithm>
+#include <cerrno>
 #include <filesystem>
 #include <set>
 #include <utility>
@@ -109,12 +112,29 @@ absl::Status CopyFrames(const std::string& from, const BackupInfo& info, const s
   return (*file)->Commit();
 }
 
-// Ignores lost+found, which a newly created file system contains.
+// Returns true if `dir` has only what this command writes before plan.json.
+bool IsInterruptedRestore(const fs::path& dir) {
+  const auto is_ours = [](const fs::directory_entry& entry) {
+    const std::string name = entry.path().filename();
+    const std::string stem = entry.path().stem();
+    return name == "new.part" || name == "plan.json.part" ||
+           (fnmatch("backup-[0-9][0-9][0-9][0-9][0-9]", stem.c_str(), 0) == 0 &&
+            (name == stem || name == stem + ".part"));
+  };
+  std::error_code error;
+  return dir.filename() == "restore" &&
+         std::all_of(fs::directory_iterator(dir, error), fs::directory_iterator(), is_ours) &&
+         !error;
+}
+
+// Ignores lost+found, which a newly created file system contains, and an interrupted restore.
 bool IsEmpty(const std::string& dir) {
   std::error_code error;
-  return std::all_of(
-      fs::directory_iterator(dir, error), fs::directory_iterator(),
-      [](const fs::directory_entry& entry) { return entry.path().filename() == "lost+found"; });
+  return std::all_of(fs::directory_iterator(dir, error), fs::directory_iterator(),
+                     [](const fs::directory_entry& entry) {
+                       return entry.path().filename() == "lost+found" ||
+                              IsInterruptedRestore(entry.path());
+                     });
 }
 
 // Creates DATA_DIR/restore. The destructor removes what was created unless Keep was called, so that
@@ -137,6 +157,13 @@ class RestoreDirectory {
             base::ToAbsl(fmt::format("cannot create {}: {}", dir, error.message())));
       }
     }
+    made->lock_ = base::OwnedFd(open(made->dir_.c_str(), O_RDONLY | O_CLOEXEC));
+    const bool is_taken = flock(made->lock_.get(), LOCK_EX | LOCK_NB) != 0 && errno == EWOULDBLOCK;
+    if (is_taken || !IsEmpty(data_dir)) {
+      made->Keep();
+      return absl::FailedPreconditionError(
+          base::ToAbsl(fmt::format("another restore is using {}", data_dir)));
+    }
     return made;
   }
   ~RestoreDirectory() {
@@ -157,6 +184,7 @@ class RestoreDirectory {
   const std::string dir_ = data_dir_ + "/restore";
   const bool existed_;
   bool kept_ = false;
+  base::OwnedFd lock_;
 };
 
 struct BackupSource {
