@@ -88,6 +88,7 @@ absl::Status Measure(const Options& options, Session& session) {
     json["load"] = LoadJson(*load);
   }
   uint64_t ok = 0;
+  bool stopped_early = false;
   HtmlReport html = {.title = "holdfast-bench",
                      .head = HeaderText(options, hardware) + TargetText(options, session)};
   for (const Workload& workload : options.workloads) {
@@ -104,6 +105,7 @@ absl::Status Measure(const Options& options, Session& session) {
       json["runs"].back()["workload"] = workload.name;
       runs.push_back(MetricsOf(*result));
       ok += result->stats.ok();
+      stopped_early |= result->stopped_early;
       section.curves.push_back(CurveOf(fmt::format("run {}", run + 1), *result));
     }
     const std::vector<Spread> spreads = SpreadOf(runs);
@@ -117,6 +119,9 @@ absl::Status Measure(const Options& options, Session& session) {
     if (absl::Status status = WriteHtml(html, options.html); !status.ok()) return status;
   }
   if (options.json) std::cout << json.dump(2) << "\n";
+  if (stopped_early)
+    return absl::UnavailableError(
+        "a run stopped before --total, because all requests were failing");
   return ok > 0 ? absl::OkStatus() : absl::UnavailableError("no request succeeded");
 }
 
@@ -213,7 +218,7 @@ int Main(int argc, char** argv) {
   const std::atomic<bool>& cancelled = CatchInterrupts();
   std::cerr << parsed.text;
   const int code = RunSelected(parsed.options, cancelled);
-  const bool is_clean = !parsed.options.clean_up || RemoveNumberedKeys(parsed.options);
+  const bool is_clean = !parsed.options.clean_up || RemoveKeysOfCommand(parsed.options);
   return code == 0 && !is_clean ? kFailure : code;
 }
 

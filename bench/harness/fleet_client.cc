@@ -199,6 +199,7 @@ void FleetClient::OnWatch(const etcdserverpb::WatchResponse& response) {
     if (!stamp.has_value()) continue;
     const int64_t latency_ns = MonotonicNs() - stamp->due_ns;
     counts.latency.Record(latency_ns);
+    counts.arrival.Record(std::max<int64_t>(0, latency_ns - link_->connection.waited_ns()));
     counts.slowest_ns[position_.revision] = latency_ns;
   }
   if (context_.is_etcd) link_->is_live = true;

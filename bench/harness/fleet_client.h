@@ -35,6 +35,7 @@ struct FleetContext {
   // The caller may reset these between phases.
   struct Counts {
     LatencyHistogram latency;  // From when a stamped put was due until a client received it.
+    LatencyHistogram arrival;  // The same, until it was in the client's socket.
     std::map<int64_t, int64_t> slowest_ns;  // By revision.
     uint64_t full_syncs = 0;
     uint64_t broken = 0;  // Connections that ended after the member had answered.

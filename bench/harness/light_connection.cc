@@ -6,10 +6,12 @@
 #include <sys/epoll.h>
 #include <sys/resource.h>
 
+#include <algorithm>
 #include <array>
 #include <cerrno>
 #include <charconv>
 #include <cstring>
+#include <span>
 #include <utility>
 
 #include <fmt/format.h>
@@ -78,6 +80,23 @@ absl::StatusOr<std::shared_ptr<SSL_CTX>> NewClientTlsContext(const TlsOptions& o
   }
   ERR_clear_error();  // The end of each list of certificates has left an error.
   return owner;
+}
+
+// Sets `*waited_ns` to how long ago the kernel received the last of the bytes, or to 0.
+ssize_t ReceiveWithTime(int fd, std::span<uint8_t> bytes, int64_t* waited_ns) {
+  iovec into = {bytes.data(), bytes.size()};
+  alignas(cmsghdr) std::array<char, CMSG_SPACE(sizeof(timespec))> control;
+  msghdr message = {nullptr, 0, &into, 1, control.data(), control.size(), 0};
+  const ssize_t size = recvmsg(fd, &message, 0);
+  const cmsghdr* const header = size > 0 ? CMSG_FIRSTHDR(&message) : nullptr;
+  timespec now = {};
+  clock_gettime(CLOCK_REALTIME, &now);
+  timespec arrived = now;
+  if (header != nullptr && header->cmsg_type == SCM_TIMESTAMPNS)
+    std::memcpy(&arrived, CMSG_DATA(header), sizeof(arrived));
+  *waited_ns = std::max<int64_t>(
+      0, absl::ToInt64Nanoseconds(absl::TimeFromTimespec(now) - absl::TimeFromTimespec(arrived)));
+  return size;
 }
 
 }  // namespace
@@ -150,6 +169,7 @@ absl::Status LightConnection::Connect(int poller, uint32_t number, bool own_addr
   if (!fd_.valid()) return absl::ErrnoToStatus(errno, "socket");
   const int on = 1;
   setsockopt(fd_.get(), IPPROTO_TCP, TCP_NODELAY, &on, sizeof(on));
+  setsockopt(fd_.get(), SOL_SOCKET, SO_TIMESTAMPNS, &on, sizeof(on));
   // Close with a reset, because sockets in TIME_WAIT would hold the ports that the next run needs.
   const linger reset = {.l_onoff = 1, .l_linger = 0};
   setsockopt(fd_.get(), SOL_SOCKET, SO_LINGER, &reset, sizeof(reset));
@@ -234,7 +254,7 @@ absl::Status LightConnection::Receive(uint32_t events) {
   }
   while (true) {
     std::array<uint8_t, kReceiveBytes> bytes;
-    const ssize_t size = recv(fd_.get(), bytes.data(), bytes.size(), 0);
+    const ssize_t size = ReceiveWithTime(fd_.get(), bytes, &waited_ns_);
     if (size < 0 && errno == EAGAIN) return absl::OkStatus();
     if (size <= 0)
       return absl::UnavailableError(size == 0 ? "the connection was closed" : std::strerror(errno));

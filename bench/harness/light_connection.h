@@ -64,6 +64,8 @@ class LightConnection {
     return endpoint_.tls != nullptr && (tls_ == nullptr || SSL_is_init_finished(tls_) != 1);
   }
   bool has_answered() const { return has_answered_; }
+  // In a callback, this is how long the message lay in the socket before this process read it.
+  int64_t waited_ns() const { return waited_ns_; }
 
  private:
   struct Call {
@@ -98,6 +100,7 @@ class LightConnection {
   std::map<int32_t, Call> calls_;
   std::string unsent_;
   bool has_answered_ = false;
+  int64_t waited_ns_ = 0;
 };
 
 inline bool ParseMessage(std::string_view bytes, google::protobuf::MessageLite* message) {

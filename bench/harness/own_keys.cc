@@ -7,6 +7,7 @@
 #include <charconv>
 
 #include "base/prefix_end.h"
+#include "base/rng.h"
 #include "base/strings.h"
 #include "bench/cluster/connect.h"
 #include "bench/harness/auth_calls.h"
@@ -16,6 +17,8 @@
 
 namespace holdfast::bench {
 namespace {
+
+constexpr size_t kRunIdDigits = 8;
 
 using KeyFilter = std::function<bool(const std::string&)>;
 
@@ -64,15 +67,28 @@ bool RemoveMatchingKeys(const Options& options, const std::string& prefix,
     fmt::print(stderr, "removed {} keys under {}\n", removed, base::Printable(prefix));
     return true;
   }
-  fmt::print(stderr, "holdfast-bench: keys may be left under {}: {}\n", base::Printable(prefix),
-             base::Message(status));
+  fmt::print(stderr,
+             "holdfast-bench: keys may be left under {}: {}; to remove them, run this command "
+             "again with --clean-up\n",
+             base::Printable(prefix), base::Message(status));
   return false;
 }
 
 }  // namespace
 
-bool RemoveNumberedKeys(const Options& options) {
-  if (options.command == Command::kMirror) return true;  // It has a prefix of its own.
+std::string NewRunPrefix(const Options& options) {
+  return fmt::format("{}m{:0{}x}/", options.key_prefix, static_cast<uint32_t>(base::RandomSeed()),
+                     kRunIdDigits);
+}
+
+bool RemoveKeysOfCommand(const Options& options) {
+  if (options.command == Command::kMirror) {
+    const std::string start = options.key_prefix + "m";
+    return RemoveMatchingKeys(options, start, [&](std::string_view key) {
+      const size_t slash = start.size() + kRunIdDigits;
+      return key.find_first_not_of("0123456789abcdef", start.size()) == slash && key[slash] == '/';
+    });
+  }
   const bool inserts =
       std::ranges::any_of(options.workloads, [](const Workload& one) { return one.insert > 0; });
   const uint64_t limit = options.key_space + (inserts ? kMaxInserts : 0);

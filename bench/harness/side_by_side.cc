@@ -117,7 +117,10 @@ std::string TableText(const std::vector<SideTurns>& sides, const std::string& ti
 }
 
 std::string SideText(const Options& options, const SideTurns& side) {
-  const std::string version = side.turns.empty() ? "" : side.turns[0].version;
+  std::string version = "unknown";
+  for (const Turn& turn : side.turns) {
+    if (!turn.version.empty() && turn.version != "?") version = turn.version;
+  }
   if (side.side == Side::kGiven) {
     return fmt::format("{:<10}{} version {}\n", "servers", options.endpoints, version);
   }

@@ -183,7 +183,7 @@ RunResult Summarize(const RunPlan& plan, const Sample& begin, const Sample& end,
 
 }  // namespace
 
-void RunWorker(Schedule& schedule, Transport& transport, OperationSource& source, bool open_loop,
+bool RunWorker(Schedule& schedule, Transport& transport, OperationSource& source, bool open_loop,
                int64_t stop_at_ns, const std::atomic<bool>& cancelled, RunStats& stats) {
   Worker worker(schedule, transport, source, stats);
   std::thread pacer;
@@ -191,6 +191,7 @@ void RunWorker(Schedule& schedule, Transport& transport, OperationSource& source
   const bool delivered = transport.Deliver(
       [&worker](const Completion& completion) { worker.TakeCompletion(completion); });
   int64_t next_check_ns = MonotonicNs() + kCancelPollNs;
+  bool stopped_early = false;
   while (!worker.Done()) {
     int64_t wake_ns = next_check_ns;
     if (!open_loop) wake_ns = std::min(wake_ns, worker.NextArrivalNs());
@@ -204,7 +205,7 @@ void RunWorker(Schedule& schedule, Transport& transport, OperationSource& source
     next_check_ns = MonotonicNs() + kCancelPollNs;
     worker.CancelOverdue();
     if (stop_at_ns == kNever && worker.KeepsFailing()) {
-      std::fputs("holdfast-bench: stopping early, because all requests are failing\n", stderr);
+      stopped_early = true;
       stop_at_ns = MonotonicNs();
       worker.Stop(/*cancel_calls=*/true);
     }
@@ -214,6 +215,7 @@ void RunWorker(Schedule& schedule, Transport& transport, OperationSource& source
   if (pacer.joinable()) pacer.join();
   transport.Settle();
   stats.AddBacklog(schedule.backlog());
+  return stopped_early;
 }
 
 absl::StatusOr<RunResult> Run(const Connections& connections, const DataShape& shape,
@@ -233,10 +235,12 @@ absl::StatusOr<RunResult> Run(const Connections& connections, const DataShape& s
     lanes.push_back(MakeLane(connections, shape, plan, window, i, lane_count));
   }
   std::vector<std::thread> threads;
+  std::atomic<bool> stopped_early = false;
   for (Lane& lane : lanes) {
-    threads.emplace_back([&lane, &plan, &cancelled, stop_at_ns] {
-      RunWorker(*lane.schedule, *lane.transport, *lane.source, plan.rate > 0, stop_at_ns, cancelled,
-                lane.stats);
+    threads.emplace_back([&lane, &plan, &cancelled, &stopped_early, stop_at_ns] {
+      if (RunWorker(*lane.schedule, *lane.transport, *lane.source, plan.rate > 0, stop_at_ns,
+                    cancelled, lane.stats))
+        stopped_early = true;
     });
   }
   SleepUnlessCancelled(window.begin_ns, cancelled);
@@ -259,7 +263,9 @@ absl::StatusOr<RunResult> Run(const Connections& connections, const DataShape& s
   if (!end.ok()) return end.status();
   RunStats stats(window);
   for (const Lane& lane : lanes) stats.Merge(lane.stats);
-  return Summarize(plan, *begin, *end, std::move(stats));
+  RunResult result = Summarize(plan, *begin, *end, std::move(stats));
+  result.stopped_early = stopped_early;
+  return result;
 }
 
 }  // namespace holdfast::bench

@@ -27,7 +27,8 @@ inline constexpr int64_t kDrainLimitNs = 10'000'000'000;
 // Runs until schedule.Done(). `cancelled` may be set by any thread; the worker then ends within
 // about 100 ms and the time the transport takes to cancel.
 // `open_loop`: send arrivals from a thread of their own.
-void RunWorker(Schedule& schedule, Transport& transport, OperationSource& source, bool open_loop,
+// Returns true if a run without an end time has stopped because all its requests kept failing.
+bool RunWorker(Schedule& schedule, Transport& transport, OperationSource& source, bool open_loop,
                int64_t stop_at_ns, const std::atomic<bool>& cancelled, RunStats& stats);
 
 struct RunPlan {
@@ -66,6 +67,7 @@ struct RunResult {
   std::vector<ServerUsage> servers;
   // That the workload makes, whether any of one has succeeded or not.
   std::vector<OpKind> kinds = {};
+  bool stopped_early = false;  // See RunWorker.
 };
 
 // NotFound if one of plan.pids is no process (any more), Cancelled if `cancelled` was set.

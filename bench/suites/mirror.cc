@@ -452,8 +452,7 @@ absl::StatusOr<BenchReport> MeasureMirrors(const Options& options, const std::st
 
 absl::StatusOr<BenchReport> MirrorBench(const Options& given, const std::atomic<bool>& cancelled) {
   // A prefix of its own keeps out the keys of other commands, and of a run on another machine.
-  const std::string run_prefix =
-      fmt::format("{}m{:08x}/", given.key_prefix, static_cast<uint32_t>(base::RandomSeed()));
+  const std::string run_prefix = NewRunPrefix(given);
   Options options = given;
   options.key_prefix = run_prefix + "m/";
   options.key_size =

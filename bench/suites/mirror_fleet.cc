@@ -234,6 +234,7 @@ class FleetBench {
     Add("changes", "", everywhere.count(), Better::kNeither);
     AddMs("p50", counts.latency, 0.5);
     AddMs("p99", counts.latency, 0.99);
+    AddMs("arrival_p99", counts.arrival, 0.99);
     AddMs("everywhere_p50", everywhere, 0.5);
     AddMs("everywhere_max", everywhere, 1);
     {

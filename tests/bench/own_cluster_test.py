@@ -42,6 +42,13 @@ class ExistingCluster(BenchTest):
         self.assertEqual(self.keys(), own)
         self.assertNotIn("leases", self.member.call("lease/leases"))
 
+    def test_mirror_cleans_up_after_a_run_that_could_not(self):
+        others = {b"bench/m0123abcd", b"bench/m0123abcde/m/1", b"bench/mirrors/1"}
+        for key in others | {b"bench/m0123abcd/m/1"}:
+            self.member.call("kv/put", key=base64.b64encode(key).decode())
+        self.report(bench(f"mirror --fleet 2 --mirrors 1 --clean-up {self.at}", self.folder))
+        self.assertEqual(self.keys(), others)
+
     def test_credentials_in_the_environment_go_only_to_their_cluster(self):
         login = {"HOLDFAST_USER": "ann", "HOLDFAST_PASSWORD_FILE": "absent"}
         with mock.patch.dict(os.environ, login, HOLDFAST_ENDPOINTS=self.member.client):
@@ -80,7 +87,7 @@ class ExistingCluster(BenchTest):
 
     def test_a_slow_step_shows_its_progress(self):
         command = [BIN / "holdfastctl", "snapshot", "status", "-"]
-        self.assertIn(b"reading the backup: 2 s", self.run_on_terminal_until(command, b" s"))
+        self.assertIn(b"receiving the backup: 2 s", self.run_on_terminal_until(command, b" s"))
 
 
 class LocalCluster(BenchTest):
