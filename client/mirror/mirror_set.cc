@@ -442,7 +442,8 @@ void MirrorSet::Hurry(Feed& feed, uint64_t revision) {
 // One at a time: the answer to the one under way has this looked at again.
 void MirrorSet::MarkIfWanted(Feed& feed) {
   if (scheduler_->Now() >= feed.wanted_until) return;
-  if (feed.mirror->position().revision < feed.wanted) Hurry(feed, 0);
+  // Only a bookmark ends a start, even if events have brought the wanted revision by now.
+  if (feed.is_starting || feed.mirror->position().revision < feed.wanted) Hurry(feed, 0);
 }
 
 void MirrorSet::MarkAgainIfWanted(Feed& feed) {

@@ -91,6 +91,25 @@ TEST_F(MirrorStartTest, TheStartEndsOnceEveryEndpointHasRefused) {
   EXPECT_TRUE(mirror().WaitStarted({}));
 }
 
+TEST_F(MirrorStartTest, TheStartEndsWhenEventsHaveCaughtUpBetweenTwoProbes) {
+  Start();
+  const uint64_t newest = revision_ + 1;
+  uplinks_->on_request = [&](Line& to, const WatchRequest& request) {
+    if (request.has_holdfast_mark()) return RespondToProbe(to, request);
+    WatchResponse created;
+    created.set_watch_id(1);
+    created.set_created(true);
+    created.mutable_header()->set_revision(static_cast<int64_t>(newest));
+    to.sink.lock()->OnWatch(to.number, created);
+  };
+  Start();
+  scheduler_->Advance(absl::Milliseconds(10));
+  ASSERT_FALSE(mirror().WaitStarted({})) << "the member is still reading its history";
+  SendEvent(line(), 1, "/a/k", "2", newest);
+  scheduler_->Advance(absl::Milliseconds(20));
+  EXPECT_TRUE(mirror().WaitStarted({}));
+}
+
 TEST_F(MirrorStartTest, AParserFallsBackOnTheCacheAtEveryStart) {
   Start();
   ChangeWhileAway({{"/a/k", "typo"}, {"/a/other", "2"}});
