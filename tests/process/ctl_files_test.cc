@@ -72,6 +72,13 @@ TEST_F(CtlFilesTest, ABackupIsRestoredFromAPipeOntoAFreshDisk) {
       "--initial-cluster 'default = http://localhost:2380, '; diff -r file/restore no/restore");
 }
 
+TEST_F(CtlFilesTest, ASaveLeavesTheTemporaryFileOfAnotherAlone) {
+  ExpectSuccess("ctl snapshot save one; cp one before; echo other >one.part");
+  EXPECT_THAT(shell_->Run("exec 9<one.part; flock 9; ctl snapshot save one").err,
+              HasSubstr("another process is writing one.part"));
+  ExpectSuccess("cmp one before && grep other one.part && ctl snapshot save one && ! ls one.part");
+}
+
 TEST_F(CtlFilesTest, AnInterruptedRestoreCanBeRepeated) {
   ExpectSuccess(
       "ctl snapshot save whole; ctl snapshot restore whole --data-dir done; "
@@ -80,7 +87,8 @@ TEST_F(CtlFilesTest, AnInterruptedRestoreCanBeRepeated) {
   EXPECT_THAT(
       shell_->Run("exec 9<cut/restore; flock 9; ctl snapshot restore whole --data-dir cut").err,
       HasSubstr("another restore is using cut"));
-  ExpectSuccess("ctl snapshot restore - --data-dir cut <whole; diff -r done/restore cut/restore");
+  ExpectSuccess(
+      "ctl snapshot restore - --data-dir cut <whole; diff -r -x '*.part' done/restore cut/restore");
   for (const std::string dir : {"done", "own"}) {
     EXPECT_THAT(shell_->Run("ctl snapshot restore whole --data-dir " + dir).err,
                 HasSubstr("is not empty"));

@@ -26,6 +26,7 @@
 #include "absl/status/statusor.h"
 #include "base/file.h"
 #include "base/frames.h"
+#include "client/disk/termination.h"
 #include "holdfast/backup.pb.h"
 #include "protocol/backup_rules.h"
 #include "protocol/store_id.h"
@@ -52,7 +53,8 @@ absl::Status WriteAll(int fd, const std::string& path, std::string_view bytes);
 // symbolic link is followed, and stays: NAME is what it leads to.
 class DurableFile {
  public:
-  // Mode 0600. Replaces a NAME.part that is left of an earlier run.
+  // Mode 0600. Replaces a NAME.part that is left of an earlier run, and fails if another process is
+  // still writing it. SIGINT, SIGTERM and SIGHUP remove the file if they end this process.
   static absl::StatusOr<std::unique_ptr<DurableFile>> Create(const std::string& path);
   ~DurableFile();  // without Commit: removes NAME.part
   DurableFile(const DurableFile&) = delete;
@@ -68,10 +70,12 @@ class DurableFile {
   absl::Status Commit(const std::string& path = {});
 
  private:
-  DurableFile(int fd, std::string path) : fd_(fd), path_(std::move(path)), part_(path_ + ".part") {}
+  DurableFile(base::OwnedFd fd, std::string path)
+      : fd_(std::move(fd)), path_(std::move(path)), part_(path_ + ".part") {}
   base::OwnedFd fd_;
   const std::string path_;
   const std::string part_;
+  std::optional<internal::RemovedAtTermination> at_termination_{part_};
   uint64_t written_ = 0;
 };
 absl::Status SyncDirectory(const std::string& path);

@@ -14,6 +14,8 @@ namespace {
 
 // A server that sends nothing for this long is considered dead. The whole stream may take hours.
 constexpr absl::Duration kSnapshotIdleTimeout = absl::Seconds(60);
+constexpr absl::Duration kSnapshotPollEvery = absl::Seconds(2);
+constexpr absl::Duration kSnapshotPollFor = absl::Milliseconds(50);
 
 // A member takes a snapshot of its local data, however stale that is. A linearizable read first
 // brings that data up to date.
@@ -32,7 +34,8 @@ absl::Status CatchUp(const Route& route, const internal::AuthToken& token, absl:
 
 SnapshotStream::SnapshotStream(const Route& route, const internal::AuthToken& token,
                                SnapshotContent what)
-    : endpoint_(route.endpoint), watchdog_([this] { CancelWhenIdle(); }) {
+    : endpoint_(route.endpoint),
+      watchdog_([this, channel = route.channel] { Supervise(*channel); }) {
   route.Address(token, context_);
   if (what.times_after != 0) {
     context_.AddMetadata(protocol::kTimesAfterKey, std::to_string(what.times_after));
@@ -55,11 +58,18 @@ SnapshotStream::~SnapshotStream() {
   watchdog_.join();
 }
 
-void SnapshotStream::CancelWhenIdle() {
+void SnapshotStream::Supervise(grpc::Channel& channel) {
   std::unique_lock lock(mutex_);
-  while (!changed_.wait_for(lock, absl::ToChronoSeconds(kSnapshotIdleTimeout),
+  absl::Duration idle;
+  while (!changed_.wait_for(lock, absl::ToChronoSeconds(kSnapshotPollEvery),
                             [this] { return done_; })) {
-    if (!std::exchange(received_, false)) context_.TryCancel();
+    idle = std::exchange(received_, false) ? absl::ZeroDuration() : idle + kSnapshotPollEvery;
+    if (idle >= kSnapshotIdleTimeout) context_.TryCancel();
+    // gRPC reads its socket only while a thread waits in it. Behind a slow consumer, the responses
+    // to its pings would otherwise stay unread until it closes the connection.
+    lock.unlock();
+    channel.WaitForStateChange(channel.GetState(false), internal::GrpcDeadlineIn(kSnapshotPollFor));
+    lock.lock();
   }
 }
 

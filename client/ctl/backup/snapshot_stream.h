@@ -42,7 +42,7 @@ class SnapshotStream {
   absl::StatusOr<size_t> Read(char* out, size_t n);
 
  private:
-  void CancelWhenIdle();
+  void Supervise(grpc::Channel& channel);
 
   const internal::Endpoint endpoint_;
   grpc::ClientContext context_;

@@ -235,7 +235,7 @@ absl::Status Merge(const CacheArgs& args, Override& content) {
 // service that is not.
 absl::Status WriteOverride(const std::string& dir, const std::string& path,
                            const std::string& text) {
-  auto file = internal::PartFile::Create(path + ".part", nullptr);
+  auto file = internal::PartFile::Create(fmt::format("{}.part-{}", path, getpid()), nullptr);
   if (!file.ok()) return file.status();
   struct stat owner;
   if (stat(dir.c_str(), &owner) != 0) return internal::DiskError("examine", dir, errno);
