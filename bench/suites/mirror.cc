@@ -54,6 +54,7 @@ class Listener {
     from_ns_ = from_ns;
     to_ns_ = to_ns;
     latency_ = LatencyHistogram();
+    overwritten_ = 0;
   }
   LatencyHistogram latency() const {
     const std::lock_guard lock(mutex_);
@@ -61,7 +62,7 @@ class Listener {
   }
   uint64_t recorded() const {
     const std::lock_guard lock(mutex_);
-    return latency_.count();
+    return latency_.count() + overwritten_;
   }
 
  private:
@@ -71,11 +72,13 @@ class Listener {
     const std::lock_guard lock(mutex_);
     internal::VersionStore::Diff(
         before, after, std::numeric_limits<size_t>::max(),
-        [&](std::string_view, const EntryView*, const EntryView* entry) {
+        [&](std::string_view, const EntryView* old, const EntryView* entry) {
           if (entry == nullptr) return;
           const std::optional<Stamp> stamp = ReadStamp(entry->value);
-          if (!stamp || stamp->due_ns < from_ns_ || stamp->due_ns >= to_ns_) return;
-          latency_.Record(now_ns - stamp->due_ns);
+          if (!stamp || stamp->due_ns < from_ns_) return;
+          if (old != nullptr && entry->version > old->version)
+            overwritten_ += entry->version - old->version - 1;
+          if (stamp->due_ns < to_ns_) latency_.Record(now_ns - stamp->due_ns);
         });
   }
 
@@ -83,6 +86,7 @@ class Listener {
   int64_t from_ns_ = 0;
   int64_t to_ns_ = 0;
   LatencyHistogram latency_;
+  uint64_t overwritten_ = 0;  // Changes that arrived together with a later one of the same key.
 };
 
 // Clients with one mirror each.
@@ -296,9 +300,8 @@ class Bench {
     LatencyHistogram latency;
     uint64_t missed = 0;
     for (const auto& listener : mirrors.listeners) {
-      const LatencyHistogram own = listener->latency();
-      missed += puts.ok - std::min(puts.ok, own.count());
-      latency.Merge(own);
+      missed += puts.ok - std::min(puts.ok, listener->recorded());
+      latency.Merge(listener->latency());
     }
     Table table{.title = title, .metrics = {}};
     Add(&table, "puts", "put/s", puts.seconds > 0 ? double(puts.ok) / puts.seconds : 0,

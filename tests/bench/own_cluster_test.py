@@ -49,6 +49,10 @@ class ExistingCluster(BenchTest):
         self.report(bench(f"mirror --fleet 2 --mirrors 1 --clean-up {self.at}", self.folder))
         self.assertEqual(self.keys(), others)
 
+    def test_changes_of_one_key_that_arrive_together_are_not_missed(self):
+        self.report(bench(f"mirror --keys 1 --mirrors 2 --large 0 --disk-bytes 0 {self.at}",
+                          self.folder))
+
     def test_credentials_in_the_environment_go_only_to_their_cluster(self):
         login = {"HOLDFAST_USER": "ann", "HOLDFAST_PASSWORD_FILE": "absent"}
         with mock.patch.dict(os.environ, login, HOLDFAST_ENDPOINTS=self.member.client):
