@@ -183,6 +183,7 @@ class Life(Operator):
             self.play()
         self.assert_restarted_in_turn()
         for member in self.members:
+            member.run("test ! -e /run/holdfastd-restart-pending")  # Also if it has come up by itself.
             self.assertNotIn(old, member.run("sudo readlink /proc/$(systemctl show --value -p MainPID holdfastd)/exe"))
         a.run("sudo sh -c 'readlink /proc/*/exe' | grep $(readlink /opt/holdfast)/bin/holdfast-agent")
         self.assertEqual(self.starts(a, unit="holdfast-agent"), agent)

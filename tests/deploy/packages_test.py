@@ -267,7 +267,11 @@ class Packages(unittest.TestCase):
 
         self.assertIn(f"the data stays in {DATA}", machine.run("apt-get", "remove", "-y", "holdfast-server"))
         self.assertEqual(sorted(os.listdir(machine.path(DATA))), ["a", "b", "c"])
-        self.assertIn(f"deleting this member's data: {DATA}/", machine.run("apt-get", "purge", "-y", "holdfast-server"))
+        machine.run("touch", "/etc/holdfast/root.password")
+        output = machine.run("apt-get", "purge", "-y", "holdfast-server")
+        self.assertIn(f"deleting this member's data: {DATA}/", output)
+        self.assertIn("other files stay in /etc/holdfast", output)
+        self.assertTrue(os.path.exists(machine.path("/etc/holdfast/root.password")))
         self.assertFalse(os.path.exists(machine.path(DATA)))
 
     def point_agent_at(self, endpoint: str) -> None:
@@ -351,7 +355,11 @@ class Packages(unittest.TestCase):
         self.assertEqual(calls, ["stop holdfast-agent.socket holdfast-agent.service holdfast-agent@*.service"])
         self.assertIn(f"the disk caches stay in {CACHES}", output)
         self.assertTrue(os.listdir(machine.path(f"{CACHES}/copies")))
-        self.assertIn(f"deleting the disk caches: {CACHES}/", machine.run("apt-get", "purge", "-y", "holdfast-agent"))
+        machine.run("mkdir", "-p", f"{CACHES}-web/copies")
+        output = machine.run("apt-get", "purge", "-y", "holdfast-agent")
+        self.assertIn(f"deleting the disk caches: {CACHES}/", output)
+        self.assertIn(f"disk cache stays in {CACHES}-web", output)
+        self.assertTrue(os.path.exists(machine.path(f"{CACHES}-web/copies")))
         self.assertEqual([os.path.exists(machine.path(path)) for path in (CACHES, AGENT_FILE, f"{DATA}/data", "/etc/holdfast/holdfastd.toml")],
                          [False, False, True, True])
 

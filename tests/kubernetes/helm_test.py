@@ -61,6 +61,19 @@ class Values(unittest.TestCase):
         [files] = [one["data"] for one in yaml.safe_load_all(done.stdout) if one["metadata"]["name"] == "kv-settings"]
         self.assertLessEqual((settings | {"name": "kv-4"}).items(), tomllib.loads(files["kv-4.toml"]).items())
 
+    def test_a_bare_clients_key_means_no_clients(self) -> None:
+        with tempfile.NamedTemporaryFile("w") as file:
+            print("clients:", file=file, flush=True)
+            done = self.render("-f", file.name)
+        self.assertEqual(done.returncode, 0, done.stderr)
+
+    def test_every_pod_and_the_sidecar_patch_have_the_pull_secrets(self) -> None:
+        done = self.render("--set=image.pullSecrets={registry},agent.daemonSetNamespace=agents")
+        objects = list(yaml.safe_load_all(done.stdout))
+        [patch] = [yaml.safe_load(one["data"]["patch"]) for one in objects if one["metadata"]["name"] == "kv-sidecar"]
+        for one in [patch] + [one for one in objects if "template" in one.get("spec", {})]:
+            self.assertEqual(one["spec"]["template"]["spec"].get("imagePullSecrets"), [{"name": "registry"}])
+
     def test_with_your_own_secrets_the_result_is_repeatable(self) -> None:
         first, second = (self.render("--set=tls.generate=false").stdout for _ in range(2))
         self.assertIn("kind: StatefulSet", first)
@@ -146,6 +159,24 @@ class Chart(WithApiServer):
 
     def await_pause(self) -> None:
         eventually(lambda: all((self.nodes.pod(name).folder / "paused.exec").exists() for name in MEMBERS))
+
+    def test_settings_that_a_program_rejects_change_nothing(self) -> None:
+        self.api.start_scheduler()
+        self.nodes = Nodes(self.api, self.folder)
+        self.nodes.start()
+        self.addCleanup(self.nodes.close)
+        install, functions, _ = blocks("Install")
+        self.sh(install.replace("--wait --wait-for-jobs", "--set members.paused=true"))
+        self.functions += self.sh(functions + "declare -f")
+        stored = "kubectl get configmap holdfast-settings holdfast-sidecar holdfast-record -o jsonpath={..data}"
+        before = self.sh(stored)
+        for value, named in (('agent.prefixes=[{"prefix":"/auth/","policy":"fail-closed"}]', "max_age"),
+                             ("members.settings.max-request-bytes=10485760", "out of range")):
+            self.assertIn("holdfast-check-config", self.sh('! change --set members.state=existing --set-json "$1" 2>&1', value))
+            self.assertIn(named, (self.nodes.pod("holdfast-check-config").folder / "check-config.log").read_text())
+        self.assertEqual(self.sh(stored), before)
+        self.sh('change --set-json "$1"', "agent.prefixes=" + json.dumps([{"prefix": ODD_PREFIX, "policy": "latest"}]))
+        self.assertNotEqual(self.sh(stored), before)
 
     def test_the_manual_from_install_to_restore(self) -> None:
         self.api.start_scheduler()

@@ -98,6 +98,8 @@ class Container:
             self.entry.unlink(missing_ok=True)
             if runs_once and self.process and self.process.returncode == 0:
                 return True
+            if self.process and self.pod.spec["restartPolicy"] == "Never":
+                return False
             self.start()
         if not (pid := self.pid()):
             return False
@@ -168,6 +170,8 @@ class Pod(threading.Thread):
             is_init = container.spec not in self.spec["containers"]
             if self.is_down:
                 container.stop(0)
+            elif self.spec["restartPolicy"] == "Never" and container.process and container.process.poll():
+                return "Failed", False
             elif not container.sync(is_job or (is_init and "restartPolicy" not in container.spec)):
                 return "Pending" if is_init else "Running", False
         return ("Succeeded", False) if is_job else ("Running", not self.is_down)
@@ -192,7 +196,7 @@ class Pod(threading.Thread):
                 state, self.syncs = now, self.syncs + 1
         for container in reversed(self.containers):
             container.stop(0 if self.nodes.closed.is_set() else self.spec["terminationGracePeriodSeconds"])
-        ip(f"link delete {self.network}")
+        ip(f"link delete {self.network}", f"netns delete {self.network}")
         with contextlib.suppress(ApiError):
             self.call("DELETE", f"pods/{self.name}", {"gracePeriodSeconds": 0, "preconditions": {"uid": self.uid}})
 
@@ -250,3 +254,4 @@ class Nodes(threading.Thread):
         for pod in self.pods.values():
             pod.deleted.set()
             pod.join()
+        ip("link delete pods")

@@ -5,7 +5,7 @@ image:
   repository: ""
   # By default, the chart's appVersion.
   tag: ""
-  # The names of Secrets.
+  # The names of Secrets. Create them in each namespace that has members, sidecars or the DaemonSet.
   pullSecrets: []
 
 # Part of the names in the server certificate.

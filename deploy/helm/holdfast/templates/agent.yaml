@@ -39,6 +39,12 @@ data:
     spec:
       template:
         spec:
+          {{- with .Values.image.pullSecrets }}
+          imagePullSecrets:
+            {{- range . }}
+            - name: {{ quote . }}
+            {{- end }}
+          {{- end }}
           initContainers:
             - name: holdfast-agent
               restartPolicy: Always

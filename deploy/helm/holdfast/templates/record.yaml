@@ -11,7 +11,7 @@
 {{- end }}
 {{- $record := dict "count" (toString .Values.members.count)
                     "state" (coalesce .Values.members.state $known.state "new")
-                    "clients" (keys .Values.clients | sortAlpha | join ", ") }}
+                    "clients" (.Values.clients | default dict | keys | sortAlpha | join ", ") }}
 {{- if and $known (ne $known.count $record.count) }}
 {{- fail (printf "members.count cannot be changed: this cluster has %s members" $known.count) }}
 {{- end }}

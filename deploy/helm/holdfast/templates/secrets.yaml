@@ -45,7 +45,7 @@ data:
                    $service (print $service $domain) "localhost" }}
 {{- $wanted := dict "server" (dict "cn" "holdfast server" "ca" "client" "hosts" $hosts)
                     "peer" (dict "cn" "holdfast member" "ca" "member" "hosts" (list $peers)) }}
-{{- range concat (list "root" "agent") (keys .Values.clients) }}
+{{- range concat (list "root" "agent") (.Values.clients | default dict | keys) }}
 {{- $_ := set $wanted (print "client-" .) (dict "cn" . "ca" "client" "hosts" list) }}
 {{- end }}
 

@@ -1,11 +1,12 @@
-{{- if or (hasKey .Values.clients "root") (hasKey .Values.clients "agent") }}
+{{- $clients := .Values.clients | default dict }}
+{{- if or (hasKey $clients "root") (hasKey $clients "agent") }}
 {{- fail "clients cannot have the names root and agent, which the chart uses" }}
 {{- end }}
 {{- $mirrored := list }}
 {{- range .Values.agent.prefixes }}
 {{- $mirrored = append $mirrored .prefix }}
 {{- end }}
-{{- $users := set (deepCopy .Values.clients) "agent" (dict "read" $mirrored) }}
+{{- $users := set (deepCopy $clients) "agent" (dict "read" $mirrored) }}
 {{- $run := list .Values .Chart.Version .Release.Revision | toJson | sha256sum | trunc 8 }}
 {{- $labels := include "holdfast.labels" (list . "users") }}
 # Helm leaves the job of a failed upgrade behind. Only the one that is named here may act.

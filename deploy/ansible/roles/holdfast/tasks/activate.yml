@@ -8,11 +8,12 @@
 
 - name: Run the member with these files
   block:
-    # A member that has come up by itself since the inspection is left to the next run.
+    # A member that has come up by itself since the inspection must wait for its turn to restart.
     - name: Start or restart the member
       ansible.builtin.shell: |
         set -e
-        {{ '' if hf_machine.running else 'systemctl --quiet is-active holdfastd && exit' }}
+        {{ '' if hf_machine.running
+           else 'systemctl --quiet is-active holdfastd && echo active && exit' }}
         systemctl enable holdfastd
         timeout {{ holdfast_wait_seconds | int }} systemctl restart holdfastd
         rm {{ hf_pending }}

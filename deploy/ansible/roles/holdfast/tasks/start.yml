@@ -2,6 +2,12 @@
   ansible.builtin.include_tasks: activate.yml
   when: not hf_machine.running
 
+# systemd keeps restarting a failed member, which may have come up with only some of the new files.
+- name: Note that it has come up by itself
+  ansible.builtin.set_fact:
+    hf_machine: "{{ hf_machine | combine({'running': true, 'pending': true}) }}"
+  when: hf_started.stdout | default('') == 'active'
+
 - name: Find out whether the member needs a restart
   ansible.builtin.set_fact:
     hf_outdated: >-
