@@ -46,4 +46,17 @@ std::optional<size_t> CgroupMemory(const std::string& root) {
 
 std::optional<size_t> CgroupHardMemory() { return LowestCgroupLimit("", /*with_high=*/false); }
 
+std::optional<size_t> MemoryLimit(const std::string& root) {
+  size_t machine = 0;
+  std::ifstream info(root + "/proc/meminfo");
+  for (std::string name; info >> name;) {
+    size_t kibibytes = 0;
+    if ((name == "MemTotal:" || name == "SwapTotal:") && info >> kibibytes)
+      machine += kibibytes << 10;
+  }
+  const std::optional<size_t> cgroup = CgroupMemory(root);
+  if (machine == 0 || machine >= kSmallMachineBytes) return cgroup;
+  return std::min(machine, cgroup.value_or(machine));
+}
+
 }  // namespace holdfast::base

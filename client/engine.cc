@@ -53,6 +53,7 @@ void Engine::Disconnect() {
   sessions_.CancelTimer();
   dispatcher_.Disconnect();
   grpc_.reset();
+  GrpcUse::AnnounceFork();
 }
 
 void Engine::Reconnect() {

@@ -164,7 +164,7 @@ class Signals {
 // that alone exceeds the limit. Call this before other threads exist.
 void FitAllocatorToMemoryLimit() {
   constexpr size_t kSmallLimitBytes = size_t{1} << 30;
-  if (mallctl == nullptr || base::CgroupMemory().value_or(SIZE_MAX) >= kSmallLimitBytes) return;
+  if (mallctl == nullptr || base::MemoryLimit().value_or(SIZE_MAX) >= kSmallLimitBytes) return;
   ssize_t milliseconds = 0;
   for (const char* const name : {"arena.0.dirty_decay_ms", "arenas.dirty_decay_ms"})
     mallctl(name, nullptr, nullptr, &milliseconds, sizeof(milliseconds));

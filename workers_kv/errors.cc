@@ -9,7 +9,7 @@
 #include "absl/strings/numbers.h"
 #include "base/strings.h"
 #include "base/user_text.h"
-#include "protocol/prefix_limits.h"
+#include "protocol/reasons.h"
 #include "wire/etcd/etcd_errors.h"
 
 namespace holdfast::workers_kv {
@@ -53,6 +53,7 @@ absl::Status WithContext(std::string_view context, const absl::Status& error) {
 }
 
 absl::Status FromStoreError(const absl::Status& error, bool is_write) {
+  using enum protocol::Reason;
   const std::string_view why = base::Message(error);
   if (absl::IsUnauthenticated(error) || error == server::ErrUserEmpty() ||
       error == server::ErrAuthFailed() || error == server::ErrAuthOldRevision()) {
@@ -64,20 +65,20 @@ absl::Status FromStoreError(const absl::Status& error, bool is_write) {
                      ApiCode::kPermissionDenied);
   }
   if (error == server::ErrNoSpace()) return HttpError(507, why);
-  if (why.starts_with(protocol::kPrefixGuardText)) return BadRequest(why);
-  if (error == server::ErrRequestTooLarge() || why.starts_with(protocol::kPrefixLimitText) ||
-      (absl::IsResourceExhausted(error) && absl::StrContains(error.message(), "larger than"))) {
+  if (HasReason(why, kPrefixGuard)) return BadRequest(why);
+  if (error == server::ErrRequestTooLarge() || HasReason(why, kPrefixLimit) ||
+      HasReason(why, kResponseTooLarge) || HasReason(why, kDeletionTooLarge) ||
+      (absl::IsResourceExhausted(error) &&
+       absl::StrContains(error.message(), "message larger than max"))) {
     return HttpError(413, why);
   }
   if (absl::IsResourceExhausted(error)) return HttpError(429, why);
   if (absl::IsInvalidArgument(error)) return BadRequest(why);
   if (!is_write) return HttpError(503, fmt::format("the store cannot be read ({})", why));
   // Clients retry a 503, but the rejection of a write to a staged prefix is permanent.
-  if (absl::IsFailedPrecondition(error) && absl::StrContains(error.message(), " is staged, ")) {
-    return BadRequest(why);
-  }
+  if (absl::IsFailedPrecondition(error) && HasReason(why, kStagedPrefix)) return BadRequest(why);
   if (absl::IsFailedPrecondition(error) || error == server::ErrNoLeader() ||
-      why.starts_with("holdfast: not sent")) {
+      HasReason(why, kNotSent)) {
     return HttpError(503, fmt::format("the write was not done ({})", why));
   }
   return HttpError(504, fmt::format("outcome unknown, writing again is safe ({})", why));

@@ -12,6 +12,7 @@
 #include "base/user_text.h"
 #include "client/common/claim.h"
 #include "client/disk/cache_directory.h"
+#include "protocol/reasons.h"
 
 namespace holdfast::agent {
 namespace {
@@ -57,15 +58,25 @@ class MirrorLog final : public Observer {
   base::LogLimit disk_problems_;
 };
 
+absl::Status RunChecks(const AgentMirror& mirror, const MirrorSnapshot& records, bool is_control) {
+  const std::vector<std::string>& command = mirror.settings().check;
+  absl::Status verdict =
+      mirror.files() != nullptr ? mirror.files()->Check(records, is_control) : absl::OkStatus();
+  return verdict.ok() && !command.empty() ? RunCheck(command, mirror.prefix(), records) : verdict;
+}
+
 Validator ValidatorOf(const AgentMirror* mirror) {
   // Data from the disk cache is validated on the thread that opens the mirrors.
-  return [mirror, opener = std::this_thread::get_id()](const MirrorSnapshot& /*before*/,
+  return [mirror, opener = std::this_thread::get_id()](const MirrorSnapshot& before,
                                                        const MirrorSnapshot& after) {
     const std::string& prefix = mirror->prefix();
-    const std::vector<std::string>& command = mirror->settings().check;
-    absl::Status verdict =
-        mirror->files() != nullptr ? mirror->files()->Check(after) : absl::OkStatus();
-    if (verdict.ok() && !command.empty()) verdict = RunCheck(command, prefix, after);
+    absl::Status verdict = RunChecks(*mirror, after, /*is_control=*/false);
+    // A check that fails for any data must not count against a staged change (Rollout D1).
+    if (absl::IsFailedPrecondition(verdict) && before.size() > 0 &&
+        absl::IsFailedPrecondition(RunChecks(*mirror, before, /*is_control=*/true))) {
+      return absl::FailedPreconditionError(fmt::format(
+          "{}{}", PhraseOf(protocol::Reason::kCheckFailsAnyway), base::Message(verdict)));
+    }
     if (!absl::IsDeadlineExceeded(verdict) || std::this_thread::get_id() != opener) return verdict;
     // The check gave no verdict at startup. A machine that is slow to boot must not come up without
     // its configuration.
@@ -313,7 +324,7 @@ AgentMirrors::AgentMirrors(base::Runtime* runtime, const Config& config, interna
     const absl::Duration of_files =
         settings.files.has_value() ? settings.files->check_timeout : absl::ZeroDuration();
     if (settings.validates())
-      policy.Validate(ValidatorOf(mirrors_.back().get()), kCheckBudget + of_files);
+      policy.Validate(ValidatorOf(mirrors_.back().get()), kCheckBudget + 2 * of_files);
   }
   const auto tap_of = [this](std::string_view prefix) -> internal::MirrorTap* {
     return Containing(KeySpan::OfPrefix(std::string(prefix)));

@@ -108,6 +108,9 @@ class AgentMirror final : public internal::MirrorTap {
   }
   bool KeepsFiles() const override { return files_ != nullptr; }
   bool IsUpdatingFiles() const override { return files_ != nullptr && files_->IsUpdating(); }
+  uint64_t RevisionInUse(uint64_t served) const override {
+    return files_ != nullptr ? files_->RevisionInUse(served) : served;
+  }
   // Returns why the prefix's files are not up to date, or an empty string.
   std::string Problem() const override { return files_ != nullptr ? files_->problem() : ""; }
   bool IsStrict() const override { return settings().strict; }

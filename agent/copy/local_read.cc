@@ -1,4 +1,5 @@
 #include "agent/copy/local_read.h"
+#include "protocol/reasons.h"
 
 #include <algorithm>
 #include <compare>
@@ -147,10 +148,9 @@ absl::Status LocalRead::Evaluate(const RangeRequest& request, etcdserverpb::Rang
     bytes_ += request.keys_only() ? 0 : record.value.size();
   }
   if (bytes_ > bytes_max_) {
-    return absl::ResourceExhaustedError(
-        fmt::format("holdfast: the answer is larger than {} bytes: page through the range with "
-                    "limit, or ask for keys_only or count_only",
-                    bytes_max_));
+    return absl::ResourceExhaustedError(fmt::format(
+        "{}{} bytes: page through the range with limit, or ask for keys_only or count_only",
+        protocol::PhraseOf(protocol::Reason::kResponseTooLarge), bytes_max_));
   }
   out->mutable_kvs()->Reserve(static_cast<int>(chosen.size()));
   for (const EntryView& record : chosen) FillKeyValue(record, out->add_kvs(), request.keys_only());

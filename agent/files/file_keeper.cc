@@ -46,12 +46,12 @@ FileKeeper::~FileKeeper() {
   RemoveCheckedCopy();
 }
 
-absl::Status FileKeeper::Check(const MirrorSnapshot& records) {
+absl::Status FileKeeper::Check(const MirrorSnapshot& records, bool is_control) {
   const FileDirectory::Files files = FilesOf(records);
   if (absl::Status status = directory_.CheckKeys(files); !status.ok()) return status;
   // Do not check data that equals the current files (Agent F2). A check may fail after a reboot in
   // an outage, for example without DNS.
-  if (config_.check.empty() || directory_.Matches(files)) return absl::OkStatus();
+  if (config_.check.empty() || (!is_control && directory_.Matches(files))) return absl::OkStatus();
   {
     const std::lock_guard lock(mutex_);
     ++checks_;
@@ -120,6 +120,11 @@ bool FileKeeper::IsUpdating() const {
   return is_new_ || working_;
 }
 
+uint64_t FileKeeper::RevisionInUse(uint64_t served) const {
+  const std::lock_guard lock(mutex_);
+  return is_new_ || working_ ? std::min(served, finished_revision_) : served;
+}
+
 void FileKeeper::Run() {
   std::unique_lock lock(mutex_);
   bool has_failed = false;
@@ -159,6 +164,7 @@ void FileKeeper::Run() {
     }
     lock.lock();
     working_ = false;
+    finished_revision_ = desired.records.revision();
     changed_.SignalAll();
   }
 }

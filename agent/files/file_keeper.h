@@ -54,8 +54,8 @@ class FileKeeper {
   // command must pass. It blocks while that command runs. `records` is the whole prefix after the
   // update. Returns InvalidArgument for a bad key, FailedPrecondition if the command fails, and
   // DeadlineExceeded if there is no verdict for now, because the command could not be run or took
-  // too long.
-  absl::Status Check(const MirrorSnapshot& records);
+  // too long. The command is skipped for the current files, unless `is_control` is set.
+  absl::Status Check(const MirrorSnapshot& records, bool is_control = false);
   // Sets the data that the files should have. `trial` is true if it includes an uncommitted change
   // of a staged rollout, which some mirrors try before all readers get it. This never blocks. If it
   // is called several times during one update of the files, only the last call takes effect.
@@ -72,6 +72,8 @@ class FileKeeper {
   std::string problem() const;
   // Returns true until the result for the latest data has been reported.
   bool IsUpdating() const;
+  // Returns `served`, or during an update the revision of the last one whose result is known.
+  uint64_t RevisionInUse(uint64_t served) const;
   // Returns true once this process or an earlier one has written the files.
   bool has_version() const { return has_version_; }
 
@@ -120,6 +122,7 @@ class FileKeeper {
   // The directory of the last check. Removing it is slow, so that happens after the reload.
   std::string checked_copy_;
   uint64_t updates_ = 0;  // The number of updates that have begun.
+  uint64_t finished_revision_ = 0;
   bool paused_ = true;
   bool stopping_ = false;
   std::string problem_;

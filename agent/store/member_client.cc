@@ -11,6 +11,7 @@
 #include "client/call/grpc_time.h"
 #include "client/call/outcome.h"
 #include "protocol/prefix_limits.h"
+#include "protocol/reasons.h"
 #include "protocol/store_family.h"
 #include "wire/etcd/etcd_errors.h"
 
@@ -43,9 +44,9 @@ void* CompletionTag(absl::AnyInvocable<void(bool ok) &&> then) {
 }
 
 Reply NotSent(absl::StatusCode code, std::string_view why) {
-  return {
-      .status = {static_cast<grpc::StatusCode>(code), fmt::format("holdfast: not sent: {}", why)},
-      .sent = false};
+  return {.status = {static_cast<grpc::StatusCode>(code),
+                     fmt::format("{}{}", protocol::PhraseOf(protocol::Reason::kNotSent), why)},
+          .sent = false};
 }
 
 MemberClient::Ticket MemberClient::Admit(size_t bytes) {

@@ -10,6 +10,7 @@
 #include "absl/synchronization/mutex.h"
 #include "base/check.h"
 #include "client/call/credentials.h"
+#include "client/call/grpc_internals.h"
 #include "client/config/tls_files.h"
 
 namespace holdfast::bench {
@@ -74,6 +75,7 @@ EndpointLogin LoginOf(const std::string& endpoint) {
 
 std::shared_ptr<grpc::Channel> ConnectChannel(const std::string& endpoint,
                                               const grpc::ChannelArguments& arguments) {
+  internal::FinishAbseilSetup();
   if (!endpoint.starts_with(kHttps)) {
     return grpc::CreateCustomChannel(endpoint, grpc::InsecureChannelCredentials(), arguments);
   }

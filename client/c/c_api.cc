@@ -296,9 +296,9 @@ void hf_error_free(hf_error* error) { delete error; }
 
 // --- the client ---
 
-hf_code hf_open(const char* config_json, const hf_open_options* options, hf_client** out,
-                hf_error** error) {
-  auto parsed = hf::internal::ParseClientConfig(config_json == nullptr ? "" : config_json);
+static hf_code OpenAfter(const hf::ClientOptions* earlier, const char* config_json,
+                         const hf_open_options* options, hf_client** out, hf_error** error) {
+  auto parsed = hf::internal::ParseClientConfig(config_json == nullptr ? "" : config_json, earlier);
   if (!parsed.ok()) return Fail(parsed.status(), error);
   const hf_open_options with = options == nullptr ? hf_open_options{} : *options;
   if (with.observer != nullptr) parsed->observer = std::make_shared<CObserver>(*with.observer);
@@ -309,11 +309,18 @@ hf_code hf_open(const char* config_json, const hf_open_options* options, hf_clie
   auto client = hf::Client::Open(*parsed);
   if (!client.ok()) return Fail(client.status(), error);
   *out = new hf_client{{}, hf::internal::ProcessGeneration(), *std::move(client)};
+  (*out)->resolved.endpoints = parsed->endpoints;
+  (*out)->resolved.name = parsed->name;
   for (const hf::PrefixOptions& one : parsed->prefixes) {
     if (hf::Mirror* const mirror = (*out)->client->mirror(one.prefix))
       (*out)->mirrors[one.prefix] = hf::internal::MirrorImpl::Behind(mirror)->shared_from_this();
   }
   return HF_OK;
+}
+
+hf_code hf_open(const char* config_json, const hf_open_options* options, hf_client** out,
+                hf_error** error) {
+  return OpenAfter(nullptr, config_json, options, out, error);
 }
 
 void hf_close(hf_client* client) {
@@ -336,7 +343,7 @@ hf_code hf_reopen(const hf_client* retired, const char* config_json, const hf_op
                   hf_client** out, hf_error** error) {
   const hf::internal::Predecessors predecessors(&retired->mirrors);
   hf::internal::InheritCredentialsFrom(retired->client.get());
-  const hf_code code = hf_open(config_json, options, out, error);
+  const hf_code code = OpenAfter(&retired->resolved, config_json, options, out, error);
   hf::internal::InheritCredentialsFrom(nullptr);
   return code;
 }
@@ -347,6 +354,10 @@ void hf_set_connected(hf_client* client, int is_connected) {
 
 void hf_set_paused(hf_client* client, int is_paused) {
   hf::internal::SetPaused(*client->client, is_paused != 0);
+}
+
+void hf_mark_supervisor(hf_client* client) {
+  for (const auto& [prefix, mirror] : client->mirrors) mirror->MarkSupervisor();
 }
 
 void hf_end_startup(hf_client* client) {
@@ -374,6 +385,7 @@ void hf_around_each_fork(const hf_fork_handlers* given) {
 void hf_set_log_fd(int fd) { hf::internal::SetLogDescriptor(fd); }
 
 void hf_prepare_exit(void) { hf::internal::PrepareOrderlyExit(); }
+void hf_add_orderly_exit_code(int code) { hf::internal::AddOrderlyExitCode(code); }
 
 hf_link hf_state(const hf_client* client, hf_bytes key_or_prefix) {
   return static_cast<hf_link>(client->client->state(View(key_or_prefix)));

@@ -17,6 +17,7 @@
 
 #include <grpc/grpc.h>
 
+#include "absl/base/internal/sysinfo.h"
 #include "absl/strings/numbers.h"
 #include "base/file.h"
 
@@ -109,6 +110,8 @@ bool ThreadsAreEnding() {
 std::atomic<const GrpcPoller*> kept_poller = nullptr;
 
 }  // namespace
+
+void FinishAbseilSetup() { absl::base_internal::NominalCPUFrequency(); }
 
 bool IsGrpcRunning() { return grpc_is_initialized() != 0; }
 

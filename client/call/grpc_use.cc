@@ -46,6 +46,8 @@ constexpr auto kCloseWaitMax = std::chrono::milliseconds(250);
 // and a new thread in the pool of gRPC 1.51 sleeps for another second. Only a fork needs to wait
 // for that. The limit is for a service that began to use gRPC itself while the client was open.
 constexpr auto kForkWaitMax = std::chrono::seconds(3);
+// The limit if the child needs gRPC, which on an overloaded machine ends much later.
+constexpr auto kAnnouncedForkWaitMax = std::chrono::seconds(60);
 constexpr auto kShutdownPollInterval = std::chrono::milliseconds(1);
 
 using Steady = std::chrono::steady_clock;
@@ -78,16 +80,6 @@ void BeforeFork() {
     RememberGrpcPoller();
     has_run = false;
   }
-}
-
-// Abseil measures the processor's frequency when a thread first waits for any mutex, which takes
-// milliseconds. If one of gRPC's last threads did that during a fork, the child would wait for the
-// result forever. This does it before there are such threads.
-void FinishAbseilSetup() {
-  absl::Mutex mutex;
-  const absl::MutexLock lock(&mutex);
-  const bool never = false;
-  mutex.AwaitWithDeadline(absl::Condition(&never), absl::InfinitePast());
 }
 
 // Keeps gRPC's callback threads alive. It holds a channel that connects nowhere, which gRPC creates
@@ -250,6 +242,12 @@ absl::Status GrpcUse::Check() {
       fmt::format("this process was forked while its parent had {}, and gRPC cannot be used in the "
                   "child of such a fork. {}",
                   grpc_state == nullptr ? "a Holdfast client open" : "gRPC in use", kForkAdvice)));
+}
+
+void GrpcUse::AnnounceFork() {
+  Steady::time_point deadline = fork_waits_until;
+  if (deadline != kNoWait)
+    fork_waits_until.compare_exchange_strong(deadline, Steady::now() + kAnnouncedForkWaitMax);
 }
 
 GrpcUse::GrpcUse() {

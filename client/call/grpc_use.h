@@ -29,6 +29,8 @@ class GrpcUse {
   // Returns FAILED_PRECONDITION, with advice, if this process was forked in a way that left gRPC
   // unusable.
   static absl::Status Check();
+  // Makes the next fork wait longer for gRPC's shutdown, if that is still in progress.
+  static void AnnounceFork();
 
   // REQUIRES: Check() is OK.
   GrpcUse();

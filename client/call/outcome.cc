@@ -2,6 +2,7 @@
 
 #include <string>
 
+#include "protocol/reasons.h"
 #include "protocol/store_family.h"
 #include "protocol/store_id.h"
 #include "protocol/store_order.h"
@@ -39,8 +40,10 @@ constexpr AuthText kAuthTexts[] = {
     {grpc::StatusCode::INVALID_ARGUMENT, "etcdserver: revision of auth store is old",
      AuthWord::kNoLogin},
     {grpc::StatusCode::PERMISSION_DENIED, "etcdserver: permission denied", AuthWord::kDenied},
-    {grpc::StatusCode::UNAVAILABLE, "holdfast: RIGHTS_TOO_OLD", AuthWord::kOldRights},
-    {grpc::StatusCode::UNAVAILABLE, "holdfast: this login is newer", AuthWord::kOldRights},
+    {grpc::StatusCode::UNAVAILABLE, protocol::PhraseOf(protocol::Reason::kPermissionsTooOld),
+     AuthWord::kOldRights},
+    {grpc::StatusCode::UNAVAILABLE, protocol::PhraseOf(protocol::Reason::kLoginTooNew),
+     AuthWord::kOldRights},
 };
 
 }  // namespace
@@ -80,7 +83,8 @@ Outcome Classify(const grpc::Status& status, const Asked& asked) {
   // By text first: servers put some of these under more than one code.
   if (IsEtcdText(status, "etcdserver: no leader")) return Outcome::kNoLeader;
   if (IsEtcdText(status, "etcdserver: too many requests")) return Outcome::kOverloaded;
-  if (IsEtcdText(status, "holdfast: large responses in flight")) return Outcome::kOverloaded;
+  if (protocol::HasReason(status.error_message(), protocol::Reason::kResponseMemoryFull))
+    return Outcome::kOverloaded;
   if (asked.told_when && code == grpc::StatusCode::RESOURCE_EXHAUSTED) return Outcome::kOverloaded;
   if (IsEtcdText(status, "etcdserver: rpc not supported for learner")) return Outcome::kWrongMember;
   if (IsEtcdText(status, "etcdserver: request timed out") ||

@@ -5,7 +5,8 @@
 #include <cstdint>
 
 #include "absl/status/status.h"
-#include "absl/strings/match.h"
+#include "base/strings.h"
+#include "protocol/reasons.h"
 
 namespace holdfast::internal {
 
@@ -13,8 +14,8 @@ namespace holdfast::internal {
 inline bool ShrinkPage(const absl::Status& status, int64_t* limit) {
   constexpr int64_t kDivisor = 10;
   const bool lacks_memory =
-      absl::StrContains(status.message(), "holdfast: the answer is larger than") ||
-      absl::StrContains(status.message(), "holdfast: large responses in flight");
+      protocol::QuotesReason(base::Message(status), protocol::Reason::kResponseTooLarge) ||
+      protocol::QuotesReason(base::Message(status), protocol::Reason::kResponseMemoryFull);
   if (*limit <= 1 || !absl::IsResourceExhausted(status) || !lacks_memory) return false;
   *limit = std::max<int64_t>(*limit / kDivisor, 1);
   return true;

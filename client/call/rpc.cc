@@ -7,6 +7,7 @@
 #include <grpcpp/create_channel.h>
 
 #include "client/call/credentials.h"
+#include "client/call/grpc_internals.h"
 #include "client/call/grpc_time.h"
 #include "client/reach/fallback_address.h"
 #include "protocol/prefix_limits.h"
@@ -125,6 +126,7 @@ std::string Stamp::ToText() const {
 }
 
 std::shared_ptr<grpc::Channel> MakeChannel(const Endpoint& endpoint, Dialing dialing) {
+  FinishAbseilSetup();
   grpc::ChannelArguments args;
   args.SetInt(GRPC_ARG_ENABLE_RETRIES, 0);
   // No detour through a proxy from the environment, and no connection shared with another client of

@@ -1,7 +1,7 @@
 // Indicates that a client is being closed because its program has failed. Such a client does not
 // report an orderly exit to the cluster, so a staged rollout, which tries a change on a few clients
 // first, counts its mirrors (its local copies of key prefixes) as unreachable, as it does after a
-// crash (Rollout G3).
+// crash (Rollout D3).
 #pragma once
 
 #include <exception>

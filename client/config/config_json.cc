@@ -191,12 +191,13 @@ absl::Status ConfigFields::Status() {
   return status_;
 }
 
-absl::StatusOr<ClientOptions> ParseClientConfig(std::string_view text) {
+absl::StatusOr<ClientOptions> ParseClientConfig(std::string_view text,
+                                                const ClientOptions* earlier) {
   const json root = json::parse(text, nullptr, /*allow_exceptions=*/false);
   if (root.is_discarded()) {
     return absl::InvalidArgumentError("the client's configuration is not valid JSON");
   }
-  return ParseClientConfigTree(root, {});
+  return ParseClientConfigTree(root, {.earlier = earlier});
 }
 
 absl::StatusOr<ClientOptions> ParseClientConfigTree(const json& root, const MoreConfig& more) {
@@ -231,7 +232,13 @@ absl::StatusOr<ClientOptions> ParseClientConfigTree(const json& root, const More
     if (absl::Status status = ParseTls(*tls, &options.tls); !status.ok()) return status;
   }
   if (std::string dir; fields.Text("service_dir", &dir)) {
-    if (absl::Status status = options.UseServiceDir(dir); !status.ok()) return status;
+    absl::Status status = options.UseServiceDir(dir);
+    if (!status.ok() && more.earlier != nullptr) {
+      options.endpoints = more.earlier->endpoints;
+      status = options.UseServiceDir(dir);
+    }
+    if (!status.ok()) return status;
+    if (options.name.empty() && more.earlier != nullptr) options.name = more.earlier->name;
   }
   if (const json* who = fields.Find("credentials"); who != nullptr) {
     if (absl::Status status = ParseCredentials(*who, &options.credentials); !status.ok())

@@ -13,13 +13,16 @@ namespace holdfast::internal {
 
 // The fields are listed in docs/use/c-and-python.md. InvalidArgument names the field that is
 // unknown, of the wrong type, or makes no sense; no field is passed over in silence.
-absl::StatusOr<ClientOptions> ParseClientConfig(std::string_view json);
+// `earlier` supplies the endpoints and the name if the service directory can no longer be read.
+absl::StatusOr<ClientOptions> ParseClientConfig(std::string_view json,
+                                                const ClientOptions* earlier = nullptr);
 
 class ConfigFields;
 // For a program whose file has fields of its own among the library's.
 struct MoreConfig {
   std::function<void(ConfigFields&)> of_root = nullptr;
   std::function<void(ConfigFields&, PrefixOptions&)> of_prefix = nullptr;
+  const ClientOptions* earlier = nullptr;
 };
 absl::StatusOr<ClientOptions> ParseClientConfigTree(const nlohmann::json& root,
                                                     const MoreConfig& more);

@@ -121,6 +121,7 @@ absl::StatusOr<std::vector<JournalChange>> Journal::ChangesAfter(
 
 absl::Status Journal::Trim(const JournalPosition& cache_file) {
   const std::lock_guard lock(mutex_);
+  if (log_.IsInvalidated()) return log_.Remove();
   const absl::StatusOr<RecordLog::Content> content = log_.Read();
   if (!content.ok()) return content.status();
   std::vector<std::string> kept;
@@ -134,6 +135,11 @@ absl::Status Journal::Trim(const JournalPosition& cache_file) {
 absl::Status Journal::Remove() {
   const std::lock_guard lock(mutex_);
   return log_.Remove();
+}
+
+void Journal::Invalidate() {
+  const std::lock_guard lock(mutex_);
+  log_.Invalidate();
 }
 
 void ApplyChanges(const std::vector<JournalChange>& changes, std::vector<Entry>* entries) {

@@ -68,6 +68,8 @@ class Journal {
   absl::Status Trim(const JournalPosition& cache_file);
   // Removes the file. A missing file is not an error.
   absl::Status Remove();
+  // Makes all cache files unusable until the next Trim or Remove, even without a free descriptor.
+  void Invalidate();
 
  private:
   std::mutex mutex_;

@@ -90,7 +90,7 @@ class LastGoodImpl : public LastGood {
   }
   absl::Status NoteChange(const JournalChange& change) override {
     absl::Status status = journal_.Append(change);
-    if (!status.ok()) RemoveGenerations(place_.dir, place_.stem).IgnoreError();
+    if (!status.ok() && !RemoveGenerations(place_.dir, place_.stem).ok()) journal_.Invalidate();
     return status;
   }
   absl::Status NoteOverrideOfAgent(const std::string& bytes) override {
@@ -124,6 +124,7 @@ class LastGoodImpl : public LastGood {
   absl::Status Take(const Rejected& rejected, bool is_newest, Loaded* loaded);
 
   void FollowFork();
+  void StartOverIfRemoved();
   absl::StatusOr<bool> BecomeWriter();  // false: another process is
   bool IsBehindNewestFile(const GenerationInfo& info) const;
   absl::StatusOr<Mine> WriteGenerationFile(RecordScan records, const GenerationInfo& info,
@@ -148,6 +149,8 @@ class LastGoodImpl : public LastGood {
   const RecordLog override_of_agent_{fmt::format("{}/{}.agent", place_.dir, place_.stem)};
   pid_t pid_ = getpid();
 
+  const std::string lock_path_ = fmt::format("{}/{}.lock", place_.dir, place_.stem);
+  bool had_lock_file_ = false;
   Fd lock_;
   bool writes_ = false;
   base::ClockSample active_;  // when there was last something to write
@@ -268,11 +271,25 @@ void LastGoodImpl::FollowFork() {
   trial_ = {};
 }
 
+// A cleanup job may have removed the files or the whole directory, and with them the locks.
+void LastGoodImpl::StartOverIfRemoved() {
+  if (!had_lock_file_ || access(lock_path_.c_str(), F_OK) == 0 || errno != ENOENT) return;
+  ReleaseLock();
+  lock_ = Fd();
+  health_.clear();
+  unproven_.clear();
+  MakeDirectories(place_.dir).IgnoreError();  // The write reports the error.
+  const absl::MutexLock lock(&trial_mutex_);
+  trial_file_.reset();
+  SetTrial(std::exchange(trial_, {})).IgnoreError();
+}
+
 absl::StatusOr<bool> LastGoodImpl::BecomeWriter() {
   if (writes_) return true;
   if (!lock_.valid()) {
-    auto fd = OpenFile(fmt::format("{}/{}.lock", place_.dir, place_.stem), O_RDWR | O_CREAT);
+    auto fd = OpenFile(lock_path_, O_RDWR | O_CREAT);
     if (!fd.ok()) return fd.status();
+    had_lock_file_ = true;
     lock_ = *std::move(fd);
   }
   if (flock(lock_.get(), LOCK_EX | LOCK_NB) != 0) return false;
@@ -331,6 +348,7 @@ absl::Status LastGoodImpl::WriteRecords(RecordScan records, const GenerationInfo
                                         bool on_trial) {
   FollowFork();
   pending_claim_.reset();
+  StartOverIfRemoved();
   // What is served is no longer that generation, whatever comes of this.
   in_hand_.reset();
   PutOnTrial(std::nullopt).IgnoreError();
@@ -587,9 +605,10 @@ absl::Status LastGoodImpl::RemoveAll() {
   health_.clear();
   if (absl::MutexLock lock(&trial_mutex_); trial_.empty()) trial_file_.reset();  // it names keys
   absl::Status status = ForgetSuspects();
-  status.Update(RemoveGenerations(place_.dir, place_.stem));
+  const absl::Status removed = RemoveGenerations(place_.dir, place_.stem);
   decision_file_.Remove();
-  status.Update(journal_.Remove());
+  if (!removed.ok()) journal_.Invalidate();
+  status.Update(removed.ok() ? journal_.Remove() : removed);
   return status;
 }
 

@@ -4,8 +4,8 @@
 // A generation is one file with all records at one revision. Beside it a small side record holds
 // the newest claim for it, and each process's *trial*: what it has begun to serve and has not yet
 // proven good. This class only stores them. client/mirror/quarantine.h decides what a crash means.
-// A LastGood that is destroyed in an orderly way takes its trial back: that is no crash. exit()
-// without it, kill -9 and a power cut are.
+// A LastGood that is destroyed in an orderly way, or whose process exits with code 0, takes its
+// trial back: that is no crash. Another exit code, kill -9 and a power cut are.
 //
 // Crash safety: a generation is written to a temporary file, fsynced, renamed, the directory
 // fsynced; a torn or damaged file is never read as data (CRC32C by block, digest of the whole),

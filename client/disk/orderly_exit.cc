@@ -2,6 +2,9 @@
 
 #include <unistd.h>
 
+#include <array>
+#include <atomic>
+#include <cstdint>
 #include <cstdlib>
 #include <map>
 #include <mutex>
@@ -15,6 +18,8 @@ namespace holdfast::internal {
 namespace {
 
 constexpr int kExitLockTries = 100;
+
+std::array<std::atomic<bool>, UINT8_MAX + 1> orderly_exit_codes = {true};
 
 struct ExitActions {
   std::mutex mutex;
@@ -43,7 +48,7 @@ std::vector<std::function<void(bool)>> TakeExitActions() {
 }
 
 void OnExit(int code, void* /*argument*/) {
-  if (code == 0) return PrepareOrderlyExit();
+  if (IsOrderlyExitCode(code)) return PrepareOrderlyExit();
   for (const auto& action : TakeExitActions()) action(/*is_orderly=*/false);
 }
 
@@ -59,6 +64,10 @@ AtOrderlyExit::~AtOrderlyExit() {
   const std::lock_guard lock(AllExitActions().mutex);
   AllExitActions().by_owner.erase(this);
 }
+
+void AddOrderlyExitCode(int code) { orderly_exit_codes.at(static_cast<uint8_t>(code)) = true; }
+
+bool IsOrderlyExitCode(int code) { return orderly_exit_codes.at(static_cast<uint8_t>(code)); }
 
 void PrepareOrderlyExit() {
   // The files are removed first, because a signal may end the process while an action blocks.

@@ -1,9 +1,9 @@
 // Detects an orderly exit, so that the disk cache does not mistake an exit with code 0 for a crash
 // when a client is still open.
 //
-// The library uses on_exit() to see exit(0) and a return of 0 from main(). No other exit code
-// counts as orderly. The library cannot see _exit(), so a program may call PrepareOrderlyExit
-// before that.
+// The library uses on_exit() to see exit(0) and a return of 0 from main(). Other exit codes count
+// as orderly only if the program has declared them. The library cannot see _exit(), so a program
+// may call PrepareOrderlyExit before that.
 #pragma once
 
 #include <functional>
@@ -23,5 +23,9 @@ class AtOrderlyExit {
 // Calls each registered action at most once, and removes the files that are registered with
 // RemovedAtTermination (termination.h). It does not exit.
 void PrepareOrderlyExit();
+
+// Both ignore all but the low eight bits of `code`, as the kernel does.
+void AddOrderlyExitCode(int code);
+bool IsOrderlyExitCode(int code);
 
 }  // namespace holdfast::internal

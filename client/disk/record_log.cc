@@ -79,6 +79,18 @@ absl::Status RecordLog::Remove() const {
   return DiskError("remove", path_, errno);
 }
 
+void RecordLog::Invalidate() const {
+  const std::string part = path_ + ".part";
+  unlink(part.c_str());
+  if (symlink("outdated", part.c_str()) == 0 && rename(part.c_str(), path_.c_str()) != 0)
+    unlink(part.c_str());
+}
+
+bool RecordLog::IsInvalidated() const {
+  struct stat info = {};
+  return lstat(path_.c_str(), &info) == 0 && S_ISLNK(info.st_mode);
+}
+
 absl::Status RecordLog::Sync() const {
   const absl::StatusOr<Fd> fd = OpenFile(path_, O_RDONLY | O_NOFOLLOW | O_NONBLOCK);
   absl::Status status = fd.ok() ? base::SyncFile(fd->get(), path_, DiskError) : fd.status();

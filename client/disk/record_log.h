@@ -42,6 +42,9 @@ class RecordLog {
   // Both succeed if the file is missing. Sync syncs the file and its directory.
   absl::Status Remove() const;
   absl::Status Sync() const;
+  // Replaces the file by a symbolic link, on which Read and Append fail. This needs no descriptor.
+  void Invalidate() const;
+  bool IsInvalidated() const;
 
  private:
   const std::string path_;

@@ -45,7 +45,7 @@ struct Suspect {
   friend bool operator==(const Suspect&, const Suspect&) = default;
 };
 
-// A proposed change that a mirror had when its process ended (Rollout G2).
+// A proposed change that a mirror had when its process ended (Rollout D2).
 struct RolloutMark {
   int64_t rollout = 0;  // 0: none
   uint64_t mirror = 0;

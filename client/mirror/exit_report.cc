@@ -10,6 +10,7 @@
 #include "client/call/grpc_use.h"
 #include "client/call/rpc.h"
 #include "client/common/process.h"
+#include "client/disk/orderly_exit.h"
 #include "holdfast/rollouts.grpc.pb.h"
 
 namespace holdfast::internal {
@@ -30,7 +31,7 @@ std::atomic<ExitReport*> pending_exit_report = nullptr;
 
 void SendExitReport(int code, void* /*argument*/) {
   const std::unique_ptr<ExitReport> report(pending_exit_report.exchange(nullptr));
-  if (code == 0 || code >= kFirstSignalCode || report == nullptr ||
+  if (IsOrderlyExitCode(code) || code >= kFirstSignalCode || report == nullptr ||
       report->process != ProcessGeneration() || std::chrono::steady_clock::now() > report->until ||
       !GrpcUse::Check().ok())
     return;

@@ -1,4 +1,4 @@
-// Tells the cluster that a job has failed (Rollout G9). A program usually closes its client before
+// Tells the cluster that a job has failed (Rollout D9). A program usually closes its client before
 // its exit code is known, so this needs no client. It is thread-safe.
 #pragma once
 

@@ -8,6 +8,7 @@
 #include <fmt/format.h>
 
 #include "client/versions/version_store.h"
+#include "protocol/reasons.h"
 
 namespace holdfast::internal {
 namespace {
@@ -159,8 +160,9 @@ absl::Status CheckChange(const Policy& policy, const MirrorSnapshot& before,
   const size_t measure = std::max({bytes_served, bytes_before, held.GrowthBaseline(now)});
   if (GrowsTooMuch(policy, measure, bytes_after)) {
     return absl::FailedPreconditionError(
-        fmt::format("it grows the data from {} to {} bytes (limit {} times)", bytes_before,
-                    bytes_after, policy.hold_if_grows()));
+        fmt::format("{}from {} to {} bytes (limit {} times)",
+                    protocol::PhraseOf(protocol::Reason::kSuddenGrowth), bytes_before, bytes_after,
+                    policy.hold_if_grows()));
   }
   const bool guards_deletes = policy.hold_if_deletes() < 1 && policy.always_guards_deletes();
   if (!guards_deletes && !other_history) return absl::OkStatus();
@@ -179,8 +181,9 @@ absl::Status CheckChange(const Policy& policy, const MirrorSnapshot& before,
   const auto counted = static_cast<double>(few ? gone : keys_before);
   if (static_cast<double>(gone) > share_max * counted &&
       !held.MatchesRecentKeys(now, after, ignored)) {
-    return absl::FailedPreconditionError(
-        fmt::format("it deletes {} of {} keys (limit {:g} %)", gone, keys_before, 100 * share_max));
+    return absl::FailedPreconditionError(fmt::format(
+        "{}{} of {} keys (limit {:g} %)", protocol::PhraseOf(protocol::Reason::kMassDeletion), gone,
+        keys_before, 100 * share_max));
   }
   return absl::OkStatus();
 }

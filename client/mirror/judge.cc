@@ -118,7 +118,7 @@ Verdict Judge::Run(uint64_t build, const std::vector<Policy::ValidatorTerms>& va
                    const MirrorSnapshot& after) {
   Verdict verdict{build, absl::OkStatus(), {}};
   for (const Policy::ValidatorTerms& one : validators) {
-    verdict.status = one.validator(before, after);
+    verdict.status = RejectIfThrows([&] { return one.validator(before, after); });
     if (!verdict.status.ok()) return verdict;
   }
   for (const ParsedKey& one : parsed) {

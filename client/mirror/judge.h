@@ -4,6 +4,7 @@
 #pragma once
 
 #include <cstdint>
+#include <exception>
 #include <functional>
 #include <memory>
 #include <optional>
@@ -23,6 +24,17 @@ namespace holdfast::internal {
 
 using AnyValue = std::shared_ptr<const void>;
 using ParseAny = std::function<absl::StatusOr<AnyValue>(std::string_view)>;
+
+// Runs a validator or a parser. Standard parsers throw on bad input, which must only reject it.
+template <class Check>
+auto RejectIfThrows(Check check, std::exception_ptr* thrown = nullptr) -> decltype(check()) {
+  try {
+    return check();
+  } catch (const std::exception& error) {
+    if (thrown != nullptr) *thrown = std::current_exception();
+    return absl::InvalidArgumentError(std::string("an exception was thrown: ") + error.what());
+  }
+}
 
 // A key that is kept parsed.
 struct ParsedKey {

@@ -111,10 +111,17 @@ void MirrorCallbacks::RecordUsedKeys(TrialUse* use) const {
   });
 }
 
-std::string MirrorCallbacks::FirstKeyMissingIn(const MirrorSnapshot& records) const {
+bool MirrorCallbacks::HasListener() const {
+  bool has_one = !changed_.empty();
+  live_keys_.ForEach([&](const LiveSlot& live) { has_one = has_one || !live.changed.empty(); });
+  return has_one;
+}
+
+std::string MirrorCallbacks::FirstKeyMissingIn(const MirrorSnapshot& served,
+                                               const MirrorSnapshot& head) const {
   std::string missing;
   live_keys_.ForEach([&](const LiveSlot& live) {
-    if (missing.empty() && !records.Find(live.key)) missing = live.key;
+    if (missing.empty() && !served.Find(live.key) && !head.Find(live.key)) missing = live.key;
   });
   return missing;
 }

@@ -62,8 +62,10 @@ class MirrorCallbacks {
   // Marks in `use` the keys of a trial that a callback has received, or that were read as live
   // values. A validator or a parser alone does not show that the service works with them.
   void RecordUsedKeys(TrialUse* use) const;
-  // Returns the key of a live value that `records` lacks, or an empty string.
-  std::string FirstKeyMissingIn(const MirrorSnapshot& records) const;
+  // Returns whether a callback is waiting for changes.
+  bool HasListener() const;
+  // Returns the key of a live value that both snapshots lack, or an empty string.
+  std::string FirstKeyMissingIn(const MirrorSnapshot& served, const MirrorSnapshot& head) const;
 
   // Adds a callback that Notify calls for each change of the content.
   void Add(Mirror::Changed changed) { changed_.push_back(std::move(changed)); }

@@ -146,7 +146,7 @@ void MirrorSet::SendLastCheckIn(const std::function<void()>& heard, bool has_fai
   uplink_->CheckIn(farewell, [heard](const auto& /*response*/) { heard(); });
 }
 
-// Rollout G3: a service that leaves SIGTERM to the kernel must not look as if it had crashed.
+// Rollout D3: a service that leaves SIGTERM to the kernel must not look as if it had crashed.
 void MirrorSet::WatchForTermination() {
   if (left_rollouts_ || !options_.handle_termination) return;
   if (std::ranges::none_of(feeds_, &Feed::TakesPart) && !ShouldReportExit())

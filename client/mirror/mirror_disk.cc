@@ -99,6 +99,15 @@ void MirrorImpl::WriteSoon() {
   Step([this] { core_.RequestCacheFile(); });
 }
 
+void MirrorImpl::SetCacheLost(bool is_lost) {
+  const absl::Status lost = absl::NotFoundError("its files are gone, so they are written again");
+  // Another process that shares the directory may have written them.
+  if (!is_lost && disk_failure_ == lost) SetDiskFailure(absl::OkStatus());
+  if (!is_lost || disk_failing_) return;
+  SetDiskFailure(lost);
+  Step([this] { core_.OnWriteFailed(); });
+}
+
 void MirrorImpl::OnWritten(uint64_t build, uint64_t revision, const absl::Status& status) {
   if (absl::IsAlreadyExists(status)) return;  // Another process writes, and Tick tries again.
   SetDiskFailure(status);

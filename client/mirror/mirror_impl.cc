@@ -13,7 +13,7 @@
 namespace holdfast::internal {
 namespace {
 
-// A mirror is idle if it was not read for this long, or for half of its life.
+// A mirror is idle if it has no callback, and was not read for this long or for half of its life.
 constexpr absl::Duration kIdleAfter = absl::Minutes(1);
 
 }  // namespace
@@ -90,7 +90,7 @@ void MirrorImpl::NoteUse() {
     return;
   }
   const MirrorTap* const tap = options_.tap;
-  if (core_.served().trial == nullptr) return;
+  if (core_.served().trial == nullptr || is_supervisor_) return;
   if (tap != nullptr && tap->KeepsFiles()) {
     if (tap->IsUpdatingFiles()) return;
     core_.NoteTrialLoaded();
@@ -286,9 +286,11 @@ void MirrorImpl::SetDenied(const absl::Status& why) {
 void MirrorImpl::FillCheckIn(v1::MirrorCheckIn* out) {
   Step([this] { NoteUse(); });
   core_.FillCheckIn(out);
+  if (core_.has_records()) out->set_deleted_live_key(DeletedLiveKey());
   const absl::Duration now = options_.scheduler->Now();
   out->set_up_ms(static_cast<uint64_t>(absl::ToInt64Milliseconds(now - started_at_)));
-  out->set_is_idle(now - read_at_ > std::min(kIdleAfter, (now - started_at_) / 2));
+  const bool is_read = now - read_at_ <= std::min(kIdleAfter, (now - started_at_) / 2);
+  out->set_is_idle(is_supervisor_ || !(is_read || callbacks_.HasListener()));
 }
 
 // --- events of the service ---

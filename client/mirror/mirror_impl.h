@@ -71,6 +71,8 @@ class MirrorImpl : public MirrorReader, public std::enable_shared_from_this<Mirr
   void Adopt(Guard guard, TakesEffect takes_effect = nullptr);
   // All live values are open, so a mirror that has started from disk need not wait for more.
   void EndGrace();
+  // Declares that this process only starts the workers that use the data (Rollout D8).
+  void MarkSupervisor() { is_supervisor_ = true; }
   // Whether an earlier process has crashed during a trial.
   bool follows_crashed_trial() const { return follows_crashed_trial_; }
 
@@ -87,7 +89,9 @@ class MirrorImpl : public MirrorReader, public std::enable_shared_from_this<Mirr
   MirrorTap* tap() const { return options_.tap; }
   std::string problem() const;
   uint64_t override_of_agent() const { return core_.override_of_agent(); }
-  std::string DeletedLiveKey() const { return callbacks_.FirstKeyMissingIn(published_); }
+  std::string DeletedLiveKey() const {
+    return callbacks_.FirstKeyMissingIn(published_, core_.head().records);
+  }
   bool CanTryAtStart() const { return core_.CanTryAtStart(); }
   bool validating() const { return core_.is_validating(); }
   bool IsValidatorBusy() const { return callbacks_.IsBusy(); }
@@ -132,6 +136,8 @@ class MirrorImpl : public MirrorReader, public std::enable_shared_from_this<Mirr
   void ForgetCrashedRollouts() { RemoveDeadTrials(std::exchange(rollout_records_, {})); }
   // Hands the served records to the disk's thread, unless it has them.
   void WriteSoon();
+  // If the cache files are gone, reports that and has them written again.
+  void SetCacheLost(bool is_lost);
   void SetFollowsStore(bool follows_store);
   // The last write. Call ReleaseDisk when the disk's thread has finished it.
   void Close();
@@ -198,6 +204,7 @@ class MirrorImpl : public MirrorReader, public std::enable_shared_from_this<Mirr
   std::shared_ptr<TrialUse> trial_use_;  // Of the newest trial, until it is over.
   const absl::Duration started_at_ = options_.scheduler->Now();
   absl::Duration read_at_ = -absl::InfiniteDuration();
+  std::atomic<bool> is_supervisor_ = false;
   bool is_stepping_ = false;
   bool has_news_ = false;
 

@@ -1,7 +1,9 @@
 // The part of MirrorImpl that opens live values, and the handle through which the service reads
 // one.
+#include <exception>
 #include <memory>
 #include <optional>
+#include <vector>
 
 #include <fmt/format.h>
 
@@ -15,6 +17,13 @@ namespace {
 constexpr int kOpenLiveTries = 20;
 // For this long after the start, a live value may begin with a value from an older cache file.
 constexpr absl::Duration kLateStart = absl::Minutes(1);
+
+// Says why a read may differ from what the cluster has.
+const char* OriginOf(const Freshness& read) {
+  if (read.source() == Source::kOverride) return " (in the override)";
+  if (read.superseded()) return " (the mirror rejects newer data)";
+  return read.source() == Source::kDisk ? " (in the disk cache)" : "";
+}
 
 }  // namespace
 
@@ -40,8 +49,10 @@ class MirrorImpl::LiveImpl : public LiveCore {
     absl::StatusOr<Freshness> fresh = mirror_->VisitWith(slot_->key, visitor);
     if (!fresh.ok()) return fresh.status();
     if (!exists) {
-      return absl::NotFoundError(
-          base::ToAbsl(fmt::format("\"{}\" does not exist any more", base::Printable(slot_->key))));
+      return absl::NotFoundError(base::ToAbsl(
+          fmt::format("\"{}\" does not exist {}", base::Printable(slot_->key),
+                      fresh->superseded() ? "in the served data, and the mirror rejects newer data"
+                                          : "any more")));
     }
     if (now.value == nullptr && slot_->is_from_cache_file) {
       now.value = Current();
@@ -63,9 +74,12 @@ class MirrorImpl::LiveImpl : public LiveCore {
   Freshness fresh() const override {
     Freshness fresh;
     mirror_->store_.Visit(slot_->key, [&](const EntryView* entry, const VersionInfo& info) {
+      const bool default_stands_in = entry != nullptr && slot_->default_value != nullptr &&
+                                     !slot_->is_from_cache_file &&
+                                     info.lives->Of(slot_.get()) == nullptr;
       if (info.layer != nullptr && info.layer->file.Names(slot_->key)) {
         fresh = mirror_->FreshnessWithoutAge(Source::kOverride, &info);
-      } else if (!info.usable) {
+      } else if (!info.usable || default_stands_in) {
         fresh = mirror_->FreshnessWithoutAge(Source::kDefault);
       } else if (slot_->is_from_cache_file && info.lives->Of(slot_.get()) == nullptr) {
         fresh = mirror_->FreshnessWithoutAge(Source::kDisk);
@@ -91,7 +105,10 @@ class MirrorImpl::LiveImpl : public LiveCore {
 };
 
 absl::StatusOr<std::shared_ptr<LiveCore>> MirrorImpl::OpenLive(std::string_view key,
-                                                               const ParseAny& parse) {
+                                                               const ParseAny& parser) {
+  const ParseAny parse = [parser](std::string_view text) {
+    return RejectIfThrows([&] { return parser(text); });
+  };
   for (int i = 0; i < kOpenLiveTries; ++i) {
     const bool was_read = liveness_.was_read;  // Opening a live value is no use of it.
     std::optional<Entry> entry;
@@ -101,8 +118,10 @@ absl::StatusOr<std::shared_ptr<LiveCore>> MirrorImpl::OpenLive(std::string_view 
     if (!read.ok()) return read.status();
     liveness_.was_read = was_read;
     // Parses on the caller's thread, so that a slow parser does not delay the mirror's updates.
+    std::exception_ptr thrown;
     absl::StatusOr<AnyValue> value =
-        entry.has_value() ? parse(entry->value) : absl::NotFoundError("");
+        entry.has_value() ? RejectIfThrows([&] { return parser(entry->value); }, &thrown)
+                          : absl::NotFoundError("");
     if (!value.ok()) {
       if (RejectsTrial(key, entry.has_value() ? base::Message(value.status())
                                               : "a new process needs it as a live value"))
@@ -110,7 +129,8 @@ absl::StatusOr<std::shared_ptr<LiveCore>> MirrorImpl::OpenLive(std::string_view 
       auto live = TryAlternative(key, parse);
       if (live == nullptr && entry.has_value()) live = TryCacheFiles(key, parse);
       if (live != nullptr) return std::make_shared<LiveImpl>(shared_from_this(), std::move(live));
-      const char* const source = read->source() == Source::kDisk ? " (in the disk cache)" : "";
+      if (thrown != nullptr) std::rethrow_exception(thrown);
+      const char* const source = OriginOf(*read);
       return absl::Status(
           value.status().code(),
           entry.has_value()
@@ -175,20 +195,26 @@ std::shared_ptr<LiveSlot> MirrorImpl::TryAlternative(std::string_view key, const
 }
 
 std::shared_ptr<LiveSlot> MirrorImpl::TryCacheFiles(std::string_view key, const ParseAny& parse) {
-  // Such a value has no age, so a policy with an age limit cannot serve it.
-  if (started_from_.empty() || policy().rule() != Policy::Rule::kFailStatic || IsInForkedChild() ||
+  if (started_from_.empty() || IsInForkedChild() ||
       options_.scheduler->Now() > started_at_ + kLateStart) {
     return nullptr;
   }
-  for (const Entry& entry : CachedRecordsOf(started_from_, prefix(), Info().store, key)) {
+  // A value from a cache file has no age, so a policy with an age limit cannot serve it.
+  const bool has_no_limit = policy().rule() == Policy::Rule::kFailStatic;
+  std::vector<Entry> stand_ins;
+  if (has_no_limit) stand_ins = CachedRecordsOf(started_from_, prefix(), Info().store, key);
+  if (const auto fallback = defaults_.Find(key);
+      fallback && policy().rule() == Policy::Rule::kFailOpen)
+    stand_ins.push_back(fallback->ToEntry());
+  for (const Entry& entry : stand_ins) {
     absl::StatusOr<AnyValue> value = parse(entry.value);
     if (!value.ok()) continue;
     std::shared_ptr<LiveSlot> live = MakeSlot(entry, parse, *std::move(value));
-    live->is_from_cache_file = true;
+    live->is_from_cache_file = has_no_limit;
     const bool registered = RunAndWait([&] {
       Register(live);
-      disk_notice_ =
-          fmt::format("{} was invalid, so it began with an older value", base::Printable(key));
+      disk_notice_ = fmt::format("{} was invalid, so it began with {}", base::Printable(key),
+                                 has_no_limit ? "an older value" : "its default");
     });
     return registered ? live : nullptr;
   }

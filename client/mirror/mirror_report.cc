@@ -61,7 +61,8 @@ void MirrorImpl::FillReport(v1::PrefixReport* report) const {
   report->set_link(std::string(ToString(now.link)));
   // The member returns the approvals after this revision. One of another history would hide them.
   const bool foreign = awaits_acceptance() && !core_.served().SameHistory(core_.head());
-  report->set_revision(foreign ? 0 : now.fresh.revision());
+  const uint64_t served = foreign ? 0 : now.fresh.revision();
+  report->set_revision(tap() != nullptr ? tap()->RevisionInUse(served) : served);
   report->set_refused_revision(now.refused_revision);
   if (now.refused_revision != 0) {
     // In front, because a member keeps only the beginning. The other reasons say what ends them.
@@ -131,12 +132,11 @@ void MirrorSet::Report() {
     if (mirror == nullptr) report.add_never_stale(prefix);
   }
   for (Feed& feed : feeds_) {
+    if (feed.live && scheduler_->Now() - feed.watching_since > kFirstCacheWithin)
+      feed.mirror->SetCacheLost(HasLostCache(*feed.mirror, options_.disk_dir));
     v1::PrefixReport& sent = *report.add_prefixes();
     feed.mirror->FillReport(&sent);
     sent.mutable_outage()->set_behind_agent(feed.is_behind_agent);
-    if (feed.live && scheduler_->Now() - feed.watching_since > kFirstCacheWithin &&
-        HasLostCache(*feed.mirror, options_.disk_dir))
-      sent.set_disk_failing(true);
     // The agent's report that the previous connection has ended may overtake this one.
     if (feed.is_behind_agent && feed.live && feed.reported == 0)
       next_report_ = std::min(next_report_, scheduler_->Now() + kReportsSpread);

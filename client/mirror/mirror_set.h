@@ -212,7 +212,7 @@ class MirrorSet : public UplinkSink, public std::enable_shared_from_this<MirrorS
   void ContinueStart(Feed& feed, absl::Duration age);  // After a bookmark with this age.
   static void FinishStart(Feed& feed);
   static void StartFromCache(Feed& feed);  // If the mirror can serve.
-  // Calls `done` once the cluster has had its chance to offer a trial (Rollout G9).
+  // Calls `done` once the cluster has had its chance to offer a trial (Rollout D9).
   void AwaitTrialAtStart(std::function<void()> done);
   void FinishOpen();
   void UpdateLogs();

@@ -123,6 +123,8 @@ void MirrorImpl::Succeed(const MirrorImpl& predecessor) {
     copy.entries.push_back(record.ToEntry());
     return true;
   });
+  // A worker that runs as another user than its parent cannot read the override file.
+  if (absl::IsPermissionDenied(disk_failure_)) core_.InheritOverride(predecessor.core_);
   Version bare;
   if (!TryCopy(copy, &bare).ok()) return core_.TryCacheFile(Loaded());
   Step([&] { core_.StartWithCacheFile(copy, bare); });

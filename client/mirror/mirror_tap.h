@@ -41,6 +41,8 @@ class MirrorTap {
   // lack the published data.
   virtual bool KeepsFiles() const { return false; }
   virtual bool IsUpdatingFiles() const { return false; }
+  // Returns the revision that the files and their program have got, if `served` is the mirror's.
+  virtual uint64_t RevisionInUse(uint64_t served) const { return served; }
   // Returns true if the program fails linearizable reads while there is no quorum.
   virtual bool IsStrict() const { return false; }
   // Returns why the program cannot put the published records to use, such as why the agent's files

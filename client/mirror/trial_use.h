@@ -1,6 +1,6 @@
 // Tracks which keys of a proposed change the service has used while its mirror (its in-memory copy
 // of a prefix) serves that change, before a staged rollout commits it. That time is called a trial.
-// The trial counts only once all of them have been used (Rollout G8). The class is thread-safe and
+// The trial counts only once all of them have been used (Rollout D8). The class is thread-safe and
 // lock-free.
 #pragma once
 

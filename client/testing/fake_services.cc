@@ -21,6 +21,7 @@
 #include "etcd/rpc.grpc.pb.h"
 #include "holdfast/client.grpc.pb.h"
 #include "holdfast/types.h"
+#include "protocol/reasons.h"
 #include "protocol/record_digest.h"
 
 namespace holdfast::testing::internal {
@@ -231,8 +232,8 @@ class FakeKv : public etcdserverpb::KV::CallbackService {
     const std::optional<absl::Duration> age = world().AgeOf(*member_);
     if (age.has_value() && *age <= absl::Milliseconds(number)) return grpc::Status::OK;
     return {grpc::StatusCode::FAILED_PRECONDITION,
-            fmt::format("holdfast: answer would be {} old, older than {} ms: ask another member, "
-                        "or allow a larger age",
+            fmt::format("{}{} old, older than {} ms: ask another member, or allow a larger age",
+                        protocol::PhraseOf(protocol::Reason::kResponseTooOld),
                         age.has_value() ? absl::FormatDuration(*age) : "an unknown time", number)};
   }
 

@@ -7,6 +7,7 @@
 #include "base/prefix_end.h"
 #include "base/user_text.h"
 #include "protocol/key_attributes.h"
+#include "protocol/reasons.h"
 
 namespace holdfast::server {
 namespace {
@@ -67,9 +68,10 @@ absl::StatusOr<StagingDecision> AsProposal(const Command& command, const v1::Rul
   ForEachWrite(command, [&](const auto& keys) { inside &= IsWithinPrefix(keys, rule.prefix()); });
   if (!inside) {
     return absl::FailedPreconditionError(
-        fmt::format("holdfast: {0} is staged, and a proposal cannot also change keys outside it; "
+        fmt::format("holdfast: {0}{1}and a proposal cannot also change keys outside it; "
                     "nothing was written: change the keys under {0} separately",
-                    base::EscapeForMessage(rule.prefix())));
+                    base::EscapeForMessage(rule.prefix()),
+                    protocol::PhraseOf(protocol::Reason::kStagedPrefix)));
   }
   Note note;
   note.set_kind(Note::PROPOSAL);
@@ -152,9 +154,9 @@ absl::StatusOr<StagingDecision> CheckStaging(const Command& command,
   }
   if (rule->propose_plain_writes() && IsPlainWrite(command)) return AsProposal(command, *rule);
   return absl::FailedPreconditionError(fmt::format(
-      "holdfast: {} is staged, so it changes by rollout{}; nothing was written: use `holdfastctl "
+      "holdfast: {}{}so it changes by rollout{}; nothing was written: use `holdfastctl "
       "put --staged`, or `--push REASON` in an emergency",
-      base::EscapeForMessage(rule->prefix()),
+      base::EscapeForMessage(rule->prefix()), protocol::PhraseOf(protocol::Reason::kStagedPrefix),
       rule->propose_plain_writes()
           ? ", and a write with a compare, a read, a lease, an expiry or metadata cannot become one"
           : ""));

@@ -6,6 +6,7 @@
 #include <fmt/format.h>
 
 #include "base/strings.h"
+#include "protocol/reasons.h"
 #include "wire/etcd/etcd_errors.h"
 
 namespace holdfast::server {
@@ -93,10 +94,9 @@ absl::Status ReadErrorForClient(const absl::Status& status, size_t max_bytes) {
     return base::Message(status) == storage::kCompactedText ? ErrCompacted() : ErrFutureRev();
   }
   if (absl::IsResourceExhausted(status)) {
-    return absl::ResourceExhaustedError(
-        fmt::format("holdfast: the answer is larger than {} bytes: page through the range with "
-                    "limit, or ask for keys_only or count_only",
-                    max_bytes));
+    return absl::ResourceExhaustedError(fmt::format(
+        "{}{} bytes: page through the range with limit, or ask for keys_only or count_only",
+        protocol::PhraseOf(protocol::Reason::kResponseTooLarge), max_bytes));
   }
   return status;
 }

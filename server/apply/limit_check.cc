@@ -9,6 +9,7 @@
 #include "base/user_text.h"
 #include "protocol/large_values.h"
 #include "protocol/prefix_limits.h"
+#include "protocol/reasons.h"
 #include "server/apply/apply_staging.h"
 
 namespace holdfast::server {
@@ -182,7 +183,7 @@ absl::Status LimitCheck::CheckSizes(const v1::PrefixLimits& limits, const Prefix
   const auto reject = [](const std::string& what, std::string_view remedy) {
     return absl::ResourceExhaustedError(fmt::format(
         "{}{}; nothing was written: {}, or raise the limit with `holdfastctl rule limit`",
-        protocol::kPrefixLimitText, what, remedy));
+        protocol::PhraseOf(protocol::Reason::kPrefixLimit), what, remedy));
   };
   const auto reject_total = [&](std::string_view unit, int64_t used, int64_t added, int64_t limit) {
     return reject(fmt::format("{} has {} of at most {} {}, and this write adds {}",
@@ -208,7 +209,7 @@ absl::Status LimitCheck::CheckGuards(const v1::PrefixLimits& limits, const Prefi
     return absl::FailedPreconditionError(
         fmt::format("{}this write {}; nothing was written: if it is intended, repeat it with "
                     "`holdfastctl` and --accept",
-                    protocol::kPrefixGuardText, what));
+                    protocol::PhraseOf(protocol::Reason::kPrefixGuard), what));
   };
   const auto exceeds = [](int64_t amount, double factor, int64_t base) {
     return static_cast<double>(amount) > factor * static_cast<double>(base);

@@ -8,6 +8,7 @@
 
 #include "base/check.h"
 #include "base/strings.h"
+#include "protocol/reasons.h"
 #include "server/apply/apply_command.h"
 #include "server/apply/kv_codec.h"
 #include "server/apply/limit_check.h"
@@ -222,9 +223,8 @@ absl::Status TxnExecution::CheckDelete(const DeleteRangeRequest& request) {
   const absl::Status status = reader_.Range(options, &result);
   if (absl::IsResourceExhausted(status)) {
     return absl::ResourceExhaustedError(
-        fmt::format("holdfast: the deleted records are larger than {} bytes: delete in smaller "
-                    "ranges, or without prev_kv",
-                    max_bytes_));
+        fmt::format("{}{} bytes: delete in smaller ranges, or without prev_kv",
+                    protocol::PhraseOf(protocol::Reason::kDeletionTooLarge), max_bytes_));
   }
   if (!status.ok()) return FromRead(status, max_bytes_);
   for (const KeyValue& kv : result.kvs) bytes_left_ -= AnswerBytes(kv);

@@ -3,7 +3,7 @@
 #include <algorithm>
 
 #include "base/strings.h"
-#include "protocol/prefix_limits.h"
+#include "protocol/reasons.h"
 #include "wire/etcd/etcd_errors.h"
 
 namespace holdfast::server {
@@ -18,7 +18,7 @@ bool RetryPause::WorthRetrying(const absl::Status& status, bool wants_leader) {
     case absl::StatusCode::kDeadlineExceeded:
       return true;
     case absl::StatusCode::kResourceExhausted:
-      return !base::Message(status).starts_with(protocol::kPrefixLimitText);
+      return !protocol::HasReason(base::Message(status), protocol::Reason::kPrefixLimit);
     default:
       return false;
   }

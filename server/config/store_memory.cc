@@ -79,7 +79,7 @@ WorkMemory DivideWorkMemory(uint64_t store_budget, std::optional<uint64_t> limit
 }
 
 WorkMemory DivideWorkMemory(const Config& config) {
-  return DivideWorkMemory(DivideStoreMemory(config).budget, base::CgroupMemory());
+  return DivideWorkMemory(DivideStoreMemory(config).budget, base::MemoryLimit());
 }
 
 }  // namespace holdfast::server

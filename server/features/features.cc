@@ -13,6 +13,7 @@
 #include "base/strings.h"
 #include "base/user_text.h"
 #include "holdfast/auth.pb.h"
+#include "protocol/reasons.h"
 #include "server/apply/staging_records.h"
 #include "server/apply/state_machine.h"
 #include "server/peers/peers.h"
@@ -136,17 +137,17 @@ absl::Status Features::CheckConsent(const Feature& feature) {
     auto& names = !reply.ok() ? unreachable : reply->keeps_format() ? flagged : old;
     names.push_back(NameOf(id, *membership, *member_.machine));
   }
+  const std::string_view flag = protocol::PhraseOf(protocol::Reason::kOldStoreFormat);
   std::vector<std::string> to_do;
   if (!old.empty()) {
-    to_do.push_back(fmt::format("upgrade {}{}", fmt::join(old, ", "),
-                                feature.cluster_version >= kSegments.cluster_version
-                                    ? " and remove --store-format=2"
-                                    : ""));
+    to_do.push_back(fmt::format("upgrade {}", fmt::join(old, ", ")));
+    if (feature.cluster_version >= kSegments.cluster_version)
+      to_do.back() += fmt::format(" and remove{}", flag);
   }
   if (!flagged.empty()) {
-    to_do.push_back(fmt::format(
-        "restart {} without --store-format=2 once you no longer need to be able to downgrade",
-        fmt::join(flagged, ", ")));
+    to_do.push_back(
+        fmt::format("restart {} without{} once you no longer need to be able to downgrade",
+                    fmt::join(flagged, ", "), flag));
   }
   const bool enough = feature.consent == Consent::kMajority && !membership->joint() &&
                       2 * voters_responding > membership->voters.size();

@@ -19,6 +19,8 @@ constexpr size_t kMetricsConnectionsMax = 64;
 // More loops find less to do at once, and the rest of the member needs cores too.
 constexpr size_t kCoresPerLoop = 2;
 constexpr size_t kLoopsMax = 8;
+// The conversion to JSON takes six times the size of a response, so twice `memory_bytes` at most.
+constexpr size_t kMemoryPerJsonRange = 3;
 
 size_t LoopsForThisMachine() {
   cpu_set_t cores;
@@ -102,14 +104,15 @@ absl::Status ClientPort::StartHttp(const Options& options) {
   const size_t max_body_bytes = options.max_request_bytes + kMessageOverheadBytes;
   local_ = std::make_shared<LocalChannel>(runtime_, AllServices(options), max_body_bytes,
                                           CountsOf(options.rpc_metrics));
-  gateway_ =
-      std::make_unique<Gateway>(Gateway::Options{.max_request_bytes = max_body_bytes,
-                                                 .max_request_fields = options.max_request_fields},
-                                GatewayRoutes(), local_);
+  gateway_ = std::make_unique<Gateway>(
+      Gateway::Options{.max_request_bytes = max_body_bytes,
+                       .max_request_fields = options.max_request_fields,
+                       .max_range_bytes = options.memory_bytes / kMemoryPerJsonRange},
+      GatewayRoutes(), local_);
   workers_kv_ = std::make_unique<workers_kv::Handler>(workers_kv::Handler::Options{
       .runtime = runtime_,
       .backend = workers_kv::ChannelBackend(local_),
-      .memory = std::make_shared<workers_kv::MemoryBudget>(runtime_, base::CgroupMemory())});
+      .memory = std::make_shared<workers_kv::MemoryBudget>(runtime_, base::MemoryLimit())});
 
   const auto handler = [this](bool metrics_only) {
     return [this, metrics_only](HttpRequest request, std::shared_ptr<HttpExchange> exchange) {

@@ -24,7 +24,8 @@ Maintenance::Maintenance(const MemberContext& member, const Options& options)
       space_guard_(member, options.data_dir, options.space, &history_.counted_max),
       service_(member, {.quota_bytes = std::max<int64_t>(space_.quota_bytes, 0),
                         .on_defragmented = [this] { space_guard_.LookNow(); },
-                        .data_dir = options.data_dir}) {
+                        .data_dir = options.data_dir,
+                        .measure_room = [this] { return space_guard_.MeasureRoom(); }}) {
   member.machine->AddListener(&check_log_);
 }
 
@@ -62,6 +63,11 @@ void Maintenance::RegisterMetrics(MetricsRegistry* registry) {
       [this] { return static_cast<double>(history_.early_compactions); });
   registry->AddGauge("holdfast_quota_used_bytes", "The size that counts against a quota.",
                      [this] { return static_cast<double>(space_guard_.CountedBytes()); });
+  const auto disk = [this] { return ReadDiskSpace(data_dir_).value_or(DiskSpace()); };
+  registry->AddGauge("holdfast_disk_free_bytes", "The free space on the data directory's disk.",
+                     [disk] { return static_cast<double>(disk().free_bytes); });
+  registry->AddGauge("holdfast_disk_size_bytes", "The size of the data directory's disk.",
+                     [disk] { return static_cast<double>(disk().total_bytes); });
   registry->AddGauge("holdfast_paused_for_space",
                      "1 while this member takes no entries, because its disk is short of space.",
                      [this] { return member_.node->status().is_paused ? 1.0 : 0.0; });

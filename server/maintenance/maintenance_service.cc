@@ -56,9 +56,11 @@ MaintenanceService::MaintenanceService(const MemberContext& member, const Option
       snapshots_(member.runtime,
                  {.version = StorageVersion(),
                   .on_damage = member.on_fatal,
-                  .permits = [this](const Caller& caller) {
-                    return member_.admission->RightsOf(caller, *member_.machine).CheckRoot();
-                  }}) {
+                  .permits =
+                      [this](const Caller& caller) {
+                        return member_.admission->RightsOf(caller, *member_.machine).CheckRoot();
+                      },
+                  .measure_room = options.measure_room}) {
   if (!options.data_dir.empty()) backed_up_at_ = ReadLastBackup(options.data_dir);
   Serve("Status", &MaintenanceService::Status);
   Serve("Alarm", &MaintenanceService::Alarm);

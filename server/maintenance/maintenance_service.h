@@ -30,6 +30,7 @@ class MaintenanceService final : public RpcService {
     int64_t quota_bytes = 0;                        // told in Status; 0: none
     std::function<void()> on_defragmented = [] {};  // Runs before the answer is sent.
     std::string data_dir = {};  // For the time of the last backup. Empty: it is not stored.
+    std::function<SpaceUse()> measure_room = [] { return SpaceUse(); };
   };
   MaintenanceService(const MemberContext& member, const Options& options);
   ~MaintenanceService() override { Stop(); }

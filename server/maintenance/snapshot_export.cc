@@ -82,6 +82,7 @@ class SnapshotExportImpl : public SnapshotExport {
   absl::StatusOr<std::string> Next(size_t max_bytes) override;
   bool done() const override { return step_ == Step::kDone && ready_.size() == taken_; }
   int64_t revision() const override { return view_->applied().revision; }
+  bool is_behind() const override { return store_->applied().revision > revision(); }
   uint64_t remaining_bytes_estimate() const override {
     if (done()) return 0;
     return guess_ > handed_out_ ? guess_ - handed_out_ : 1;

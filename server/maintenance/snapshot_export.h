@@ -62,6 +62,8 @@ class SnapshotExport {
 
   // The revision that the backup holds.
   virtual int64_t revision() const = 0;
+  // Whether the store has changed since, so that the view may keep overwritten data on the disk.
+  virtual bool is_behind() const = 0;
   // A guess of what is still to come, for SnapshotResponse.remaining_bytes. At least 1 until done.
   virtual uint64_t remaining_bytes_estimate() const = 0;
 };

@@ -15,6 +15,11 @@
 namespace holdfast::server {
 namespace {
 
+// A backup is ended once the room on the disk is below one share of the margin, and has shrunk by
+// the other during the backup. By then the member has already tried to free space.
+constexpr int64_t kMarginPerRoomLeft = 2;
+constexpr int64_t kMarginPerRoomLost = 4;
+
 class Sha256 {
  public:
   Sha256() : context_(EVP_MD_CTX_new(), EVP_MD_CTX_free) {
@@ -77,7 +82,13 @@ class SnapshotStreams::Stream : public Reactor {
  private:
   absl::Status SendPieces() {
     Sha256 sha;
+    const int64_t first_room = options_.measure_room().room;
     while (!source_->done()) {
+      if (FillsTheDisk(first_room)) {
+        return absl::AbortedError(
+            "holdfast: the backup was stopped, because the member's disk was filling up, and a "
+            "backup keeps overwritten data there: read it faster, or give the member more space");
+      }
       absl::StatusOr<std::string> piece = source_->Next(kPieceBytes);
       if (!piece.ok()) {
         if (options_.on_damage && storage::DamageOf(piece.status())) {
@@ -92,6 +103,14 @@ class SnapshotStreams::Stream : public Reactor {
     }
     Release();
     return Send(sha.Finish(), 0);
+  }
+
+  // A disk that was already full when the stream began does not prevent a backup.
+  bool FillsTheDisk(int64_t first_room) const {
+    if (!source_->is_behind()) return false;
+    const SpaceUse now = options_.measure_room();
+    return now.room < now.margin / kMarginPerRoomLeft &&
+           now.room + now.margin / kMarginPerRoomLost < first_room;
   }
 
   // Returns while the write is in flight, so that the next piece is read meanwhile.

@@ -20,6 +20,7 @@
 #include "absl/time/time.h"
 #include "etcd/rpc.pb.h"
 #include "server/maintenance/snapshot_export.h"
+#include "server/maintenance/space_plan.h"
 #include "server/request/scan_pool.h"
 #include "wire/grpc/call_context.h"
 
@@ -39,6 +40,8 @@ class SnapshotStreams {
     std::function<void(const absl::Status&)> on_damage = nullptr;
     // Auth P5: asked before each piece. Null: anybody may.
     std::function<absl::Status(const Caller&)> permits = nullptr;
+    // A stream ends before the data that its view keeps on the disk can stop the writes.
+    std::function<SpaceUse()> measure_room = [] { return SpaceUse(); };
   };
   SnapshotStreams(base::Runtime* runtime, Options options)
       : options_(std::move(options)), senders_(runtime, kStreamsMax, kStreamsMax) {}

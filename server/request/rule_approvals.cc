@@ -2,6 +2,7 @@
 
 #include <algorithm>
 
+#include "protocol/reasons.h"
 #include "server/apply/limit_rules.h"
 #include "server/apply/marker_keys.h"
 
@@ -9,10 +10,11 @@ namespace holdfast::server {
 
 std::vector<v1::Acceptance> ApprovalsByRules(const KvStateMachine& machine,
                                              const v1::PrefixReport& mirror) {
-  // Released libraries name the guard only in this text. They begin it with other words for a
-  // replaced store, a quarantine or damaged accounts, which an approval would also let through.
+  // An approval would also let a replaced store, a quarantine or damaged accounts through.
   const std::string& why = mirror.refused_why();
-  if (!why.starts_with("it deletes ") && !why.starts_with("it grows the data ")) return {};
+  if (!protocol::HasReason(why, protocol::Reason::kMassDeletion) &&
+      !protocol::HasReason(why, protocol::Reason::kSuddenGrowth))
+    return {};
   // The revision is read first, so that the rules cannot have been removed before it.
   const auto last = std::min<uint64_t>(mirror.refused_revision(), machine.applied_state().revision);
   const LimitRules::Shared rules = machine.limits();

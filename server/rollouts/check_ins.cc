@@ -10,6 +10,7 @@
 #include "base/strings.h"
 #include "base/user_text.h"
 #include "protocol/labels.h"
+#include "protocol/reasons.h"
 #include "protocol/record_digest.h"
 #include "server/rollouts/fleet_status.h"
 #include "server/rollouts/timing.h"
@@ -44,7 +45,7 @@ const Trial* FindTrial(const v1::MirrorCheckIn& mirror, int64_t rollout) {
 
 uint32_t Clamped(uint64_t ms) { return static_cast<uint32_t>(std::min<uint64_t>(ms, UINT32_MAX)); }
 
-// Returns the name of the client's service (Rollout G7). Unless the rule names the services, a
+// Returns the name of the client's service (Rollout D7). Unless the rule names the services, a
 // client's name is cut at its first digit, because numbers usually distinguish the instances.
 std::string ServiceOf(const v1::CheckInRequest& request, const v1::Rule& rule) {
   const auto label = request.labels().find(std::string(protocol::kKindLabel));
@@ -58,18 +59,27 @@ bool MirrorsCredentials(const v1::MirrorCheckIn& mirror) {
   return mirror.holds_revocations() || mirror.unable().starts_with("it holds credentials");
 }
 
+bool FailsAnyway(std::string_view why) {
+  return protocol::QuotesReason(why, protocol::Reason::kCheckFailsAnyway);
+}
+
 void SetState(CensusReport::State state, std::string_view why, CensusReport* report) {
   report->set_state(state);
   report->set_why(base::EscapeForMessage(why, CheckIns::kReasonBytesMax));
 }
 
 // Returns true, and fills in `report`, if the mirror has failed on the committed change (Rollout
-// G5).
+// D5).
 bool FillFailureAfterCommit(const StagedPrefix& staged, const v1::Rollout& rollout,
                             const v1::MirrorCheckIn& mirror, CensusReport* report) {
   using Rejection = v1::MirrorCheckIn::Rejection;
   if (mirror.bad_revision() >= rollout.committed_revision()) {
     SetState(CensusReport::BAD, mirror.bad_why(), report);
+    return true;
+  }
+  const auto deleted = staged.changes->find(mirror.deleted_live_key());
+  if (deleted != staged.changes->end() && !deleted->second.has_value() && !rollout.accept()) {
+    SetState(CensusReport::REJECTED, "it cannot restart without the key " + deleted->first, report);
     return true;
   }
   const Rejection& rejection = mirror.rejection();
@@ -91,6 +101,7 @@ bool FillFailureAfterCommit(const StagedPrefix& staged, const v1::Rollout& rollo
   // guard checks all changes since that data.
   const bool is_at_start = mirror.revision() < rollout.id();
   if (rejection.kind() == Rejection::GUARD && (rollout.accept() || is_at_start)) return false;
+  if (FailsAnyway(rejection.why())) return false;
   report->set_rejects_at_start(is_at_start);
   SetState(CensusReport::REJECTED, rejection.why(), report);
   return true;
@@ -100,7 +111,10 @@ void FillState(const StagedPrefix& staged, const v1::Rollout& rollout,
                const v1::MirrorCheckIn& mirror, CensusReport* report) {
   const Trial* const trial = FindTrial(mirror, rollout.id());
   const bool has_failed = trial != nullptr && !IsCurrentTrial(*trial);
-  if (has_failed && trial->state() != Trial::CRASHED && !trial->was_broken() &&
+  // A canary's rejection always counts, because its check is all that it does.
+  const bool was_broken =
+      has_failed && (trial->was_broken() || (!report->canary() && FailsAnyway(trial->why())));
+  if (has_failed && trial->state() != Trial::CRASHED && !was_broken &&
       staged.chosen.contains(mirror.id())) {
     return SetState(trial->state() == Trial::BAD ? CensusReport::BAD : CensusReport::REJECTED,
                     trial->why(), report);
@@ -111,8 +125,8 @@ void FillState(const StagedPrefix& staged, const v1::Rollout& rollout,
   }
   if (has_failed) {
     SetState(CensusReport::UNABLE,
-             trial->was_broken() ? "it was failing before, and still is: " + trial->why()
-                                 : "an earlier trial of it has failed there",
+             was_broken ? "it was failing before, and still is: " + trial->why()
+                        : "an earlier trial of it has failed there",
              report);
   } else if (trial != nullptr) {
     report->set_state(trial->state() == Trial::SERVING ? CensusReport::SERVING

@@ -1,7 +1,7 @@
 // Decides what a staged rollout does next, from the reports of the mirrors (clients' local copies
 // of a prefix). A rollout first tries a change on more and more mirrors (the trial), then commits
 // it, and then watches all mirrors for a while and reverts the change if they fail (Rollout S4 and
-// G1 to G8).
+// D1 to D8).
 //
 // Decide is a pure function: it uses no clock, thread, randomness or I/O. Everything that it knows
 // from earlier rounds is in the ControllerMemory that it is given. In a round, the leader collects

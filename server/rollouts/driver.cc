@@ -10,7 +10,7 @@
 #include "base/log_limit.h"
 #include "base/strings.h"
 #include "base/user_text.h"
-#include "protocol/prefix_limits.h"
+#include "protocol/reasons.h"
 #include "server/rollouts/timing.h"
 #include "wire/etcd/etcd_errors.h"
 
@@ -150,6 +150,9 @@ absl::Status RolloutDriver::Drive(const StagedPrefix& staged) {
   if (const std::string why = trying ? ReasonToHalt(staged, &tracked) : ""; !why.empty()) {
     return End(staged, v1::Rollout::HALTED, why);
   }
+  // A job that applies the same files again must not cut the watch of their commit short.
+  if (!trying && WaitsWithoutChange(staged, &tracked))
+    return Write(staged, [](const RolloutPlanner& plan) { return plan.DropWaiting(""); });
   v1::CensusRequest request;
   request.set_rollout(rollout.id());
   const ControllerRound round = {.now = parts_.runtime->Now(),
@@ -176,6 +179,22 @@ std::string RolloutDriver::ReasonToHalt(const StagedPrefix& staged, TrackedRollo
   };
   const absl::Status keys = parts_.writer->MakePlan(staged, check).status();
   return absl::IsAborted(keys) ? std::string(base::Message(keys)) : "";
+}
+
+bool RolloutDriver::WaitsWithoutChange(const StagedPrefix& staged, TrackedRollout* tracked) const {
+  if (!staged.waiting.has_value() ||
+      std::exchange(tracked->compared_proposal, staged.waiting_revision) == staged.waiting_revision)
+    return false;
+  bool is_empty = false;
+  const auto compare = [&is_empty](const RolloutPlanner& planner) -> absl::StatusOr<RolloutPlan> {
+    const absl::StatusOr<ChangeSet> differences = planner.WaitingDifferences();
+    if (!differences.ok()) return differences.status();
+    is_empty = differences->empty();
+    return RolloutPlan();
+  };
+  // Only a proposal that is known to change something need not be compared again.
+  if (!parts_.writer->MakePlan(staged, compare).ok() || is_empty) tracked->compared_proposal = 0;
+  return is_empty;
 }
 
 absl::Status RolloutDriver::Execute(const StagedPrefix& staged, const RolloutDecision& decision,
@@ -217,7 +236,7 @@ absl::Status RolloutDriver::Commit(const StagedPrefix& staged, std::string_view 
     return End(staged, v1::Rollout::HALTED, LostPermissionText(rollout));
   }
   if ((absl::IsAborted(status) && !IsPlanConflict(status)) ||
-      base::Message(status).starts_with(protocol::kPrefixLimitText)) {
+      protocol::HasReason(base::Message(status), protocol::Reason::kPrefixLimit)) {
     return End(staged, v1::Rollout::HALTED, base::Message(status));
   }
   return status;

@@ -56,6 +56,7 @@ class RolloutDriver {
     ControllerMemory memory = {};
     std::shared_ptr<CensusRounds::PollState> poll = std::make_shared<CensusRounds::PollState>();
     absl::Duration check_keys_at = -absl::InfiniteDuration();
+    int64_t compared_proposal = 0;  // The revision of a waiting proposal that changes a key.
   };
   struct QueuedProposal {
     int64_t rollout = 0;
@@ -72,6 +73,8 @@ class RolloutDriver {
   absl::Status Drive(const StagedPrefix& staged);
   // Returns the reason why a change on trial must be halted, or an empty string if it may continue.
   std::string ReasonToHalt(const StagedPrefix& staged, TrackedRollout* tracked) const;
+  // Returns whether a proposal is waiting that would change no key.
+  bool WaitsWithoutChange(const StagedPrefix& staged, TrackedRollout* tracked) const;
   absl::Status Execute(const StagedPrefix& staged, const RolloutDecision& decision,
                        const CredentialPrefixes& credentials);
   absl::Status Commit(const StagedPrefix& staged, std::string_view caveat);

@@ -97,10 +97,12 @@ void ForgetFailuresOf(const ChangeSet& changes, v1::Rollout* record) {
   ResetPauseAfterHarm(changes, record);
   const std::set<uint64_t> digests = DigestsWithSumOf(changes);
   auto& failures = *record->mutable_failures();
-  const auto end = std::remove_if(failures.begin(), failures.end(), [&](const auto& failure) {
-    return !CommonTo(failure, digests).empty();
-  });
-  failures.erase(end != failures.end() ? end : failures.begin(), failures.end());
+  const auto overlaps = [&](const auto& failure) { return !CommonTo(failure, digests).empty(); };
+  const bool has_overlap = std::any_of(failures.begin(), failures.end(), overlaps);
+  const auto is_meant = [&](const auto& one) {
+    return has_overlap ? overlaps(one) : !one.is_halt();
+  };
+  failures.erase(std::remove_if(failures.begin(), failures.end(), is_meant), failures.end());
 }
 
 void ForgetHaltsOf(const ChangeSet& changes, v1::Rollout* record) {

@@ -41,7 +41,7 @@ void RememberFailure(const ChangeSet& changes, v1::Rollout* record,
 int64_t FindFailure(const ChangeSet& changes, const v1::Rollout& record,
                     ChangeFault fault = ChangeFault::kFailed);
 
-// Removes the failures that overlap `changes`, or all failures if none overlaps.
+// Removes the failures that overlap `changes`, or if none overlaps, all but the halts.
 void ForgetFailuresOf(const ChangeSet& changes, v1::Rollout* record);
 // Removes the halts that overlap `changes`.
 void ForgetHaltsOf(const ChangeSet& changes, v1::Rollout* record);

@@ -122,6 +122,9 @@ FleetStatus::FleetStatus(const v1::Rollout& rollout, const ControllerMemory& mem
       reading_services_.insert(mirror.report.kind());
     if (IsAlive(mirror)) working_.insert({mirror.report.machine(), mirror.report.connection()});
     if (mirror.report.was_broken()) broken_kinds.insert(mirror.report.kind());
+    if (mirror.report.state() == CensusReport::UNABLE && mirror.report.is_broken() &&
+        mirror.report.has_used_ms())
+      ++not_fixed_[mirror.report.kind()];
   }
   for (const auto& [id, mirror] : memory.mirrors) {
     const CensusReport& report = mirror.report;
@@ -141,6 +144,14 @@ const FleetStatus::Mirror* FleetStatus::Find(uint64_t id) const {
 bool FleetStatus::IsAlive(const Mirror& mirror) const {
   return IsRunning(mirror) && !mirror.report.has_failed() &&
          TimeSinceReport(mirror) <= kAliveWithin;
+}
+
+// A broken service hides any harm that the change does, so only two of its processes may try it.
+bool FleetStatus::CanTry(const Mirror& mirror) const {
+  if (!IsAlive(mirror) || mirror.report.state() == CensusReport::UNABLE) return false;
+  const auto tried = not_fixed_.find(mirror.report.kind());
+  return !mirror.report.is_broken() || IsChosen(mirror) || tried == not_fixed_.end() ||
+         tried->second <= 1;
 }
 
 bool FleetStatus::IsLongRunning(const Mirror& mirror) const {

@@ -48,7 +48,7 @@ class FleetStatus {
   // Returns true for a process that leaves the reading to others of its service, as the parent of
   // forked workers does. Its trial would prove nothing.
   bool IsBystander(const Mirror& mirror) const;
-  // Returns how many separate accidents would explain these losses (Rollout G3).
+  // Returns how many separate accidents would explain these losses (Rollout D3).
   int64_t CountAccidents(Group losses) const;
 
   // Returns null if no mirror with this id has reported.
@@ -60,9 +60,7 @@ class FleetStatus {
   // Returns whether the mirror is running and has checked in within kAliveWithin (7 s, timing.h).
   bool IsAlive(const Mirror& mirror) const;
   // Returns whether the mirror is alive and able to try the change.
-  bool CanTry(const Mirror& mirror) const {
-    return IsAlive(mirror) && mirror.report.state() != CensusReport::UNABLE;
-  }
+  bool CanTry(const Mirror& mirror) const;
   // Returns whether the mirror's process has run for so long that it is unlikely to be a short job:
   // for kLongRunningMin (10 s), and for one step of the rollout. An unknown uptime counts as long.
   bool IsLongRunning(const Mirror& mirror) const;
@@ -91,6 +89,8 @@ class FleetStatus {
   const std::set<uint64_t> chosen_{rollout_.chosen().begin(), rollout_.chosen().end()};
   std::map<uint32_t, Group> services_;
   std::set<uint32_t> reading_services_;
+  // For each service, the broken mirrors that have read the change and have not recovered.
+  std::map<uint32_t, uint32_t> not_fixed_;
   std::set<uint32_t> working_;  // The machines and connections that have a live mirror.
   Group objectors_;
 };

@@ -44,7 +44,8 @@ absl::StatusOr<std::vector<v1::Rollout>> FindDropped(const MvccStore::View& view
       version->set_outcome(fmt::format("{} changes the same keys", NameOfRollout(*successor)));
     } else if (ended_at != 0) {
       const auto note = RevisionMetadataAt(view, ended_at).value_or(std::nullopt);
-      version->set_state(v1::Rollout::HALTED);
+      const bool is_unchanged = note.has_value() && note->why().empty();
+      version->set_state(is_unchanged ? v1::Rollout::UNCHANGED : v1::Rollout::HALTED);
       version->set_outcome(note.has_value() ? note->why() : "");
     }
     found.push_back(*std::move(version));

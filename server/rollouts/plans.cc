@@ -90,6 +90,14 @@ absl::Status ReadReplaced(const MvccStore::View& view, const std::string& key, i
   return status;
 }
 
+std::string DescribeHaltedPart(const ChangeSet& changes, const v1::Rollout& record) {
+  for (const auto& change : changes) {
+    if (FindFailure({change}, record, ChangeFault::kHalted) != 0)
+      return fmt::format("the change of '{}'", base::EscapeForMessage(change.first));
+  }
+  return "that";
+}
+
 // Truncates `text` to the size limit of a reason, at a UTF-8 character boundary.
 std::string AsReason(std::string_view text) {
   if (text.size() <= kWhyBytesMax) return std::string(text);
@@ -198,8 +206,8 @@ absl::StatusOr<RolloutPlan> RolloutPlanner::Start(bool even_if_failed) const {
   } else if (halted_in != 0) {
     plan = Conclude(record, v1::Rollout::HALTED,
                     fmt::format("it repeats a value that was stopped in rollout {}: remove "
-                                "that from the source, or add --retry",
-                                halted_in));
+                                "{} from the source, or add --retry",
+                                halted_in, DescribeHaltedPart(effective, record)));
   } else if (pause > absl::ZeroDuration()) {
     plan = Conclude(record, v1::Rollout::HALTED,
                     fmt::format("the last changes of these keys have all done harm: propose it "
@@ -226,6 +234,18 @@ absl::StatusOr<RolloutPlan> RolloutPlanner::Start(bool even_if_failed) const {
   return plan;
 }
 
+absl::StatusOr<ChangeSet> RolloutPlanner::WaitingDifferences() const {
+  const int64_t id = staged_.waiting.has_value() ? staged_.waiting->id() : 0;
+  const absl::StatusOr<ChangeSet> changes = ReadChangeSet(RangesOf(view_), id);
+  if (!changes.ok()) return changes.status();
+  ChangeSet differences;
+  const auto add = [&](const std::string& key, const auto& value, const StoredRecord& now) {
+    if (!AlreadyHasValue(now, value)) differences.emplace(key, value);
+  };
+  if (absl::Status status = ForEachRecord(view_, *changes, add); !status.ok()) return status;
+  return differences;
+}
+
 absl::StatusOr<RolloutPlan> RolloutPlanner::DropWaiting(std::string_view why,
                                                         ChangeFault fault) const {
   RolloutPlan plan;
@@ -235,7 +255,7 @@ absl::StatusOr<RolloutPlan> RolloutPlanner::DropWaiting(std::string_view why,
   if (fault != ChangeFault::kNone && staged_.current.has_value()) {
     v1::Rollout current = *staged_.current;
     current.set_id(plan.record.id());  // The failure names the dropped proposal.
-    const absl::StatusOr<ChangeSet> changes = ReadChangeSet(RangesOf(view_), current.id());
+    const absl::StatusOr<ChangeSet> changes = WaitingDifferences();
     if (!changes.ok()) return changes.status();
     RememberFailure(*changes, &current, fault, now_ms_);
     current.set_id(staged_.current->id());

@@ -52,10 +52,14 @@ class RolloutPlanner {
   // be tried. With `even_if_failed`, it also starts a change that has failed before.
   // REQUIRES: a proposal is waiting, and no rollout is in progress.
   absl::StatusOr<RolloutPlan> Start(bool even_if_failed = false) const;
-  // Discards the waiting proposal, and records `why` as the reason for the operator.
-  // REQUIRES: a proposal is waiting.
+  // Discards the waiting proposal, and records `why` as the reason for the operator. Without a
+  // reason, it ends as UNCHANGED. REQUIRES: a proposal is waiting.
   absl::StatusOr<RolloutPlan> DropWaiting(std::string_view why,
                                           ChangeFault fault = ChangeFault::kNone) const;
+
+  // Returns the part of the waiting proposal that differs from the stored keys.
+  // REQUIRES: a proposal is waiting.
+  absl::StatusOr<ChangeSet> WaitingDifferences() const;
 
   // This and all following methods require that a rollout is in progress.
   //

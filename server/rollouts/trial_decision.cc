@@ -141,7 +141,7 @@ void TrialEvaluator::Judge() {
 void TrialEvaluator::Survey() {
   for (const auto& [id, mirror] : memory_.mirrors) {
     if (fleet_.CanTry(mirror) && !mirror.report.canary()) only_canaries_ = false;
-    const bool is_unable = fleet_.IsAlive(mirror) && !fleet_.CanTry(mirror);
+    const bool is_unable = fleet_.IsAlive(mirror) && mirror.report.state() == CensusReport::UNABLE;
     if (is_unable && (unable_ == nullptr || unable_->who().empty())) unable_ = &mirror.report;
   }
   Judge();
@@ -332,7 +332,7 @@ bool TrialEvaluator::ChooseForStep() {
   return !ChooseInStep(step().Target(mirrors) - on_trial);
 }
 
-// Tries the change on one mirror of each service (Rollout G7). During a step, it considers the
+// Tries the change on one mirror of each service (Rollout D7). During a step, it considers the
 // mirrors with the step's label. After the last step, it considers all.
 bool TrialEvaluator::TryOnEachService(bool may_begin) {
   if (rollout_.hurried()) return true;
@@ -396,7 +396,7 @@ bool TrialEvaluator::AwaitStep() {
     };
     if (!rollout_.hurried() && std::ranges::any_of(verdict_.services, is_open)) return false;
     // All of the step's mirrors have dropped out, so the next candidate takes their place (Rollout
-    // G3).
+    // D3).
     if (adds_mirrors && ChooseInStep(1)) return false;
     std::ranges::copy_if(earlier, std::back_inserter(own), [this](uint64_t id) {
       return fleet_.Find(id) == nullptr || CountsForStep(*fleet_.Find(id));
@@ -409,7 +409,7 @@ bool TrialEvaluator::AwaitStep() {
   return HaveServed(own, time) && earlier_are_well;
 }
 
-// The mirrors measure the time themselves, so one that has crashed never completes it (Rollout G4).
+// The mirrors measure the time themselves, so one that has crashed never completes it (Rollout D4).
 bool TrialEvaluator::HaveServed(const std::vector<uint64_t>& ids, absl::Duration time) {
   bool all = true;
   for (const uint64_t id : ids) {

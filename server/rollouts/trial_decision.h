@@ -1,5 +1,5 @@
 // Decides the next action for a staged change on trial, that is, one that chosen mirrors serve
-// before it is committed: wait, add mirrors, commit or halt (Rollout S4, G1 to G4, and G6 to G8). A
+// before it is committed: wait, add mirrors, commit or halt (Rollout S4, D1 to D4, and D6 to D8). A
 // mirror is a client's local copy of the keys under a prefix. This code is pure.
 #pragma once
 

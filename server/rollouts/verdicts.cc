@@ -94,6 +94,7 @@ class ServiceJudge {
   bool JudgeDropouts();
   bool JudgeServedTime();
   bool AwaitChosen();
+  bool SparesLastMachine();
   bool JudgeJob(const Group& eligible);
   void JudgeWithoutCandidate(const Group& eligible);
   void JudgeAfterCommit();
@@ -113,6 +114,12 @@ class ServiceJudge {
     return mirrors.empty()
                ? absl::InfiniteDuration()
                : fleet_.TimeSinceReport(*std::ranges::max(mirrors, {}, &Mirror::last_seen_at));
+  }
+  // Nothing can take a mirror's place while there is no leader, so that time is no part of a wait.
+  bool AwaitsSuccessor(const Group& mirrors, absl::Duration limit) const {
+    const ControllerMemory& memory = fleet_.memory();
+    return !mirrors.empty() &&
+           std::min(TimeSinceLatest(mirrors), memory.last_round - memory.since) < limit;
   }
 
   const FleetStatus& fleet_;
@@ -216,7 +223,7 @@ void ServiceJudge::JudgeOnTrial(const MirrorFilter& may_be_chosen) {
     return;
   }
   if (JudgeDropouts() || (verdict.is_job && JudgeJob(eligible)) || JudgeServedTime() ||
-      AwaitChosen())
+      AwaitChosen() || SparesLastMachine())
     return;
   bool expects_candidate = false;
   for (const Mirror* const one : eligible) {
@@ -243,7 +250,7 @@ bool ServiceJudge::IsJob() const {
   });
 }
 
-// A job reads its data at its start, so one whole run with the change is its trial (Rollout G9).
+// A job reads its data at its start, so one whole run with the change is its trial (Rollout D9).
 bool ServiceJudge::JudgeJob(const Group& eligible) {
   const Group runs =
       Only(retired, [](const Mirror* one) { return one->report.started_with_change(); });
@@ -358,9 +365,21 @@ bool ServiceJudge::AwaitChosen() {
          WaitFor("chosen mirrors whose member does not respond");
 }
 
+// Unlike a process that has crashed, a program that a reload has stopped may not come back. A
+// second trial could then leave the service without any machine.
+bool ServiceJudge::SparesLastMachine() {
+  const Group stopped =
+      Only(losses, [](const Mirror* one) { return one->report.is_unconfirmed(); });
+  const auto works = [this](const Mirror* one) {
+    return fleet_.IsAlive(*one) && !one->report.is_broken();
+  };
+  return std::ssize(stopped) > tolerated_ && std::ranges::count_if(mirrors_, works) == 1 &&
+         Conclude(Outcome::kFailed, FailureText(stopped));
+}
+
 void ServiceJudge::JudgeWithoutCandidate(const Group& eligible) {
   const Group unable = Only(fleet_.services().at(kind_), [this](const Mirror* one) {
-    return fleet_.IsAlive(*one) && !fleet_.CanTry(*one);
+    return fleet_.IsAlive(*one) && one->report.state() == CensusReport::UNABLE;
   });
   const Group may_restart = Only(dropouts_, [&](const Mirror* one) {
     if (HasLeft(one)) return IsSteady(one) || EndedSuddenly(one);
@@ -380,9 +399,9 @@ void ServiceJudge::JudgeWithoutCandidate(const Group& eligible) {
   const Group absent =
       Only(harmed, [](const Mirror* one) { return one->report.state() <= CensusReport::LEFT; });
   const Group hanging = Only(eligible, [](const Mirror* one) { return one->report.hangs(); });
-  if (TimeSinceLatest(may_restart) < std::min(kRestartWithin, give_up_after) ||
+  if (AwaitsSuccessor(may_restart, std::min(kRestartWithin, give_up_after)) ||
       (unable.empty() &&
-       TimeSinceLatest(absent) < std::min(kRebootWithin, give_up_after + kAccidentDelayMax)) ||
+       AwaitsSuccessor(absent, std::min(kRebootWithin, give_up_after + kAccidentDelayMax))) ||
       (!hanging.empty() && fleet_.TimeInPhase() < kAccidentDelayMax) ||
       TimeSinceLatest(recycled) < kAliveWithin) {
     WaitFor(fmt::format("a process of {} to restart", verdict.name));

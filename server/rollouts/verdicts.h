@@ -1,4 +1,4 @@
-// Judges a staged change for each service, both on trial and after the commit (Rollout G1 to G8). A
+// Judges a staged change for each service, both on trial and after the commit (Rollout D1 to D8). A
 // service is the processes of one program that mirror one prefix. This code is pure.
 #pragma once
 

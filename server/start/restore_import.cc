@@ -176,9 +176,13 @@ absl::Status Importer::Run() {
       return absl::Status(
           status.code(),
           base::ToAbsl(fmt::format(
-              "{}/{}: {}. This member has not served anything yet: remove the data directory and "
-              "run `holdfastctl snapshot restore` again from an intact backup",
-              dir_, plan_.files[i].name, base::Message(status))));
+              "{}/{}: {}. This member has not served anything yet: {}", dir_, plan_.files[i].name,
+              base::Message(status),
+              absl::IsResourceExhausted(status)
+                  ? "to make room, move that directory to another disk, and leave a symbolic link "
+                    "in its place"
+                  : "remove the data directory and run `holdfastctl snapshot restore` again from "
+                    "an intact backup")));
     }
     if (step_) step_("file");
   }

@@ -9,6 +9,7 @@
 #include "base/shell_line.h"
 #include "base/user_text.h"
 #include "server/apply/state_machine.h"
+#include "server/config/compaction_policy.h"
 #include "server/request/client_access.h"
 #include "server/ui/client_census.h"
 #include "server/ui/diagnosis.h"
@@ -17,6 +18,8 @@ namespace holdfast::server {
 namespace {
 
 constexpr double kUsedShareMax = 0.8;
+constexpr double kAmpleDiskBytes = 1 << 30;
+constexpr absl::Duration kRecentHistory = CompactionPolicy::kDefaultPeriod;
 constexpr double kConnectionsShareMax = 0.9;
 constexpr size_t kCertificateNamesMax = 1000;
 // A command's connection is shorter, and a mirror has begun to watch by then.
@@ -69,17 +72,7 @@ class MemberExaminer {
       if (Value(alarm.metric, alarm.label) > 0)
         Add(alarm.kind, alarm.text, alarm.advice, alarm.command);
     }
-    const double used =
-        Value("holdfast_quota_used_bytes") / Value("etcd_server_quota_backend_bytes");
-    const bool is_paused = Value("holdfast_paused_for_space") > 0;
-    if (is_paused || used > kUsedShareMax) {
-      Add("low-space",
-          is_paused
-              ? "has paused, because its disk is short of space"
-              : fmt::format("has used {:.0f} % of its quota or disk", 100 * std::min(used, 1.0)),
-          "Grow the disk or quota-backend-bytes. Or delete keys, and give up the history",
-          "holdfastctl compact --all");
-    }
+    CheckSpace();
     if (Value("process_open_fds") > kConnectionsShareMax * Value("holdfast_client_fds_max")) {
       Add("connections", "has nearly reached its limit on connections",
           "Raise LimitNOFILE and max-client-connections, and run there", kRestartMember);
@@ -92,6 +85,37 @@ class MemberExaminer {
                       ExpiryText(absl::Seconds(first->value))),
           "For a CA, see docs/run/tls.md. Otherwise renew it, and copy the files to the member",
           "holdfastctl certs member DIR " + base::ShellWord(name_));
+    }
+  }
+
+  void CheckSpace() const {
+    const double used =
+        Value("holdfast_quota_used_bytes") / Value("etcd_server_quota_backend_bytes");
+    const double free = Value("holdfast_disk_free_bytes");
+    const double free_share = free / Value("holdfast_disk_size_bytes");
+    const absl::Duration history = absl::Seconds(Value("holdfast_history_age_seconds"));
+    constexpr std::string_view kFreeDisk =
+        "Grow its disk, or remove other files from it, such as damaged-* in the data directory. "
+        "Run there";
+    constexpr std::string_view kShowDisk = "df -h /var/lib/holdfast";
+    // A paused member sees no deletion or compaction.
+    if (Value("holdfast_paused_for_space") > 0) {
+      Add("low-space", "has paused, because its disk is short of space", kFreeDisk, kShowDisk);
+    } else if (used > kUsedShareMax) {
+      Add("low-space",
+          fmt::format("has used {:.0f} % of its quota or disk", 100 * std::min(used, 1.0)),
+          "Grow the disk or quota-backend-bytes. Or delete keys, and give up the history",
+          "holdfastctl compact --all");
+    } else if (free_share < 1 - kUsedShareMax && free < kAmpleDiskBytes) {
+      Add("low-space", fmt::format("has a disk that is {:.0f} % full", 100 * (1 - free_share)),
+          kFreeDisk, kShowDisk);
+    } else if (Value("holdfast_history_early_compactions_total") > 0 && history < kRecentHistory) {
+      Add("low-space",
+          fmt::format("has compacted recent history for lack of space, so a rollback reaches back "
+                      "only {}",
+                      RoughDuration(history)),
+          "Grow the disks, or lower the rate of the busiest writer in this list",
+          "holdfastctl history");
     }
   }
 

@@ -31,7 +31,7 @@ class ClusterExaminer {
     return DataAgeOf(std::ranges::min(up_, {}, DataAgeOf));
   }
 
-  void CheckQuorum() const {
+  void CheckQuorum(const std::map<uint64_t, uint64_t>& successors) const {
     if (!has_leader_) {
       AddProblem({"no-quorum", "",
                   fmt::format("there is no leader, and {} of {} members respond, so writes fail",
@@ -48,6 +48,15 @@ class ClusterExaminer {
             {"member-down", name, fmt::format("member {} was added, but has not started", name),
              "Give it the settings that were printed when it was added, and run there",
              "sudo systemctl start holdfastd"},
+            problems_);
+      } else if (!member.has_state() && has_leader_ && successors.contains(member.id())) {
+        AddProblem(
+            {"member-down", name,
+             fmt::format("member {} is being replaced by member {:x}, which has not caught up",
+                         name, successors.at(member.id())),
+             "Stop no other member. If this lasts, read the new member's log. If that says "
+             "`snapshot refused`, free its disk, for example of damaged-*",
+             "journalctl -u holdfastd -n 50"},
             problems_);
       } else if (!member.has_state()) {
         AddProblem({"member-down", name,
@@ -214,10 +223,11 @@ std::string ExpiryText(absl::Duration left) {
 }
 
 v1::Diagnosis Diagnose(const v1::OverviewResponse& overview,
-                       const std::vector<v1::Checkup>& checkups) {
+                       const std::vector<v1::Checkup>& checkups,
+                       const std::map<uint64_t, uint64_t>& successors) {
   v1::Diagnosis diagnosis;
   const ClusterExaminer cluster(overview, diagnosis.mutable_problems());
-  cluster.CheckQuorum();
+  cluster.CheckQuorum(successors);
   cluster.CheckAlarms();
   cluster.CheckClocks();
   cluster.CheckVersions();

@@ -3,6 +3,7 @@
 // checkups, which needs no quorum.
 #pragma once
 
+#include <map>
 #include <string>
 #include <string_view>
 #include <vector>
@@ -37,8 +38,10 @@ v1::Checkup TakeCheckup(const MemberContext& member, const MetricsRegistry& metr
 void AddClientsToCheckup(ClientTable& clients, absl::Duration now, v1::Checkup* checkup);
 
 // These two are pure. `outage` is for how long the cluster has been without a quorum.
+// `successors` has the id of the joining member for each member that is being replaced.
 v1::Diagnosis Diagnose(const v1::OverviewResponse& overview,
-                       const std::vector<v1::Checkup>& checkups);
+                       const std::vector<v1::Checkup>& checkups,
+                       const std::map<uint64_t, uint64_t>& successors = {});
 void DiagnoseClients(const std::vector<v1::Checkup>& checkups, absl::Duration outage,
                      v1::Diagnosis* diagnosis);
 

@@ -198,7 +198,11 @@ SharedRounds::Result OverviewService::CollectDiagnosis() {
   for (auto& [id, checkup] : *replies) {
     if (checkup.ok()) checkups.push_back(*std::move(checkup));
   }
-  *overview->mutable_diagnosis() = Diagnose(*overview, checkups);
+  const raft::NodeStatus status = member_.node->status();
+  std::map<uint64_t, uint64_t> successors;
+  for (const auto& [joiner, replaced] : status.membership->promotions)
+    successors[replaced.value] = joiner.value;
+  *overview->mutable_diagnosis() = Diagnose(*overview, checkups, successors);
   std::map<std::string, double> counts;
   for (const auto& problem : overview->diagnosis().problems()) ++counts[problem.kind()];
   const std::lock_guard lock(mutex_);

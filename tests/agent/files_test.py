@@ -328,6 +328,31 @@ class Files(AgentTest):
         agent.stop()
         self.assertEqual(self.reloads.read_text(), "1121", "no trial outlives the agent")
 
+    def second_agent(self, reload):
+        files = {"directory": str(self.folder / "second"), "reload": [self.script("second-reload", reload), "{}"]}
+        self.agent(prefix(files=files))
+        eventually(lambda: (self.folder / "second/a").exists() and not (self.folder / "second/..reload").exists())
+
+    def test_a_check_that_fails_for_any_data_stops_no_rollout(self):
+        self.start_agent()
+        self.second_agent("true")
+        (self.folder / "broken").touch()
+        self.ctl("rule", "set", "/config/", "--staged", "--steps=all", "--step-time=1s", "--watch-time=5s")
+        self.ctl("put", "--staged", "/config/a", "2")
+        self.ctl("rollout", "status", "/config/", "--wait-for-watch")
+        self.assertEqual((self.store.get("/config/a").value, self.on_disk()["a"]), ("2", "1"))
+        eventually(lambda: "the committed data fails the check too" in str(self.ctl("clients")))
+
+    def test_a_reload_that_kills_its_program_spares_the_last_machine(self):
+        dies = 'dead="$1.dead"; ! grep -q fatal "$1"/a || touch "$dead"; ! test -e "$dead"'
+        self.files["reload"] = [self.script("first-reload", dies + ' && cat "$1"/a >> reloads'), "{}"]
+        self.start_agent()
+        self.second_agent(dies)
+        self.ctl("rule", "set", "/config/", "--staged", "--step-time=1h")
+        done = run("holdfastctl", "--endpoints", self.member.client, "put", "--staged", "/config/a", "fatal")
+        self.assertRegex(done.stdout, "halted: .*the reload command")
+        self.assertEqual(len(list(self.folder.glob("*.dead"))), 1)
+
     def test_files_that_cannot_be_written_halt_a_rollout(self):
         self.start_agent()
         (self.out / "new").mkdir()

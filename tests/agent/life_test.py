@@ -476,8 +476,16 @@ class GracefulReload(WithStore):
         self.store.put(KEY, "newest")
         eventually(lambda: client.local(KEY).value == "newest")
         self.kill_store()
+        agent.reload()
+        self.assertEqual(agent.client().local("/config/").values, {"/config/forced": "1", KEY: "newest"})
+
+    def test_a_reload_in_an_outage_fails_if_only_the_memory_has_the_data(self) -> None:
+        agent = self.agent(prefix(memory_only=True))
+        self.store.put(KEY, "newest")
+        eventually(lambda: agent.client().local(KEY).value == "newest")
+        self.kill_store()
         self.assertIn("neither from the disk cache nor from the store", agent.try_reload())
-        self.assertEqual(client.local("/config/").values, {"/config/forced": "1", KEY: "newest"})
+        self.assertEqual(agent.client().local(KEY).value, "newest")
 
     def test_a_reload_that_fails_changes_nothing(self) -> None:
         agent = self.new_agent()

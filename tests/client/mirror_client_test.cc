@@ -491,6 +491,28 @@ TEST_F(MirrorClientTest, ALiveValueIsAlwaysThere) {
   EXPECT_EQ(***live, 3);
 }
 
+TEST_F(MirrorClientTest, AnExceptionOfAParserOrAValidatorRejectsTheUpdate) {
+  store_.Put({{"/c/k", "1"}, {"/c/n", "1"}, {"/c/text", "x"}});
+  const auto validate = [](const MirrorSnapshot&, const MirrorSnapshot& after) {
+    return std::stoi(std::string(after.Find("/c/n")->value)) > 0 ? absl::OkStatus()
+                                                                 : absl::OutOfRangeError("");
+  };
+  ASSERT_TRUE(Open(Policy::Latest().Validate(validate)).ok());
+  const auto parse = [](std::string_view text) -> absl::StatusOr<int> {
+    return std::stoi(std::string(text));
+  };
+  EXPECT_THROW(client_->Open<int>("/c/text", parse).IgnoreError(), std::invalid_argument);
+  const auto live = client_->Open<int>("/c/k", parse);
+  ASSERT_TRUE(live.ok()) << live.status();
+  for (const char* const key : {"/c/k", "/c/n"}) {
+    const size_t before = recorder_->rejections().size();
+    store_.Put(key, "what");
+    ASSERT_TRUE(Eventually([&] { return recorder_->rejections().size() > before; }));
+    Shows(store_.Put(key, "2"));
+  }
+  EXPECT_EQ(***live, 2);
+}
+
 TEST_F(MirrorClientTest, ALiveValueMayBeOpenedWhereAnotherOnesChangeIsTold) {
   store_.Put({{"/c/a", "1"}, {"/c/b", "1"}, {"/c/new", "7"}});
   ASSERT_TRUE(Open(Policy::FailStatic()).ok());

@@ -189,6 +189,21 @@ TEST_F(OverrideTest, AHiddenValueDoesNotPassProbation) {
   EXPECT_FALSE(cache_files->front().good);
 }
 
+TEST_F(OverrideTest, OtherKeysReachTheDiskCacheAndTheOverrideDoesNot) {
+  RunBefore();
+  Override(R"({"put": {"/a/old": "mended"}})");
+  Serve(revision_);
+  Open({{"/a/", Policy::FailStatic()}});
+  SendEvent(line(), 1, "/a/new", "2", revision_ + 1);
+  scheduler_->Advance(absl::Seconds(2));
+  Close();
+  std::filesystem::remove(internal::OverridePath(dir_, "/a/"));
+  uplinks_->on_load = nullptr;
+  OpenAndReadAtOnce();
+  EXPECT_EQ(Value("/a/new"), "2");
+  EXPECT_EQ(Value("/a/old"), "1");
+}
+
 // The store's updates to an overridden key are kept until no override names that key.
 TEST(OverlayTest, EachKeyGetsBackWhatTheStoreSentLast) {
   internal::VersionStore store;

@@ -136,6 +136,39 @@ TEST_F(MirrorStartTest, AParserFindsItsValueAfterAnotherProcessHasCachedAMistake
   EXPECT_TRUE(ServesNewest());
 }
 
+TEST_F(MirrorStartTest, ANewKeyOpensBeforeAndAfterAnInvalidOne) {
+  Start();
+  ChangeWhileAway({{"/a/k", "typo"}, {"/a/new", "7"}});
+  Start();
+  EXPECT_EQ(OpenLive("/a/new"), "7");
+  EXPECT_EQ(OpenLive("/a/k"), "1");
+  Start();
+  EXPECT_EQ(OpenLive("/a/k"), "1");
+  EXPECT_EQ(OpenLive("/a/new"), "7");
+}
+
+TEST_F(MirrorStartTest, AFailOpenServiceStartsWithItsDefaultsAfterAnOldMistake) {
+  const Policy policy = Policy::FailOpenAfter(absl::Minutes(1), {{.key = "/a/k", .value = "9"}});
+  Start(policy);
+  ChangeWhileAway({{"/a/k", "typo"}});
+  scheduler_->Advance(absl::Minutes(2));
+  Start(policy);
+  EXPECT_NE(OpenLive("/a/k"), "error");
+  EXPECT_EQ(Value("/a/k"), "9");
+  Commit({{"/a/k", "3"}});
+  EXPECT_TRUE(ServesNewest());
+}
+
+TEST_F(MirrorStartTest, AFailOpenLiveValueBeginsWithItsDefaultIfTheCacheHasTheMistake) {
+  store_["/a/k"] = "typo";
+  const Policy policy = Policy::FailOpenAfter(absl::Minutes(1), {{.key = "/a/k", .value = "9"}});
+  Start(policy);
+  Start(policy);
+  EXPECT_EQ(OpenLive("/a/k"), "9");
+  Commit({{"/a/k", "3"}});
+  EXPECT_TRUE(ServesNewest());
+}
+
 TEST_F(MirrorStartTest, TheStartGoesOnToTheNextMemberIfOneIsCutOff) {
   Start();
   uplinks_->on_request = [this](Line& to, const WatchRequest& request) {

@@ -405,6 +405,22 @@ TEST_F(MirrorTrial, ItReportsWhichKeysTheServiceHasNotUsed) {
   EXPECT_LE(ReportedTrial().used_ms(), 6000U);
 }
 
+TEST_F(MirrorTrial, ACallbackUsesAChangeUnlessItsProcessOnlySupervises) {
+  GuardedTest::Begin();
+  mirror().OnChange([](const MirrorSnapshot&, const MirrorSnapshot&) {});
+  Offer({{"/a/k", "new"}});
+  scheduler_->Advance(absl::Seconds(6));
+  EXPECT_FALSE(last_check_in_.mirrors(0).is_idle());
+  EXPECT_TRUE(ReportedTrial().has_used_ms());
+  EndRollout();
+  mirror().MarkSupervisor();
+  Offer({{"/a/k", "newer"}});
+  EXPECT_EQ(Value("/a/k"), "newer");
+  scheduler_->Advance(absl::Seconds(6));
+  EXPECT_TRUE(last_check_in_.mirrors(0).is_idle());
+  EXPECT_FALSE(ReportedTrial().has_used_ms());
+}
+
 TEST_F(MirrorTrial, AHungServiceReportsOnlyItsHangAndAccruesNoTrialTime) {
   Begin();
   mirror().Heartbeat(absl::Seconds(20));

@@ -180,6 +180,26 @@ class Values(Base):
         gc.collect()
         self.assertIsNone(other())
 
+    def test_repeated_calls_share_a_live_value_or_cause_a_warning(self):
+        parsed = []
+
+        def parse(data):
+            parsed.append(data)
+            return int(data)
+
+        self.write(Op.put("/c/a", "1"))
+        values = [self.client.live("/c/a", parse) for _ in range(100)]
+        self.write(Op.put("/c/a", "2"))
+        self.assertEqual(({one.value for one in values}, parsed), ({2}, [b"1", b"2"]))
+        with self.assertLogs("holdfast") as logs:
+            for _ in range(100):
+                self.client.live("/c/a", lambda data: int(data))
+        self.assertEqual(sum("call it once" in line for line in logs.output), 1)
+        self.write(Op.delete("/c/a"))
+        with self.assertRaises(holdfast.Error) as caught:
+            self.client.live("/c/a", parse)
+        self.assertEqual(caught.exception.code, "NOT_FOUND")
+
     def test_a_new_client_finds_a_key_that_was_just_written(self):
         self.client.put("/c/new", "1")
         with holdfast.Client(endpoints=[self.member.client],

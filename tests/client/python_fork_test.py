@@ -1,7 +1,7 @@
 #!/usr/bin/env python3
 """Tests a Python client that is opened before a fork, also under application servers that fork.
 
-python_fork_test.py BUILD_DIR SOURCE_DIR [TEST...]     (built: holdfastd, holdfast_c)
+python_fork_test.py BUILD_DIR SOURCE_DIR [TEST...]     (built: holdfastd, holdfastctl, holdfast_c)
 """
 
 import http.client
@@ -168,6 +168,19 @@ def detach(own_files):
 in_child(lambda: detach(0)); in_child(lambda: detach(30))"""),
                       (["1", "b'1'", "True"], ["1", "b'1'"] * 2))  # gRPC 1.51, and a current one.
 
+    def test_a_fork_waits_for_a_slow_shutdown_of_grpc(self):
+        # A second user of gRPC stands in for a machine that is too busy to end gRPC's threads.
+        # A C timer ends that use, because no Python thread runs during a fork.
+        self.assertEqual(self.python(self.preamble() + """
+import ctypes, struct
+library, timer, SIGEV_THREAD = holdfast._native._lib, ctypes.c_void_p(), 2
+library.grpc_init()
+shutdown = ctypes.cast(library.grpc_shutdown, ctypes.c_void_p).value
+event = struct.pack("PiiPP32x", 0, 0, SIGEV_THREAD, shutdown, 0)
+assert library.timer_create(time.CLOCK_MONOTONIC, event, ctypes.byref(timer)) == 0
+assert library.timer_settime(timer, 0, struct.pack("4l", 0, 0, 4, 0), None) == 0
+in_child(lambda: (write("/c/a", "1"), print(value.value)))"""), ["1"])
+
     def test_a_signal_during_a_fork_is_not_lost(self):
         self.assertEqual(self.python(self.preamble() + """
 import signal
@@ -275,6 +288,19 @@ def look():
     print(client._session.own_client() is not None)
 os.kill({self.member.process.pid}, 9); in_child(look)"""), ["denied", "True"])
 
+    def test_a_process_without_a_free_descriptor_leaves_no_cache_that_lacks_a_revocation(self):
+        self.writer.put("/c/key", "valid")
+        preamble = self.preamble("policy='fail-closed', max_age='1h', startup_wait='20s'")
+        self.python(preamble + f"""
+import glob, resource
+while not glob.glob("cache/*.good"): time.sleep(0.01)
+write("/c/connected", "yes")
+resource.setrlimit(resource.RLIMIT_NOFILE, (3, 3))
+mirror.wait_for(client.delete("/c/key").token, {PATIENCE}); os.kill(os.getpid(), 9)""", status=-9)
+        self.member.kill()
+        self.python(preamble.replace("20s", "100ms"), status=1)
+        self.assertIn("no usable disk cache", self.log)
+
     def test_a_child_that_cannot_read_the_password_logs_in(self):
         for words in ("user add root:secret", "user grant-role root root", "auth enable"):
             subprocess.run(["etcdctl", "--endpoints", self.member.client, *words.split()],
@@ -283,6 +309,17 @@ os.kill({self.member.process.pid}, 9); in_child(look)"""), ["denied", "True"])
         login = "credentials=dict(user='root', password_file='password'),"
         self.assertEqual(self.python(self.preamble(more=login) + """
 os.remove("password"); in_child(lambda: (write("/c/a", "1"), print(value.value)))"""), ["1"])
+
+    @unittest.skipUnless(os.geteuid() == 0, "only root can change its user")
+    def test_a_child_that_runs_as_another_user_keeps_the_override(self):
+        override = [str(BUILD / "bin/holdfastctl"), *"cache override cache --prefix /c/ --note x --put /c/a=7".split()]
+        self.assertEqual(self.python(self.preamble() + LONG_WAITS + f"""
+import subprocess
+subprocess.run({override!r}, check=True, capture_output=True)
+while value.value != 7: time.sleep(0.01)
+holdfast._session.REOPEN_AFTER_SECONDS = {PATIENCE}
+in_child(lambda: (os.setuid(65534), write("/c/b", "new"), print(value.value, mirror.get("/c/b").value)))"""),
+                         ["7", "b'new'"])
 
     def test_no_thread_of_the_module_outlives_the_last_client(self):
         self.python(self.preamble() + """import _thread
@@ -386,10 +423,36 @@ def application(request, respond):
     def test_gunicorn_with_gevent(self):
         self.check_gunicorn("--worker-class=gevent")
 
+    def check_master_tries_nothing(self):
+        def ctl(*words):
+            return subprocess.run([BUILD / "bin/holdfastctl", "--endpoints", self.member.client, *words],
+                                  capture_output=True, text=True, timeout=PATIENCE, check=True).stdout
+
+        self.await_workers(0)
+        eventually(lambda: ctl("clients").count("/c/") == 3)
+        ctl("rule", "set", "/c/", "--staged", "--steps=all", "--step-time=1h")
+        ctl("put", "--staged", "--no-wait", "/c/a", "1")
+        self.await_workers(1)
+        status = eventually(lambda: "served by 3 of 3" in (text := ctl("rollout", "status"))
+                            and text.count("not read yet") <= 1 and text)
+        self.assertIn("not read yet", status)
+
+    @needs("gunicorn")
+    def test_a_callback_in_the_master_of_gunicorn_is_no_use_of_a_trial(self):
+        self.start(sys.executable, "-m", "gunicorn", "--preload", "--workers=2", "--bind", self.bind,
+                   "service:application")
+        self.check_master_tries_nothing()
+
+    def test_a_callback_in_the_master_of_uwsgi_is_no_use_of_a_trial(self):
+        self.uwsgi("--master", "--enable-threads")
+        self.check_master_tries_nothing()
+
     def uwsgi(self, *more):
-        if not shutil.which("uwsgi"):
-            self.skipTest("uwsgi is not installed")
-        return self.start("uwsgi", "--plugin", "python3", "--http-socket", self.bind,
+        # The system's uWSGI cannot load a library that was built in a conda environment.
+        uwsgi = shutil.which("uwsgi", path=Path(sys.executable).parent)
+        if not uwsgi:
+            self.skipTest("uwsgi is not installed for this Python")
+        return self.start(uwsgi, "--plugin", "python3", "--http-socket", self.bind,
                           "--processes", "2", "--wsgi-file", "service.py", *more)
 
     def test_uwsgi(self):
@@ -418,6 +481,23 @@ def application(request, respond):
         eventually(lambda: self.page() and "Respawned" in (self.folder / "log").read_text())
         self.assertEqual(self.python(self.preamble() + """
 write("/c/b", ""); print(value.value)"""), ["1"])
+
+    def test_an_application_that_uwsgi_cannot_load_is_a_crash(self):
+        with open(self.folder / "service.py", "a") as service:
+            service.write('write("/c/a", "1")\nraise ValueError(value.value)\n')
+        self.assertEqual(self.uwsgi("--master", "--enable-threads", "--need-app").wait(PATIENCE), 22)
+        self.assertEqual(len(list((self.folder / "cache").glob("*.trial-*"))), 1)
+
+    def test_a_reload_of_uwsgi_is_no_crash(self):
+        server = self.uwsgi("--master", "--enable-threads")
+        self.await_workers(0)
+        self.writer.put("/c/a", "1")
+        workers = self.await_workers(1)
+        # The master has the change in probation too.
+        eventually(lambda: len(list((self.folder / "cache").glob("*.trial-*"))) == 3)
+        server.send_signal(signal.SIGHUP)
+        self.await_workers(1, others=workers)
+        self.assertNotIn("crashed", (self.folder / "log").read_text())
 
     def test_uwsgi_forks_while_another_thread_has_the_interpreter_lock(self):
         with open(self.folder / "service.py", "a") as service:

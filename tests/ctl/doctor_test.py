@@ -6,12 +6,14 @@ doctor_test.py BUILD_DIR [TEST...]     (built: holdfastd, holdfastctl, holdfast-
 
 import contextlib
 import json
+import os
 import random
 import shutil
 import signal
 import socket
 import struct
 import sys
+import unittest
 
 from ctl.changes_base import Changes
 from ctl.served_test import LIBRARY
@@ -213,6 +215,16 @@ class Members(Doctor):
         c.start()
         self.names()
 
+    def test_a_member_that_is_being_replaced_is_not_replaced_again(self):
+        c = self.sound()[2]
+        old_id = int(c.id())
+        c.kill()
+        self.assertIn("member replace", self.names("member-down c")["advice"])
+        self.ctl(f"member replace {old_id:x} --peer-urls http://{self.address()}")
+        [problem] = [one for one in self.diagnosis()["problems"] if one["subject"] == "c"]
+        self.assertIn("is being replaced", problem["text"])
+        self.assertNotIn("member replace", problem["advice"])
+
     def test_an_open_port(self):
         c = self.sound()[2]
         c.stop()
@@ -299,7 +311,8 @@ class Clients(Doctor):
         self.service("bare", {"disk_dir": "blocked/cache"})
         self.names()
         shutil.rmtree(self.folder / "shop.cache")
-        self.names("no-disk-cache shop", patience=2 * PATIENCE)
+        eventually(lambda: list(self.folder.glob("shop.cache/*.0*")), "a new cache file", patience=2 * PATIENCE)
+        self.names()
 
     def test_a_vanished_client(self):
         self.sound()
@@ -382,6 +395,25 @@ class Secured(Doctor):
     def shop(self):
         self.deliver("shop")
         return self.service(client={"service_dir": "shop"})
+
+    @unittest.skipUnless(os.geteuid() == 0, "only root can change its user")
+    def test_a_worker_that_cannot_read_the_service_directory_gets_updates(self):
+        self.add_service("shop --read /c/")
+        self.deliver("shop")
+        self.write("service.py", b"""import holdfast, os, time
+client = holdfast.Client(service_dir="shop", prefixes=[dict(prefix="/c/", memory_only=True, startup_wait="60s")])
+if os.fork() == 0:
+    os.setuid(65534)
+    print("ready", flush=True)
+    while client.mirror("/c/").get("/c/a").value != b"2":
+        time.sleep(0.01)
+    print("updated", flush=True)
+    os._exit(0)
+os.wait()""")
+        output = self.spawn(f"{sys.executable} -B service.py", LIBRARY, stderr=None).stdout.fileno()
+        read_until(output, "ready\n")
+        self.ctl(f"{self.login} put /c/a 2")
+        read_until(output, "updated\n")
 
     def test_one_directory_is_all_that_a_service_needs(self):
         self.add_service("shop --read /c/ --write /own/")

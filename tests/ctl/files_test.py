@@ -212,6 +212,56 @@ class Files(Changes):
         self.ctl("apply /c/ new.env --yes --push fire")
         self.assertEqual(self.held("/c/"), {"a": b"2", "b": b"2"})
 
+    def test_a_source_that_includes_a_staged_prefix_wins_too(self):
+        self.serve()
+        self.tree("old", {"top": b"1", "web/a": b"1"})
+        self.tree("new", {"top": b"1", "web/a": b"2"})
+        self.tree("both", {"top": b"2", "web/a": b"1"})
+        self.tree("other", {"more": b"1"})
+        self.ctl("apply /c/ old --yes")
+        self.ctl("rule set /c/web/ --staged")
+        self.assertIn("Proposed as rollout", self.ctl("apply /c/ new --yes --staged --no-wait"))
+        self.assertIn("apply that prefix by itself", self.ctl("apply /c/ both --yes", REFUSED))
+        self.ctl("apply /c/ other --yes")
+        self.assertIn("whole source", self.ctl("apply /c/ old --yes"))
+        self.assertNotIn("trying", self.ctl("rollout status"))
+        self.assertEqual(self.held("/c/"), {"more": b"1", "top": b"1", "web/a": b"1"})
+
+    def test_a_source_that_is_too_large_for_one_proposal_takes_a_change_back(self):
+        self.serve()
+        self.tree("conf", {"a": b"1", "large1": b"x" * 900_000, "large2": b"x" * 900_000})
+        self.ctl("apply /c/ conf --yes --in-batches")
+        self.ctl("rule set /c/ --staged")
+        self.tree("conf", {"a": b"2"})
+        self.ctl("apply /c/ conf --yes --prune --no-wait")
+        self.tree("conf", {"a": b"1"})
+        self.ctl("apply /c/ conf --yes --prune")
+        self.assertNotIn("trying", self.ctl("rollout status"))
+        self.assertEqual(sorted(self.held("/c/")), ["a", "large1", "large2"])
+
+    def test_it_warns_of_a_revoked_account_that_it_brings_back(self):
+        self.serve()
+        self.write("password", b"correct horse")
+        self.ctl("accounts add ann --cost 4 --new-user-password-file password")
+        self.ctl("export /accounts/ out")
+        self.ctl("accounts disable ann")
+        self.ctl("apply /accounts/ out --yes")
+        self.assertRegex(self.said, "restores access that was revoked.*\n.*/accounts/users/ann")
+
+    def test_keys_that_expire_can_be_left_alone(self):
+        self.serve()
+        self.put("/c/kept", "1")
+        self.ctl("put /c/ended 1 --ttl 1h")
+        self.ctl("export /c/ out --permanent-only")
+        self.ctl("del /c/ --prefix")
+        self.write("out/shadowed", b"file")
+        for key in "new", "shadowed":
+            self.ctl(f"put /c/{key} live --ttl 1h")
+        self.ctl("apply /c/ out --permanent-only --prune --yes")
+        self.assertIn("skipped 1 key of the source, such as /c/shadowed", self.said)
+        self.assertEqual(self.held("/c/"), {"kept": b"1", "new": b"live", "shadowed": b"live"})
+        self.assertIn("expires", self.ctl("get /c/shadowed -w json"))
+
     def test_it_needs_only_the_prefix_and_can_keep_values_out_of_a_log(self):
         self.serve()
         self.enable()

@@ -154,6 +154,19 @@ class Served(Changes):
         service.kill()
         self.assertIn("served by 1 of 1", self.told("put /c/a 2 --wait-served=12s"))
 
+    def test_an_agent_with_files_serves_a_write_once_its_reload_has_succeeded(self):
+        self.serve(1)
+        self.fill()
+        files = {"directory": str(self.folder / "files"), "reload_delay": "2s",
+                 "reload": ["/bin/sh", "-c", 'cp "$0/a" "$0/../loaded" && ! grep -q bad "$0/a"', "{}"]}
+        self.write("agent.json", json.dumps({"endpoints": self.endpoints.split(","), "listen": [{"address": self.address()}],
+                                             "disk_dir": "agent", "prefixes": [{"prefix": "/c/", "files": files}]}).encode())
+        self.spawn("holdfast-agent --config agent.json")
+        eventually((self.folder / "loaded").exists, "the first reload")
+        self.assertIn("served by 1 of 1", self.told("put /c/a good --wait-served"))
+        self.assertEqual((self.folder / "loaded").read_text(), "good")
+        self.assertIn("the reload command", self.told("put /c/a bad --wait-served", NOT_SERVED))
+
     def test_a_user_learns_nothing_of_keys_that_it_may_not_read(self):
         self.serve(program="holdfastd --audit-log audit")
         self.enable()

@@ -8,7 +8,7 @@ from pathlib import Path
 
 FILE = Path(__file__).with_name("differences.toml")
 FIELDS = ("file", "case", "reason", "why", "old", "new")
-REASONS = ("corrected wrong result", "text for people")
+REASONS = ("corrected wrong result", "text for people", "addition")
 
 Difference = dict[str, str]
 

@@ -16,6 +16,7 @@ import sys
 from pathlib import Path
 
 from agent.agents import ENVIRONMENT, await_result, main, output, refusal_of, run
+from agent.calls import base64_of
 from harness.members import Member
 from harness.programs import NEW
 from harness.waiting import PATIENCE, eventually
@@ -69,6 +70,9 @@ class SmallMachines(OperatorTest):
         peak = int(re.search(r"VmHWM:\s*(\d+)", status)[1]) << 10
         print(f"{member.name} has used up to {peak // MIB} MiB", file=sys.stderr)
         self.assertLess(peak, MEMORY)
+
+    def diagnosis(self) -> str:
+        return run("holdfastctl", "--endpoints", self.followers[0].client, "doctor").stdout
 
     def leave_free(self, member: Member, size: int) -> Path:
         """Lets another program take the rest of the disk. Returns its file."""
@@ -153,12 +157,44 @@ class SmallMachines(OperatorTest):
             eventually(lambda one=member: shutil.disk_usage(one.data).used < 250 * MIB)
             self.assertEqual(self.contents(member), {"/config/limit": "200", "/config/a": "2"})
 
+    def test_a_read_as_json_stays_within_the_memory(self):
+        for _ in range(30):
+            self.put_mebibyte()
+        keys = {"key": base64_of("/data/"), "range_end": base64_of("/data0")}
+        self.assertEqual(len(self.member.call("kv/range", limit=15 * 32, **keys)["kvs"]), 15 * 32)
+        with self.assertRaisesRegex(Exception, "larger than"):
+            self.member.call("kv/range", **keys)
+
+    def test_a_restore_says_how_to_make_room_for_its_import(self):
+        for _ in range(60):
+            self.put_mebibyte()
+        self.ctl("put", "/config/limit", "200")
+        self.ctl("snapshot", "save", str(self.folder / "backup"))
+        for member in self.members:
+            member.kill()
+        self.members = [member := self.member]
+        shutil.rmtree(member.data)
+        member.data.mkdir()
+        self.leave_free(member, 230 * MIB)
+        member.data.rmdir()
+        done = run("holdfastctl", "snapshot", "restore", self.folder / "backup", "--data-dir", member.data,
+                   "--name", member.name, f"--initial-cluster={member.name}={member.peer}", "--copy",
+                   "--initial-advertise-peer-urls", member.peer)
+        self.assertIn("leave a symbolic link", done.stderr)
+        (member.data / "restore").symlink_to(shutil.move(member.data / "restore", self.folder / "moved"))
+        member.start(self.program)
+        self.assertEqual(self.contents(member), {"/config/limit": "200"})
+
     def test_one_short_disk_pauses_its_member_and_two_raise_an_alarm_that_clears_itself(self):
         first = self.store.put("/config/limit", "200")
         for _ in range(80):
             self.put_mebibyte()
+        warning = self.leave_free(self.member, 180 * MIB)
+        self.assertRegex(self.diagnosis(), r"has a disk that is 8\d % full")
+        warning.unlink()
         neighbors = [self.leave_free(self.member, 48 * MIB)]
         eventually(lambda: self.member.metrics()["holdfast_paused_for_space"])
+        self.assertRegex(self.diagnosis(), r"(?s)has paused.*remove other files")
         self.ctl("put", "/config/limit", "300")
         self.assertEqual(self.store.get("/config/limit", serializable=True).value, "200")
         with self.refused("UNAVAILABLE"):

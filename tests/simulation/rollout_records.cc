@@ -51,6 +51,8 @@ void AddStates(Records& records, const std::vector<Version>& versions) {
     before = nullptr;
     if (rollout.id() == 0) continue;
     RolloutRecord& record = *(before = &RecordOf(records, rollout.id(), version.seen_at));
+    // A later proposal can edit the list of failed changes in the record of an ended rollout.
+    if (record.ended_at != kNever && record.end == EndOf(rollout.state())) continue;
     if (rollout.state() == v1::Rollout::TRYING)
       record.started_at = std::min(record.started_at, version.seen_at);
     record.end = EndOf(rollout.state());

@@ -128,7 +128,8 @@ class Tool(unittest.TestCase):
     def test_the_manual_admits_each_guarantee_that_is_known_to_be_broken(self):
         violations = simulate("--list").stdout.split("violates:")[1]
         page = (HERE.parents[1] / "docs/reference/guarantees.md").read_text()
-        self.assertEqual(set(re.findall(r"(?m)^\| (G\d+) \|", page)), set(re.findall(r"(G\d+)/", violations)))
+        table = page.split("## Known faults")[1].split("\n#")[0]
+        self.assertEqual(set(re.findall(r"(?m)^\| (G\d+) \|", table)), set(re.findall(r"(G\d+)/", violations)))
 
     def test_the_shipped_programs_contain_none_of_it(self):
         def has_simulation(program):

@@ -9,6 +9,7 @@
 #include <unistd.h>
 
 #include <atomic>
+#include <cerrno>
 #include <fstream>
 #include <functional>
 #include <memory>
@@ -24,6 +25,7 @@
 #include "absl/synchronization/mutex.h"
 #include "base/bounded_queue.h"
 #include "bench/cluster/wall_clock.h"
+#include "client/call/rpc.h"
 #include "tests/eventually.h"
 
 namespace holdfast {
@@ -205,6 +207,35 @@ TEST(SteadyCondVar, LosesNoSignalBetweenTwoWhoTakeTurns) {
   play(0);
   other.join();
   EXPECT_EQ(turn, kTurns);
+}
+
+// Exits with the errno that is left after this thread has waited for a mutex behind another thread.
+[[noreturn]] void WaitBehindAnotherThread() {
+  absl::Mutex mutex;
+  const bool never = false;
+  std::atomic<pid_t> first = 0;
+  const std::thread waiter([&] {
+    const absl::MutexLock lock(&mutex);
+    first = gettid();
+    mutex.Await(absl::Condition(&never));
+  });
+  if (!Eventually([&] { return first != 0 && Sleeps(first); })) _exit(0);
+  const absl::MutexLock lock(&mutex);
+  errno = EINPROGRESS;
+  mutex.AwaitWithDeadline(absl::Condition(&never), absl::InfinitePast());
+  _exit(errno);
+}
+
+// gRPC 1.51 locks a mutex after connect(), and only then reads errno.
+TEST(AbseilMutexDeathTest, TheFirstContentionKeepsErrnoOnceAChannelExists) {
+  if (ABSL_LTS_RELEASE_VERSION != 20220623) GTEST_SKIP() << "Later releases of gRPC save errno.";
+  GTEST_FLAG_SET(death_test_style, "threadsafe");  // In a new process, no thread has waited yet.
+  EXPECT_EXIT(
+      {
+        const auto channel = internal::MakeChannel({.name = "unused", .target = "unix:unused"});
+        WaitBehindAnotherThread();
+      },
+      ::testing::ExitedWithCode(EINPROGRESS), "");
 }
 
 TEST(SteadyNow, IgnoresTheWallClock) {

@@ -7,6 +7,7 @@
 #include <fmt/format.h>
 
 #include "base/strings.h"
+#include "protocol/reasons.h"
 #include "protocol/store_family.h"
 #include "protocol/store_order.h"
 
@@ -89,9 +90,9 @@ absl::Status TooStale(std::optional<absl::Duration> age, absl::Duration max_age)
   const std::string how_old =
       age.has_value() ? fmt::format("{} ms old", RoundUpToMs(*age)) : "of unknown age";
   return absl::FailedPreconditionError(
-      fmt::format("holdfast: answer would be {}, older than {} {}: ask another member, or allow a "
-                  "larger age",
-                  how_old, kMaxAgeKey, absl::ToInt64Milliseconds(max_age)));
+      fmt::format("{}{}, older than {} {}: ask another member, or allow a larger age",
+                  protocol::PhraseOf(protocol::Reason::kResponseTooOld), how_old, kMaxAgeKey,
+                  absl::ToInt64Milliseconds(max_age)));
 }
 
 absl::Status PastHasNoAge() {

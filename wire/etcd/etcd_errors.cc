@@ -1,6 +1,10 @@
 #include "wire/etcd/etcd_errors.h"
 
+#include <fmt/format.h>
+
 #include <string>
+
+#include "protocol/reasons.h"
 
 namespace holdfast::server {
 
@@ -163,11 +167,12 @@ absl::Status ErrInvalidAuthManagement() {
   return absl::InvalidArgumentError("etcdserver: invalid auth management");
 }
 absl::Status ErrRightsTooOld(std::string_view why) {
-  return absl::UnavailableError("holdfast: RIGHTS_TOO_OLD: " + std::string(why) +
-                                ": ask another member");
+  return absl::UnavailableError(fmt::format(
+      "{}: {}: ask another member", protocol::PhraseOf(protocol::Reason::kPermissionsTooOld), why));
 }
 absl::Status ErrLoginTooNew() {
-  return absl::UnavailableError("holdfast: this login is newer than this member's data");
+  return absl::UnavailableError(
+      fmt::format("{}than this member's data", protocol::PhraseOf(protocol::Reason::kLoginTooNew)));
 }
 
 }  // namespace holdfast::server

@@ -2,6 +2,7 @@
 
 #include <fmt/format.h>
 
+#include <algorithm>
 #include <map>
 #include <utility>
 
@@ -102,8 +103,11 @@ void Gateway::CallUnary(const Target& target, const HttpRequest& request,
   absl::StatusOr<grpc::ByteBuffer> message =
       JsonToGrpc(target.method->input_type(), request.body, options_.max_request_fields);
   if (!message.ok()) return exchange->Send(ErrorResponse(ToGrpc(message.status())));
+  LocalCallOptions terms = TermsOfRequest(request);
+  if (target.method->output_type() == etcdserverpb::RangeResponse::descriptor())
+    terms.max_response_bytes = std::min(terms.max_response_bytes, options_.max_range_bytes);
   const std::shared_ptr<LocalCall> call =
-      channel_->Call(target.rpc, TermsOfRequest(request), *std::move(message),
+      channel_->Call(target.rpc, std::move(terms), *std::move(message),
                      [exchange, type = target.method->output_type()](const LocalReply& reply) {
                        exchange->Send(UnaryResponse(type, reply));
                      });

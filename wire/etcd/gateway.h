@@ -41,6 +41,8 @@ class Gateway {
   struct Options {
     size_t max_request_bytes = 2 * 1024 * 1024;
     size_t max_request_fields = kRequestFieldsMax;
+    // Lowers the limit on the response of a range. That of a write must not be lost for its size.
+    size_t max_range_bytes = SIZE_MAX;
   };
 
   // CHECKs that every route names a method that is linked in.

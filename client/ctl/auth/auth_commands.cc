@@ -21,6 +21,7 @@
 #include "client/ctl/remote/remote.h"
 #include "etcd/auth.grpc.pb.h"
 #include "holdfast/access.grpc.pb.h"
+#include "protocol/reasons.h"
 
 namespace holdfast::ctl {
 namespace {
@@ -171,7 +172,7 @@ absl::Status AuthCommand::ReadWithConsistency(const ChannelCall& call) {
     }
     const base::ClockSample before = base::RealClock::Get()->Sample();
     grpc::Status status = call(channel, context);
-    if (status.error_message().starts_with("holdfast: answer would be")) {
+    if (protocol::HasReason(status.error_message(), protocol::Reason::kResponseTooOld)) {
       return grpc::Status(grpc::StatusCode::UNAVAILABLE, status.error_message());
     }
     // "No such user" is also the result of a read, so it has an age too.

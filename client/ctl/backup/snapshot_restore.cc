@@ -340,6 +340,21 @@ void WarnOfRevocations(int64_t revision, const std::vector<BackupSource>& source
   }
 }
 
+// The member keeps the copy in `dir` until its import is complete. This only warns, because the
+// store may compress the data.
+void WarnOfSmallDisk(const std::string& dir, const std::vector<BackupSource>& sources, Io io) {
+  constexpr uint64_t kRaftLogBytes = uint64_t{128} << 20;  // For two segments.
+  const uint64_t needed = sources.front().info.frame_bytes + kRaftLogBytes;
+  std::error_code error;
+  const uint64_t available = fs::space(dir, error).available;
+  if (error || available >= needed) return;
+  io.err << fmt::format(
+      "holdfastctl: WARNING: the member may need {} MiB to import the backup, and its disk has {} "
+      "MiB left. Before you start it, move {} to another disk, and leave a symbolic link in its "
+      "place\n",
+      needed >> 20, available >> 20, dir);
+}
+
 // Returns the "host:port" of a peer URL, or of a "NAME=URL" in --initial-cluster.
 std::string PeerAddress(std::string_view text) {
   const size_t scheme = text.find("://");
@@ -487,6 +502,7 @@ ExitCode SnapshotRestore(const Common& common, const RestoreArgs& given, Io io) 
     return Complain(status, io.err);
   }
   (*directory)->Keep();
+  if (!args.is_drill) WarnOfSmallDisk(dir, *sources, io);
   if (!args.without_users) WarnOfLaterUsers(revision, *sources, io);
   const int64_t begins = revision + args.bump_revision;
   const AuthSummary auth = RestoredAuth(args, *sources);

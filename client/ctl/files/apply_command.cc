@@ -5,6 +5,7 @@
 #include <cerrno>
 #include <filesystem>
 #include <optional>
+#include <set>
 #include <string>
 #include <system_error>
 #include <utility>
@@ -21,6 +22,7 @@
 #include "client/ctl/changes/changes_remote.h"
 #include "client/ctl/changes/changes_text.h"
 #include "client/ctl/changes/interrupt_message.h"
+#include "client/ctl/changes/restored_access.h"
 #include "client/ctl/changes/secrets.h"
 #include "client/ctl/clients/served.h"
 #include "client/ctl/files/apply_plan.h"
@@ -109,9 +111,12 @@ class ApplyCommand {
   std::optional<ExitCode> Attempt();
   absl::Status Compare();
   absl::Status FindRule();
+  bool DecidesKeysUnder(const std::string& scope) const;
   // Returns a sentence on what the default guards of mirrors would reject, or "" if there is
   // nothing.
   std::string GuardWarning() const;
+  // Returns whole lines about skipped keys, and about accounts that would get access back.
+  std::string Warnings() const;
   // Returns why the plan cannot be carried out, or "" if it can.
   std::string Obstacle() const;
   // Returns a string that is equal for equal plans.
@@ -139,7 +144,7 @@ class ApplyCommand {
   const Common common_;
   const FilesArgs& args_;
   const Io io_;
-  const FileValues source_;
+  FileValues source_;
   Client& client_;
   ChangesRemote& remote_;
 
@@ -155,10 +160,14 @@ class ApplyCommand {
   bool follows_rollout_ = false;
   // Set if a committed rollout may still be reverted, with the same effect.
   bool follows_revertible_rollout_ = false;
+  // The staged prefixes inside the applied one whose unfinished rollouts have keys of the source.
+  std::set<std::string> busy_parts_;
+  std::optional<std::string> busy_scope_;  // The common prefix of the keys of all those rollouts.
+  std::vector<std::string> skipped_;       // The source's keys that --permanent-only leaves alone.
 };
 
 absl::Status ApplyCommand::Compare() {
-  const auto read = client_.Scan(
+  auto read = client_.Scan(
       args_.prefix,
       ReadOptions::Linearizable().Deadline(common_.timeout).MaxEntries(2 * kSourceKeysMax));
   if (!read.ok()) return read.status();
@@ -169,6 +178,13 @@ absl::Status ApplyCommand::Compare() {
         "a member");
   }
   read_at_ = static_cast<int64_t>(read->fresh.revision());
+  if (args_.permanent_only) {
+    for (const Entry& entry : read->value) {
+      if (IsTemporary(entry) && source_.erase(entry.key.substr(args_.prefix.size())) > 0)
+        skipped_.push_back(base::EscapeForMessage(entry.key));
+    }
+    std::erase_if(read->value, IsTemporary);
+  }
   plan_ = PlanApply(args_.prefix, read->value, source_, args_.prune);
   txns_.clear();
   if (!proposes_ && (args_.in_batches || plan_.differences.size() <= kAppliedKeysMax)) {
@@ -182,6 +198,8 @@ absl::Status ApplyCommand::Compare() {
 absl::Status ApplyCommand::FindRule() {
   proposes_ = common_.staging.propose;
   follows_rollout_ = follows_revertible_rollout_ = false;
+  busy_parts_.clear();
+  busy_scope_.reset();
   v1::RolloutStatusRequest request;
   request.set_limits(true);
   request.set_prefix(args_.prefix);
@@ -192,16 +210,31 @@ absl::Status ApplyCommand::FindRule() {
   limited_ = status->limited();
   if (!common_.staging.push.empty()) return absl::OkStatus();
   for (const auto& staged : status->prefixes()) {
-    if (!args_.prefix.starts_with(staged.rule().prefix())) continue;
-    proposes_ = true;
+    const bool is_part = !args_.prefix.starts_with(staged.rule().prefix());
+    proposes_ |= !is_part;
     for (const v1::Rollout& rollout : staged.rollouts()) {
       const std::string& scope = rollout.scope();
       if (!scope.starts_with(args_.prefix) && !args_.prefix.starts_with(scope)) continue;
+      if (is_part) {
+        if (rollout.state() > v1::Rollout::TRYING || !DecidesKeysUnder(scope)) continue;
+        busy_parts_.insert(staged.rule().prefix());
+        proposes_ = true;
+      }
+      if (rollout.state() <= v1::Rollout::WATCHING) {
+        std::string& shared = busy_scope_.emplace(busy_scope_.value_or(scope));
+        shared.erase(std::ranges::mismatch(shared, scope).in1, shared.end());
+      }
       follows_rollout_ |= rollout.state() <= v1::Rollout::TRYING;
       follows_revertible_rollout_ |= rollout.state() == v1::Rollout::WATCHING;
     }
   }
   return absl::OkStatus();
+}
+
+bool ApplyCommand::DecidesKeysUnder(const std::string& scope) const {
+  return args_.prune || std::ranges::any_of(source_, [&](const auto& file) {
+           return (args_.prefix + file.first).starts_with(scope);
+         });
 }
 
 std::optional<ExitCode> ApplyCommand::Attempt() {
@@ -222,6 +255,7 @@ std::optional<ExitCode> ApplyCommand::Attempt() {
   } else {
     io_.err << GuardWarning();
   }
+  io_.err << Warnings();
   if (args_.exit_code) return Finish(plan_.differences.empty() ? kOk : kNotFound, "");
   if (plan_.differences.empty() && !follows_rollout_) {
     return Finish(args_.dry_run ? kOk : RunFollowUps(), "");
@@ -250,7 +284,31 @@ std::string ApplyCommand::GuardWarning() const {
   return part.empty() ? "" : fmt::format("Mirrors may reject {}, unless you add --accept.\n", part);
 }
 
+std::string ApplyCommand::Warnings() const {
+  RestoredAccess access;
+  for (const v1::Difference& one : plan_.differences) {
+    if (IsAccountRecord(one.key(), one.after().value())) access.CheckDifference(one);
+  }
+  std::string text =
+      access.count == 0 ? "" : "If the source is older than the accounts:\n" + access.Warning();
+  if (skipped_.empty()) return text;
+  return fmt::format(
+      "{}holdfastctl: warning: skipped {} of the source, such as {}, because the "
+      "stored key has a lease or an expiry\n",
+      text, Pluralize(std::ssize(skipped_), "key"), skipped_.front());
+}
+
 std::string ApplyCommand::Obstacle() const {
+  for (const std::string& part : busy_parts_) {
+    const auto is_inside = [&](const v1::Difference& one) { return one.key().starts_with(part); };
+    if (busy_parts_.size() == 1 && std::ranges::all_of(plan_.differences, is_inside)) continue;
+    return fmt::format(
+        "a rollout of {} is not committed yet, and could change keys of the source later; nothing "
+        "was changed: apply that prefix by itself, or wait for its rollout",
+        base::EscapeForMessage(part));
+  }
+  if (args_.permanent_only && args_.prune && (follows_rollout_ || follows_revertible_rollout_))
+    return "--permanent-only cannot prune during a rollout; nothing was changed: wait for its end";
   if (txns_.empty() && plan_.differences.size() > kAppliedKeysMax) {
     return fmt::format(
         "one revision can change at most {} keys; nothing was changed: {}", kAppliedKeysMax,
@@ -397,7 +455,7 @@ std::optional<ExitCode> ApplyCommand::Commit() {
 
 ExitCode ApplyCommand::CommitFailed(const absl::Status& status, size_t bytes) const {
   if (absl::StrContains(status.message(), "request is too large") ||
-      absl::StrContains(status.message(), "larger than")) {
+      absl::StrContains(status.message(), "message larger than max")) {
     const auto size_of = [](const v1::Difference& one) { return one.after().size(); };
     const v1::Difference& largest = *std::ranges::max_element(plan_.differences, {}, size_of);
     const std::string other_way =
@@ -451,8 +509,18 @@ ExitCode ApplyCommand::ReportCommitted() {
 
 std::vector<Op> ApplyCommand::WholeSource() const {
   std::vector<Op> changes;
-  if (args_.prune) changes.push_back(Op::DeletePrefix(args_.prefix));
-  for (const auto& [name, value] : source_) changes.push_back(Op::Put(args_.prefix + name, value));
+  std::string prefix = busy_parts_.empty() ? args_.prefix : *busy_parts_.begin();
+  // Of a large source, the differences and the keys that a rollout may change are enough.
+  if (busy_scope_.has_value() && busy_scope_->starts_with(prefix) && !FitsOneProposal()) {
+    prefix = *busy_scope_;
+    changes = Changes();
+    std::erase_if(changes, [&](const Op& one) { return one.query().key.starts_with(prefix); });
+  }
+  if (args_.prune) changes.push_back(Op::DeletePrefix(prefix));
+  for (const auto& [name, value] : source_) {
+    const std::string key = args_.prefix + name;
+    if (key.starts_with(prefix)) changes.push_back(Op::Put(key, value));
+  }
   return changes;
 }
 

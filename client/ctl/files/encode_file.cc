@@ -138,8 +138,9 @@ absl::StatusOr<std::string> EncodeFile(FileFormat format, const FileValues& valu
   for (const auto& [key, value] : values) {
     if (const std::string_view why = WhyNotInFormat(format, key, value); !why.empty()) {
       return absl::InvalidArgumentError(fmt::format(
-          "this format cannot hold '{}', because {}: use --format consul, or a directory",
-          base::EscapeForMessage(key), why));
+          "this format cannot hold '{}', because {}: use {}a directory",
+          base::EscapeForMessage(key), why,
+          WhyNotInFormat(FileFormat::kConsul, key, value).empty() ? "--format consul, or " : ""));
     }
     if (format == FileFormat::kEnv) out += EnvLine(key, value);
     if (format == FileFormat::kProperties) out += PropertiesLine(key, value);

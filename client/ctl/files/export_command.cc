@@ -81,6 +81,7 @@ ExitCode ExportFiles(const Common& common, const FilesArgs& args, Io io) {
   auto read =
       (*client)->Scan(args.prefix, options.Deadline(common.timeout).MaxEntries(kSourceKeysMax));
   if (!read.ok()) return Complain(read.status(), io.err);
+  if (args.permanent_only) std::erase_if(read->value, IsTemporary);
   if (read->value.empty()) {
     io.err << fmt::format("holdfastctl: {} has no keys; nothing was written\n",
                           ScopeText({args.prefix}));

@@ -26,6 +26,7 @@
 #include "holdfast/members.grpc.pb.h"
 #include "protocol/key_attributes.h"
 #include "protocol/large_values.h"
+#include "protocol/reasons.h"
 #include "protocol/staging_prefixes.h"
 
 namespace holdfast::ctl {
@@ -876,9 +877,10 @@ absl::Status Migration::RaiseRevision() {
   if (status.ok()) return status;
   // The target's permissions, or a member's flag or release, forbid it, so repeating the command
   // would not help. A member that is only down is worth waiting for.
-  const bool forbidden = absl::IsPermissionDenied(status) ||
-                         (absl::IsFailedPrecondition(status) &&
-                          base::Message(status).find("--store-format") != std::string_view::npos);
+  const bool forbidden =
+      absl::IsPermissionDenied(status) ||
+      (absl::IsFailedPrecondition(status) &&
+       protocol::HasReason(base::Message(status), protocol::Reason::kOldStoreFormat));
   if (forbidden && !args_.bump_is_required) {
     io_.err << fmt::format(
         "holdfastctl: WARNING: the target's revision was not raised, which needs the role root and "

@@ -25,6 +25,7 @@
 #include "client/files/key_files.h"
 #include "holdfast/rollouts.grpc.pb.h"
 #include "protocol/labels.h"
+#include "protocol/reasons.h"
 
 namespace holdfast::ctl {
 namespace {
@@ -93,7 +94,7 @@ absl::Status CheckChange(const RolloutArgs& args, const MirrorSnapshot& before,
   absl::Status status = CheckRecords(args, after);
   if (status.ok() || CheckRecords(args, before).ok()) return status;
   return absl::FailedPreconditionError(
-      fmt::format("the committed data fails the check too; {}", base::Message(status)));
+      fmt::format("{}{}", PhraseOf(protocol::Reason::kCheckFailsAnyway), base::Message(status)));
 }
 
 // Warns if the prefix is not staged, so that a canary on a mistyped prefix does not appear to

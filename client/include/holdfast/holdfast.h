@@ -230,6 +230,8 @@ HF_API void hf_close_after_error(hf_client* client);
 /* Call this before _exit(0) or exec(), which would count as a crash of the clients that are still
  * open. exit(0) needs no such call. It may wait up to 1 s for each client during a rollout. */
 HF_API void hf_prepare_exit(void);
+/* Makes exit(code) count like exit(0), in this process and in the children that it forks later. */
+HF_API void hf_add_orderly_exit_code(int code);
 
 /* These let a binding take a client through a fork(), as the Python module does. Disconnect all
  * clients while no call is in flight, pause them, and fork. The parent then undoes both in reverse
@@ -237,6 +239,9 @@ HF_API void hf_prepare_exit(void);
  * client is disconnected, only its mirrors, live values, accounts and watches may be used. */
 HF_API void hf_set_connected(hf_client* client, int is_connected);
 HF_API void hf_set_paused(hf_client* client, int is_paused);
+/* Declares that this process only forks the workers that use the data. Its own reads and callbacks
+ * then do not count as a trial of a staged change. */
+HF_API void hf_mark_supervisor(hf_client* client);
 /* A binding can also replace the parent's client.
  *
  * hf_retire ends the client as hf_close does, so that a child can open its own. But until hf_close,

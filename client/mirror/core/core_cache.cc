@@ -123,11 +123,10 @@ bool MirrorCore::JournalChangeTo(const Version& next) {
          Journal(JournalChangeBetween(served(), next));
 }
 
-// An override is never written to the cache. The records that it hides have not been served, so
-// they are written only if an older cache file could undo a revocation.
-bool MirrorCore::MayCacheServed() const {
-  return has_cache_ && has_records() &&
-         (served().layer == nullptr || KeepsRevocations() || KeepsDeletions());
+// A cache file has the records that an override hides, so it is unproven even if the override has
+// restored the good content.
+bool MirrorCore::ServesGoodRecords() const {
+  return served().layer == nullptr && probation_.IsGood(served().records);
 }
 
 GenerationInfo MirrorCore::DescribeServed() const {
@@ -148,8 +147,7 @@ std::optional<MirrorCore::CacheFile> MirrorCore::TakeCacheFile() {
   info.received_revision = head().revision;
   info.held_before = guards_.snapshot_history().Summaries(env_.now);
   // A trial pauses the probation, but must not start one for a mirror that has none.
-  const bool is_good =
-      probation_.IsGood(served().records) || (served().trial != nullptr && SkipsProbation());
+  const bool is_good = ServesGoodRecords() || (served().trial != nullptr && SkipsProbation());
   return CacheFile{served().build, served().store_records(), std::move(info),
                    !KeepsRevocations() && !is_good};
 }
@@ -169,7 +167,7 @@ void MirrorCore::OnWritten(uint64_t build, uint64_t revision) {
   if (!cache_.Holds(served())) return;
   RecordFreshnessProof();
   // Its content may have passed probation while it was being written.
-  if (probation_.IsGood(served().records)) Emit(effect::MarkCacheGood{revision});
+  if (ServesGoodRecords()) Emit(effect::MarkCacheGood{revision});
 }
 
 void MirrorCore::OnWriteFailed() {

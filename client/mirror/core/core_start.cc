@@ -27,6 +27,7 @@ bool MirrorCore::HasStarted() const {
 
 void MirrorCore::EndGracePeriod() {
   if (!std::exchange(startup_.is_in_grace, false)) return;
+  startup_.abandoned.reset();
   if (const auto cached = std::exchange(startup_.cached, std::nullopt)) {
     enforced_.EndAt(*cached, served());
     cache_.RequestWrite();
@@ -36,7 +37,9 @@ void MirrorCore::EndGracePeriod() {
 
 const Version* MirrorCore::CachedAlternative() const {
   const Claim& claim = startup_.cached_claim;
-  const bool is_usable = IsYoungEnough(policy(), claim.proof, proofs_.AgeOf(claim, env_.clock));
+  // If it is too old, a fail-open mirror serves its defaults, as one that has kept running does.
+  const bool is_usable = policy().rule() == Policy::Rule::kFailOpen ||
+                         IsYoungEnough(policy(), claim.proof, proofs_.AgeOf(claim, env_.clock));
   if (!startup_.cached.has_value() || !is_usable) return nullptr;
   return startup_.cached->layer == served().layer ? &*startup_.cached : nullptr;
 }
@@ -44,7 +47,10 @@ const Version* MirrorCore::CachedAlternative() const {
 std::optional<MirrorCore::Alternative> MirrorCore::AlternativeFor(std::string_view key) const {
   const bool is_held =
       startup_.is_in_grace && rejection_.cause().EndsByApproval() && !policy().ignore_accept();
-  const Version* const other = is_held ? &head() : CachedAlternative();
+  const Version* other = is_held ? &head() : CachedAlternative();
+  // A new key must open both before and after another one has led back to the cached data.
+  if (other == nullptr && startup_.abandoned.has_value() && !served().records.Find(key))
+    other = &*startup_.abandoned;
   const auto entry = other != nullptr ? other->records.Find(key) : std::nullopt;
   if (!entry.has_value()) return std::nullopt;
   const bool may_be_revoked = !served().records.Find(key) || !served().SameHistory(*other);
@@ -74,6 +80,7 @@ void MirrorCore::ReturnToCache(std::string_view key) {
   }
   versions_.ServeAgain(*cached);
   startup_.cached.reset();
+  startup_.abandoned = newer;
   proofs_.SetFromDisk(startup_.cached_claim);
   if (served().layer == nullptr) probation_.ReplaceBest(served().records);
   PublishOlder(newer.records);

@@ -134,6 +134,7 @@ class MirrorCore {
   // Adds the records of crashed processes. `wall` is the present time by the wall clock.
   void NoteCrashes(const std::vector<DeadTrial>& crashes, absl::Time wall);
   void InheritMarks(const Quarantine& parent) { quarantine_.CopyMarksOf(parent); }
+  void InheritOverride(const MirrorCore& parent) { overrides_.SetOwn(parent.overrides_.own()); }
   // Records in `copy` which keys of the served data a rejected update has revoked.
   void DescribeWithdrawals(Loaded* copy) const;
   const Quarantine& quarantine() const { return quarantine_; }
@@ -298,6 +299,7 @@ class MirrorCore {
     absl::Duration grace_until = absl::InfiniteDuration();
     std::optional<Version> cached;  // Set if an update has replaced it in the grace period.
     Claim cached_claim;
+    std::optional<Version> abandoned;  // That update, after the return to the cached data.
   };
 
   const Policy& policy() const { return *options_.policy; }
@@ -369,7 +371,8 @@ class MirrorCore {
   bool Journal(std::optional<JournalChange> change);
   bool JournalChangeTo(const Version& next);
   void JournalEnforcedChanges();
-  bool MayCacheServed() const;
+  bool MayCacheServed() const { return has_cache_ && has_records(); }
+  bool ServesGoodRecords() const;
   GenerationInfo DescribeServed() const;
   void RecordFreshnessProof();
 

@@ -22,6 +22,7 @@ class Overrides {
  public:
   // Returns both overrides merged. Where both have a key, the mirror's own file wins.
   Override Combined() const { return Combine(from_agent_, own_); }
+  const Override& own() const { return own_; }
   // Returns the id of the last override from the agent, or 0 if there is none.
   uint64_t id_of_agent() const { return id_of_agent_; }
   // Returns the keys that the agent has withdrawn, or null if there are none. The empty key stands

@@ -40,6 +40,7 @@ class FakeExport : public SnapshotExport {
   }
   bool done() const override { return at_ == size_; }
   int64_t revision() const override { return 5; }
+  bool is_behind() const override { return at_ > 0; }
   uint64_t remaining_bytes_estimate() const override { return std::max<uint64_t>(size_ - at_, 1); }
 
  private:
@@ -52,10 +53,12 @@ class SnapshotStreamTest : public testing::Test, public RpcService {
  protected:
   SnapshotStreamTest()
       : RpcService("etcdserverpb.Maintenance"),
-        streams_(base::Runtime::System(),
-                 {.version = "3.5.0",
-                  .stall_max = absl::Milliseconds(300),
-                  .on_damage = [this](const absl::Status&) { ++damages_; }}) {
+        streams_(
+            base::Runtime::System(),
+            {.version = "3.5.0",
+             .stall_max = absl::Milliseconds(300),
+             .on_damage = [this](const absl::Status&) { ++damages_; },
+             .measure_room = [this] { return SpaceUse{.room = room_ -= loss_, .margin = 100}; }}) {
     Serve("Snapshot", &SnapshotStreamTest::Snapshot);
     server_ = std::make_unique<TestServer>(std::vector<RpcService*>{this});
     stub_ = etcdserverpb::Maintenance::NewStub(server_->Connect());
@@ -73,6 +76,8 @@ class SnapshotStreamTest : public testing::Test, public RpcService {
 
   size_t size_ = 512;
   size_t fails_after_ = SIZE_MAX;
+  std::atomic<int64_t> room_ = 1000;
+  std::atomic<int64_t> loss_ = 0;  // At each measurement.
   std::atomic<int> alive_ = 0;
   std::atomic<int> damages_ = 0;
   SnapshotStreams streams_;
@@ -117,6 +122,22 @@ TEST_F(SnapshotStreamTest, ACallerThatTakesNothingIsCutOff) {
   while (reader->Read(&one)) {
   }
   EXPECT_FALSE(reader->Finish().ok());
+}
+
+TEST_F(SnapshotStreamTest, ItEndsOnlyIfTheDiskFillsUpWhileItRuns) {
+  size_ = 8 * SnapshotStreams::kPieceBytes;
+  const auto outcome = [this](int64_t room, int64_t loss) {
+    room_ = room;
+    loss_ = loss;
+    grpc::ClientContext context;
+    auto reader = stub_->Snapshot(&context, {});
+    for (SnapshotResponse one; reader->Read(&one);) {
+    }
+    return reader->Finish().error_code();
+  };
+  EXPECT_EQ(outcome(1000, 20), grpc::StatusCode::OK);
+  EXPECT_EQ(outcome(-10, 0), grpc::StatusCode::OK);
+  EXPECT_EQ(outcome(120, 20), grpc::StatusCode::ABORTED);
 }
 
 TEST_F(SnapshotStreamTest, ACallerThatGoesIsForgotten) {

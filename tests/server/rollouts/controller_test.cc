@@ -170,6 +170,25 @@ TEST(RolloutController, AKindInALongQuarantineDoesNotBlockTheOthers) {
   EXPECT_EQ(world.state(), Rollout::WATCHING);
 }
 
+TEST(RolloutController, AChangeThatDoesNotFixABrokenServiceReachesTwoOfItsProcesses) {
+  FleetWorld world(1, "");
+  FleetProcess broken = {.started_at = absl::ZeroDuration()};
+  broken.report.set_is_broken(true);
+  world.Add(20, broken);
+  while (world.state() == Rollout::TRYING) {
+    world.AdvanceTime(absl::Seconds(20));
+    for (FleetProcess& process : world.processes) {
+      if (!std::exchange(process.serving_since, std::nullopt).has_value()) continue;
+      v1::MirrorCheckIn::Trial* const failure = process.report.add_trials();
+      failure->set_rollout(FleetWorld::kRollout);
+      failure->set_state(v1::MirrorCheckIn::Trial::REJECTED);
+      failure->set_was_broken(true);
+    }
+  }
+  EXPECT_THAT(world.rollout().outcome(), HasSubstr("it was failing before, and still is"));
+  EXPECT_EQ(world.Exposed(), 2);
+}
+
 TEST(RolloutController, AShortTimeToGiveUpDoesNotHideTheSecondLoss) {
   FleetWorld world(1, "step_ms: 1000 give_up_ms: 5000");
   world.Add(5, {.reaction = ProcessReaction::kDies});
@@ -618,6 +637,14 @@ TEST(FailedChanges, AGeneratorThatAlsoWritesATimestampGetsTwoTries) {
   ForgetFailuresOf(file("3"), &record);
   EXPECT_EQ(FindFailure(file("3"), record), 0);
   EXPECT_EQ(FindFailure({{"b", "bad"}}, record), 5);
+}
+
+TEST(FailedChanges, RetryingAnotherChangeKeepsAHalt) {
+  Rollout record;
+  record.set_id(5);
+  RememberFailure({{"a", "2"}}, &record, ChangeFault::kHalted);
+  ForgetFailuresOf({{"b", "2"}}, &record);
+  EXPECT_EQ(FindFailure({{"a", "2"}}, record, ChangeFault::kHalted), 5);
 }
 
 TEST(FailedChanges, RetryingALargeChangeKeepsTheOtherFailures) {

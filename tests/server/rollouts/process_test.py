@@ -213,6 +213,7 @@ class Libraries(Staged):
         self.assertIn("errors rose", self.await_state("reverted")["outcome"])
         self.assertEqual(self.stored(), "old")
         eventually(lambda: mirror.status()["refused_revision"] == 0)
+        self.ctl("rollout", "status", "--wait-for-watch", code=REFUSED)
 
     def test_sigterm_without_a_handler_counts_as_a_clean_stop(self):
         self.stage("--step-time=1h")
@@ -306,15 +307,6 @@ class Overruling(Staged):
         self.assertRegex(self.ctl("rollout", "halt", "/config/"), r"halted: stopped.*\n.*reverted")
         self.assertEqual(self.store.get("/config/").values, {"/config/a": "old"})
 
-    def test_a_halt_reverts_after_a_compaction(self):
-        self.stage()
-        self.mirror()
-        self.ctl("put", "--staged", "/config/a", "new")
-        self.ctl("compact", str(self.rollout()["committed_revision"]))
-        self.assertIn("reverted", self.ctl("rollout", "halt", "/config/"))
-        self.assertEqual(self.store.get("/config/a").value, "old")
-        self.ctl("rollout", "status", "--wait-for-watch", code=REFUSED)
-
     def test_next_counts_no_step_beyond_the_last(self):
         self.stage("--steps=1", "--step-time=1h")
         verdict = self.folder / "verdict"
@@ -346,17 +338,6 @@ class Overruling(Staged):
 
 
 class Evidence(Staged):
-    def test_a_rejected_change_is_tried_again(self):
-        self.stage()
-        flag = self.folder / "accepts"
-        flag.touch()
-        self.canary(f"test -e {flag}")
-        flag.unlink()
-        self.assertIn("rejected it", self.ctl("put", "--staged", "/config/a", "new", code=REFUSED))
-        flag.touch()
-        self.ctl("put", "--staged", "/config/a", "new")
-        self.assertEqual(self.stored(), "new")
-
     def test_a_harmful_change_is_tried_again_only_with_retry(self):
         self.stage("--step-time=1h", "--services=web, s3")
         mirror = self.mirror(name="s3")
@@ -562,10 +543,6 @@ class Failures(Staged):
         self.ctl("rollout", "halt", "/config/", f"--id={running}")
         output = self.ctl("rollout", "status", f"--id={waiting}", "--wait", code=REFUSED)
         self.assertIn("out of space", output)
-
-    def test_a_member_that_keeps_store_format_2_rejects_the_first_rule(self):
-        self.start_store(1, "--store-format=2")
-        self.assertIn("--store-format=2", self.ctl("rule", "set", "/a/", "--staged", code=REFUSED))
 
     @needs_old_releases
     def test_a_member_of_an_older_release_prevents_the_first_rule(self):

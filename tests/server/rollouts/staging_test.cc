@@ -260,6 +260,16 @@ TEST_F(StagedStore, AWaitingProposalGivesWayOnlyToOneThatCoversItsKeys) {
   EXPECT_EQ(ListRollouts(*view(), Staged(), 5).value().size(), 2);
 }
 
+TEST_F(StagedStore, AHaltOfAWaitingProposalCoversOnlyWhatItWouldChange) {
+  ASSERT_EQ(Propose(PutOf("a/added", "1")), "ok");
+  Start();
+  ASSERT_EQ(Propose(PutOf("a/k", "old") + PutOf("a/gone", "new")), "ok");
+  const auto halt = [](const auto& plan) { return plan.DropWaiting("", ChangeFault::kHalted); };
+  ASSERT_TRUE(Write(Plan(halt).value()));
+  EXPECT_EQ(FindFailure({{"a/k", "old"}}, Current(), ChangeFault::kHalted), 0);
+  EXPECT_NE(FindFailure({{"a/gone", "new"}}, Current(), ChangeFault::kHalted), 0);
+}
+
 TEST_F(StagedStore, AWaitingProposalNeverUndoesAPush) {
   StartAChange();
   ASSERT_EQ(Propose(PutOf("a/k", "second")), "ok");

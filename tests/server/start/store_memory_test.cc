@@ -58,6 +58,13 @@ TEST(StoreMemoryTest, TheLimitIsTheLowestOfTheCgroupAndItsAncestors) {
   EXPECT_EQ(base::CgroupMemory(root), 2000);
   write("sys/fs/cgroup/memory/docker/one/memory.limit_in_bytes", "1000");
   EXPECT_EQ(base::CgroupMemory(root), 1000);
+
+  write("proc/meminfo", "MemTotal:  262144 kB\nHugePages_Total: 0\nSwapTotal: 1024 kB");
+  EXPECT_EQ(base::MemoryLimit(root), 1000);
+  std::filesystem::remove_all(root + "/sys");
+  EXPECT_EQ(base::MemoryLimit(root), size_t{257} << 20);
+  write("proc/meminfo", "MemTotal:  8388608 kB");
+  EXPECT_EQ(base::MemoryLimit(root), std::nullopt);
   std::filesystem::remove_all(root);
 }
 
