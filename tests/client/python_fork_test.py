@@ -23,7 +23,7 @@ sys.path.insert(0, os.environ["PYTHONPATH"])
 import holdfast  # noqa: E402
 from harness.members import Cluster  # noqa: E402
 from harness.programs import NEW  # noqa: E402
-from harness.waiting import PATIENCE, eventually  # noqa: E402
+from harness.waiting import PATIENCE, WaitTimeout, eventually  # noqa: E402
 
 # These timeouts keep a child waiting for its client even on a busy machine.
 LONG_WAITS = f"""
@@ -369,6 +369,13 @@ def application(request, respond):
         self.addCleanup(lambda: server.poll() is None and os.killpg(server.pid, signal.SIGKILL))
         return server
 
+    def await_server(self, condition):
+        """Waits for the condition, and shows the server's log if it does not come true."""
+        try:
+            return eventually(condition)
+        except WaitTimeout as timeout:
+            self.fail(f"{timeout}. The server's log:\n{(self.folder / 'log').read_text()}")
+
     def page(self):
         """Returns the worker's pid, the value that it reads, and the one that its callback got."""
         connection = http.client.HTTPConnection(self.bind, timeout=PATIENCE)
@@ -392,7 +399,7 @@ def application(request, respond):
                 workers.add(worker)
             return len(workers) >= 2
 
-        eventually(have_it)
+        self.await_server(have_it)
         return workers
 
     def check_gunicorn(self, *more):
@@ -521,11 +528,11 @@ threading.Thread(target=spin, daemon=True).start()
 
     @needs("celery")
     def test_celery(self):
-        for name in ("queue", "control"):
+        for name in ("outbox", "queue", "control"):
             (self.folder / name).mkdir()
         application = """import celery
 app = celery.Celery("tasks", broker="filesystem://")
-app.conf.broker_transport_options = dict(data_folder_in="queue", data_folder_out="queue",
+app.conf.broker_transport_options = dict(data_folder_in="queue", data_folder_out="outbox",
                                          control_folder="control", polling_interval=0.05)
 """
         (self.folder / "tasks.py").write_text(self.preamble() + application + """
@@ -541,7 +548,10 @@ def note(token):
         for number in "123":
             token = self.writer.put("/c/a", number).token
             self.python(application + f"app.send_task('note', ['{token}'])")
-            eventually(lambda: notes.read_text().endswith(number))
+            # This broker does not write atomically, and the worker exits at a partial message.
+            [message] = (self.folder / "outbox").iterdir()
+            message.rename(self.folder / "queue" / message.name)
+            self.await_server(lambda: notes.read_text().endswith(number))
         worker.terminate()
         worker.wait(PATIENCE)
         self.assert_no_crash()
