@@ -6,6 +6,7 @@
 #include <chrono>
 
 #include "base/strings.h"
+#include "bench/cluster/connect.h"
 #include "bench/cluster/monotonic.h"
 
 namespace holdfast::bench {
@@ -22,7 +23,7 @@ std::shared_ptr<grpc::Channel> OpenChannel(const std::string& endpoint) {
   args.SetInt(GRPC_ARG_INITIAL_RECONNECT_BACKOFF_MS, kReconnectMs);
   args.SetInt(GRPC_ARG_MIN_RECONNECT_BACKOFF_MS, kConnectTimeoutMs);
   args.SetInt(GRPC_ARG_MAX_RECONNECT_BACKOFF_MS, kReconnectMaxMs);
-  return grpc::CreateCustomChannel(endpoint, grpc::InsecureChannelCredentials(), args);
+  return ConnectChannel(endpoint, args);
 }
 
 }  // namespace

@@ -8,6 +8,7 @@
 
 #include "base/rng.h"
 #include "base/strings.h"
+#include "bench/cluster/connect.h"
 #include "bench/drills/all.h"
 #include "bench/drills/service.h"
 #include "bench/drills/standard.h"
@@ -88,8 +89,7 @@ class ForkRun {
  private:
   std::shared_ptr<grpc::Channel> Channel() {
     const auto& endpoints = store_->direct();
-    return grpc::CreateChannel(endpoints[rng_.Below(endpoints.size())],
-                               grpc::InsecureChannelCredentials());
+    return ConnectChannel(endpoints[rng_.Below(endpoints.size())]);
   }
 
   absl::Status Round(int round) {

@@ -35,8 +35,7 @@ absl::Status ChangeRule(const std::string& endpoint,
 std::vector<v1::ClientsResponse::Client> ClientsOf(const std::vector<std::string>& endpoints) {
   std::map<std::string, v1::ClientsResponse::Client> newest;
   for (const std::string& endpoint : endpoints) {
-    auto stub =
-        v1::Mirror::NewStub(grpc::CreateChannel(endpoint, grpc::InsecureChannelCredentials()));
+    auto stub = v1::Mirror::NewStub(ConnectChannel(endpoint));
     grpc::ClientContext context;
     context.set_deadline(std::chrono::system_clock::now() + kTimeout);
     v1::ClientsResponse response;
