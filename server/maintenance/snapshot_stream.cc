@@ -16,7 +16,7 @@ namespace holdfast::server {
 namespace {
 
 // A backup is ended once the room on the disk is below one share of the margin, and has shrunk by
-// the other during the backup. By then the member has already tried to free space.
+// the other during the backup.
 constexpr int64_t kMarginPerRoomLeft = 2;
 constexpr int64_t kMarginPerRoomLost = 4;
 
