@@ -76,7 +76,7 @@ add_library(holdfast_server STATIC
   changes/history_list.cc changes/revision_lookup.cc
   apply/apply_proposal.cc apply/apply_staging.cc apply/marker_writes.cc apply/revision_metadata.cc
   apply/credential_prefixes.cc rollouts/failed_changes.cc rollouts/fleet_status.cc rollouts/steering.cc
-  rollouts/trial_decision.cc rollouts/verdicts.cc
+  rollouts/saved_reports.cc rollouts/trial_decision.cc rollouts/verdicts.cc
   apply/staging_records.cc
   apply/limit_check.cc apply/limit_rules.cc apply/prefix_counts.cc request/rule_approvals.cc
   request/write_rates.cc rollouts/limit_plans.cc rollouts/limited_prefixes.cc

@@ -187,6 +187,16 @@ CensusReport DescribeCheckIn(const StagedPrefix& staged, const v1::Rollout& roll
   return report;
 }
 
+// Returns a report for the crash that has led to this mirror's quarantine. The mirror itself runs
+// without the change, so its own fate is the control (Rollout D5).
+CensusReport SplitOffCrash(bool is_leaving, CensusReport* report) {
+  CensusReport crash = *report;
+  crash.set_id(report->crash());
+  report->clear_crash();
+  report->set_state(is_leaving ? CensusReport::LEFT : CensusReport::UNABLE);
+  return crash;
+}
+
 absl::Status ValidateCheckIn(const v1::CheckInRequest& request) {
   const auto too_many_trials = [](const v1::MirrorCheckIn& mirror) {
     return mirror.trials_size() > kTrialsPerMirrorMax;
@@ -253,6 +263,8 @@ absl::Status CheckIns::HandleCheckIn(const StagingState& state, const v1::CheckI
             (chosen || std::ranges::count(rollout->awaited_jobs(), report.kind()) > 0))
           response->set_delays_start(true);
       }
+      if (report.crash() != 0 && report.crash() != report.id())
+        Record(staged, service, SplitOffCrash(request.leaving(), &report), call.now);
       Record(staged, service, report, call.now);
     }
   }

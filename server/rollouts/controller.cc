@@ -4,6 +4,7 @@
 #include <utility>
 
 #include "server/rollouts/fleet_status.h"
+#include "server/rollouts/saved_reports.h"
 #include "server/rollouts/timing.h"
 #include "server/rollouts/trial_decision.h"
 #include "server/rollouts/verdicts.h"
@@ -67,6 +68,7 @@ void UpdateMemory(const v1::Rollout& rollout, const ControllerRound& round,
         std::min(memory->phase_since, round.now - absl::Milliseconds(census.watched_ms()));
   }
   MergeCensuses(round, memory);
+  RestoreReports(rollout, round.now, memory);
 }
 
 RolloutDecision DecideFromMemory(const v1::Rollout& rollout, const ControllerRound& round,

@@ -20,7 +20,7 @@
 
 namespace holdfast::server {
 
-// What one leader has learned about one rollout. A new leader begins with an empty memory.
+// What one leader has learned about one rollout. A new leader begins with the saved reports.
 struct ControllerMemory {
   struct Mirror {
     v1::Census::Mirror report;

@@ -181,6 +181,12 @@ bool FleetStatus::IsOnTrial(uint64_t id) const {
   return IsOverdue(*mirror) || TimeSinceReport(*mirror) <= kMirrorLostAfter;
 }
 
+bool FleetStatus::IsAtRisk(uint64_t id) const {
+  const Mirror* const mirror = Find(id);
+  return mirror != nullptr && IsOnTrial(id) &&
+         mirror->report.served_ms() < rollout_.rule().step_ms();
+}
+
 bool FleetStatus::IsBystander(const Mirror& mirror) const {
   const CensusReport& report = mirror.report;
   return report.is_idle() && !report.has_used_ms() && !report.is_starting() &&

@@ -45,6 +45,8 @@ class FleetStatus {
   bool IsChosen(const Mirror& mirror) const { return chosen_.contains(mirror.report.id()); }
   // Returns true for a chosen mirror that has not dropped out, even if it has not checked in yet.
   bool IsOnTrial(uint64_t id) const;
+  // Returns true for a known mirror that is on trial, and has yet to serve the step time.
+  bool IsAtRisk(uint64_t id) const;
   // Returns true for a process that leaves the reading to others of its service, as the parent of
   // forked workers does. Its trial would prove nothing.
   bool IsBystander(const Mirror& mirror) const;

@@ -127,6 +127,7 @@ RolloutPlan RolloutPlanner::Conclude(v1::Rollout record, v1::Rollout::State stat
   record.clear_chosen();
   record.clear_step_first();
   record.clear_awaited_jobs();
+  record.clear_saved_reports();
   record.clear_credential_prefixes();
   if (state == v1::Rollout::HALTED || state == v1::Rollout::REVERTED) {
     record.set_last_failed_id(record.id());
@@ -383,6 +384,7 @@ absl::StatusOr<RolloutPlan> RolloutPlanner::Commit(std::string_view push_reason,
     return base::ErrInvariant();
   }
   record.set_state(v1::Rollout::WATCHING);
+  record.clear_saved_reports();
   record.set_changed_ms(now_ms_);
   record.set_caveat(std::string(caveat));
   const bool pushed = !push_reason.empty();

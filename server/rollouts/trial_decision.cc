@@ -12,6 +12,7 @@
 #include "protocol/labels.h"
 #include "server/rollouts/fleet_status.h"
 #include "server/rollouts/rules.h"
+#include "server/rollouts/saved_reports.h"
 #include "server/rollouts/timing.h"
 #include "server/rollouts/verdicts.h"
 
@@ -203,12 +204,20 @@ void TrialEvaluator::Advance() {
   if (decision_.action != Action::kWait) return;
   if (next_.step() != rollout_.step() || next_.chosen_size() != rollout_.chosen_size() ||
       next_.has_step_first() != rollout_.has_step_first() ||
-      !std::ranges::equal(next_.awaited_jobs(), rollout_.awaited_jobs())) {
+      !std::ranges::equal(next_.awaited_jobs(), rollout_.awaited_jobs()) ||
+      HasOutdatedReport(fleet_)) {
+    SaveReports(fleet_, verdict_.losses, &next_);
     decision_.action = Action::kUpdate;
     return;
   }
   if (HasStep() && step().is_approval) return;
-  if (now_ - std::max(memory_.phase_since, memory_.since) <= TimeToGiveUp()) return;
+  const absl::Duration overtime =
+      now_ - std::max(memory_.phase_since, memory_.since) - TimeToGiveUp();
+  if (overtime <= absl::ZeroDuration()) return;
+  // A second loss must not go unnoticed, or the next trial of the change would cause a third.
+  if (!verdict_.losses.empty() && overtime < kAccidentDelayMax + step_time_ &&
+      std::ranges::any_of(chosen_, [this](uint64_t id) { return fleet_.IsAtRisk(id); }))
+    return;
   // After several losses, the comparison that decides whether they count has its own time limit.
   const auto is_recent = [this](const Mirror* one) {
     return fleet_.TimeSinceReport(*one) < kRestartWithin;

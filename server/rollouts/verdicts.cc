@@ -40,6 +40,10 @@ bool HasRunWithChange(const Mirror* mirror) {
   return HasLeft(mirror) && mirror->report.started_with_change() && HasRead(mirror);
 }
 
+bool IsInQuarantine(const Mirror* mirror) {
+  return mirror->report.in_short_quarantine() && mirror->report.state() <= CensusReport::LEFT;
+}
+
 template <class Matches>
 Group Only(const Group& mirrors, Matches matches) {
   Group found;
@@ -76,6 +80,8 @@ class ServiceJudge {
   ServiceVerdict verdict;
   ChangeFault fault = ChangeFault::kSuspected;  // Applies if the verdict is a failure.
   bool has_control = true;  // The service is known to work without the change, so `losses` count.
+  bool awaits_second_try =
+      false;  // After the commit, only that can show if a crash was an accident.
   Group losses;
   Group overdue;
   Group crashes;  // After the commit, one restarted process for each crash.
@@ -89,6 +95,7 @@ class ServiceJudge {
   bool FailsOften() const { return usual_losses_.size() * kControlRuns > usual_exits_.size(); }
   void CollectOnTrial();
   void CollectAfterCommit();
+  bool WorksInQuarantine() const;
   void JudgeOnTrial(const MirrorFilter& may_be_chosen);
   // Each of these returns whether it has reached a verdict.
   bool JudgeDropouts();
@@ -178,13 +185,15 @@ void ServiceJudge::CollectOnTrial() {
     if (!one->report.is_idle() && !IsBrief(one))
       usual_age_of_readers = std::min(usual_age_of_readers, AgeOf(one));
   }
+  const bool may_be_job =
+      usual_exits_.empty() && (verdict.is_job || std::ranges::none_of(mirrors_, IsSteady));
   chosen_ = Only(mirrors_, [this](const Mirror* one) { return fleet_.IsChosen(*one); });
   for (const Mirror* const one : chosen_) {
     const CensusReport& report = one->report;
     if (HasLeft(one)) {
       if (fleet_.IsBystander(*one) && HadChange(one)) continue;
       const bool is_usual =
-          !HadChange(one) || (report.started_with_change() && usual_exits_.empty()) ||
+          !HadChange(one) || (report.started_with_change() && may_be_job) ||
           2 * AgeOf(one) >=
               (HasRead(one) && !report.started_with_change() ? usual_age_of_readers : usual_age) ||
           absl::Milliseconds(report.served_ms()) >= step_time_;
@@ -415,14 +424,26 @@ void ServiceJudge::JudgeWithoutCandidate(const Group& eligible) {
   }
 }
 
+bool ServiceJudge::WorksInQuarantine() const {
+  const Group spared = Only(
+      mirrors_, [](const Mirror* one) { return IsInQuarantine(one) && !one->report.was_broken(); });
+  const Group lost = Only(spared, [this](const Mirror* one) { return fleet_.IsOverdue(*one); });
+  return std::ranges::any_of(spared,
+                             [this](const Mirror* one) {
+                               return AgeOf(one) >= kRestartWithin / 2 && !fleet_.IsBystander(*one);
+                             }) ||
+         Only(spared, HasLeft).size() >= kControlRuns * (1 + lost.size());
+}
+
 void ServiceJudge::CollectAfterCommit() {
-  const Group exposed = Only(
-      mirrors_, [this](const Mirror* one) { return HadChange(one) && !one->report.was_broken(); });
+  const Group exposed = Only(mirrors_, [this](const Mirror* one) {
+    return HadChange(one) && !one->report.was_broken() && !IsInQuarantine(one);
+  });
   const auto is_established = [this](const Mirror* one) {
     return !one->report.is_new() || fleet_.IsLongRunning(*one);
   };
   has_control = std::ranges::any_of(exposed, is_established) ||
-                (usual_losses_.empty() && usual_exits_.size() > 1);
+                (usual_losses_.empty() && usual_exits_.size() > 1) || WorksInQuarantine();
   // A young process may be a job that fails by itself, so it counts only if none works.
   const bool one_works =
       std::ranges::any_of(exposed,
@@ -448,6 +469,11 @@ void ServiceJudge::CollectAfterCommit() {
            (report.crash() != 0 ? crash_ids.insert(report.crash()).second
                                 : kind_ == 0 && !fleet_.IsChosen(*one));
   });
+  awaits_second_try = !crashes.empty() && std::ranges::none_of(mirrors_, HasRead) &&
+                      std::ranges::all_of(crashes, [this](const Mirror* one) {
+                        return one->report.in_short_quarantine() &&
+                               fleet_.TimeSinceReport(*one) < kAccidentDelayMax;
+                      });
 }
 
 void ServiceJudge::JudgeAfterCommit() {
@@ -557,6 +583,7 @@ FleetVerdict JudgeFleet(const FleetStatus& fleet, const MirrorFilter& may_be_cho
     AppendMirrors(judge.losses, &all.losses);
     AppendMirrors(judge.retired, &all.retired);
     AppendMirrors(judge.exits, &exits);
+    all.may_still_fail |= judge.awaits_second_try;
     if (!judge.has_control) continue;
     AppendMirrors(judge.losses, &counted);
     AppendMirrors(judge.overdue, &overdue);
@@ -575,9 +602,10 @@ FleetVerdict JudgeFleet(const FleetStatus& fleet, const MirrorFilter& may_be_cho
     // A rejection on trial has harmed no process, so it may be repeated freely. After the commit it
     // holds back a running process's updates, which is risked once more (Rollout S13).
     const bool did_harm = std::ranges::any_of(objectors, [&](const Mirror* one) {
+      // Only a mirror that has earlier data to serve reports that it is broken.
+      const bool cannot_start = !fleet.IsLongRunning(*one) && !one->report.is_broken();
       return one->report.state() == CensusReport::BAD ||
-             (!is_trial &&
-              (!fleet.IsLongRunning(*one) || rollout.plain() || rollout.is_suspected()));
+             (!is_trial && (cannot_start || rollout.plain() || rollout.is_suspected()));
     });
     const ChangeFault otherwise = is_trial ? ChangeFault::kNone : ChangeFault::kSuspected;
     Blame(fleet, objectors, did_harm ? ChangeFault::kFailed : otherwise, &all);
@@ -590,7 +618,7 @@ FleetVerdict JudgeFleet(const FleetStatus& fleet, const MirrorFilter& may_be_cho
     Blame(fleet, counted, is_unconfirmed ? ChangeFault::kSuspected : ChangeFault::kFailed, &all);
   }
   AppendMirrors(counted, &overdue);
-  all.may_still_fail = fleet.CountAccidents(overdue) > allowed;
+  all.may_still_fail |= fleet.CountAccidents(overdue) > allowed;
   ListServices(rollout.rule(), &all);
   return all;
 }

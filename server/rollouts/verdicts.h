@@ -34,7 +34,7 @@ struct FleetVerdict {
   std::vector<ServiceVerdict> services;
   std::string failure;  // Why the rollout has to stop, or empty.
   ChangeFault fault = ChangeFault::kNone;
-  bool may_still_fail = false;  // It fails if the mirrors that are overdue stay silent.
+  bool may_still_fail = false;  // It fails if overdue mirrors stay silent, or a crash recurs.
   FleetStatus::Group losses;    // The mirrors that were lost while they had the change.
   FleetStatus::Group retired;   // Those that have served it until their usual end.
   v1::RolloutProgress progress;

@@ -142,7 +142,6 @@ void StartMemberProcess(Member* member, const Settings& settings, const std::str
   member->asked_to_stop = false;
   member->stopping_since = kNever;
   member->started_at = Now();
-  const Periods::Scope start(member->starts);
   member->process = StartProcess(member->host, member->name(),
                                  [member, flags] { return RunMember(flags, member); });
 }

@@ -63,7 +63,6 @@ struct Member {
   // The time since which it has been unable to reach any other member.
   Moment isolated_at = kNever;
   Moment started_at;     // When its latest process began.
-  Periods starts;        // When each of its processes began.
   Periods local_faults;  // It is paused, its disk is faulty, or its connections are being reset.
 
   const std::string& name() const { return host->name; }

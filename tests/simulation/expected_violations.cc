@@ -16,8 +16,6 @@ const std::map<std::string_view, std::string_view> kExpectedViolations = {
      "Others pass a change while a service hangs or rejects updates."},
     {"G9/harmful-change-stays/read-at-start",
      "A service that reads only at its start passes without trying the change."},
-    {"G9/trial-harms-too-many/member-restarts",
-     "A member that restarts forgets the failures of a trial."},
     {"G10/harmless-change-fails/after-hang",
      "A change is halted while its readers hang on an earlier one for over 75 seconds."},
     {"G10/harmless-change-fails/after-three-harmful-changes",

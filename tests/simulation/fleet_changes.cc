@@ -206,16 +206,10 @@ class FleetChange {
           .Unless(WereReadersAway(offered_at, offered_at),
                   "no application ran, so a revert is enough")
           .Expect(rollout.committed_revision == 0, "rollout {}", rollout.id);
-    const bool member_restarts =
-        std::ranges::any_of(world_.cluster.machines(), [&](const Member& one) {
-          return one.starts.Overlap(rollout.started_at, rollout.ended_at);
-        });
     for (FleetService& service : fleet_.services) {
       const size_t harmed = service.harmed_on_trial[value].size();
       if (harmed == 0) continue;
-      name(Judge<"G9/trial-harms-too-many">()
-               .When(member_restarts, "member-restarts")
-               .When(service.names_by_site, "names-without-digits"))
+      name(Judge<"G9/trial-harms-too-many">().When(service.names_by_site, "names-without-digits"))
           .Expect(harmed <= kHarmedPerServiceMax, "{} harmed {} processes of {}", value, harmed,
                   service.name);
     }

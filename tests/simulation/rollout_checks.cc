@@ -65,12 +65,6 @@ class RolloutChecker {
     return !world_.IsHealthy(rollout.proposed_at, rollout.ended_at);
   }
 
-  bool MeetsMemberRestart(const RolloutRecord& rollout) const {
-    return std::ranges::any_of(world_.cluster.machines(), [&](const Member& member) {
-      return member.starts.Overlap(rollout.started_at, rollout.ended_at);
-    });
-  }
-
   bool HasService(const RolloutRecord& rollout, Service::Kind kind) const {
     return std::ranges::any_of(world_.services, [&](const Service& service) {
       return service.kind == kind && service.started_at < rollout.ended_at;
@@ -226,7 +220,6 @@ class RolloutChecker {
                          world_.overrides.Overlap(rollout.proposed_at, rollout.ended_at) ||
                          world_.guarded.Overlap(rollout.proposed_at, rollout.ended_at);
     IfComplete(Judge<"G9/trial-harms-too-many">(), rollout)
-        .When(MeetsMemberRestart(rollout), "member-restarts")
         .When(MeetsFault(rollout), "during-fault")
         .Unless(is_hurried, kOperatorDecides)
         .Expect(on_trial <= kHarmedOnTrialMax, "{}", what);

@@ -21,7 +21,8 @@ auto FirstAfter(const std::vector<Version>& versions, int64_t revision) {
 }  // namespace
 
 std::string AbbreviateValue(std::string_view value) {
-  if (value.size() <= kWholeValueBytesMax) return std::string(value);
+  const bool is_rollout_record = value.starts_with(R"({"id":)");  // The checkers parse those.
+  if (value.size() <= kWholeValueBytesMax || is_rollout_record) return std::string(value);
   const std::string_view label = value.substr(0, std::min(value.find('.'), kAbbreviatedBytes));
   return fmt::format("{}[{} bytes, {:x}]", label, value.size(),
                      std::hash<std::string_view>()(value));

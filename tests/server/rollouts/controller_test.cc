@@ -7,6 +7,7 @@
 #include <set>
 
 #include "server/rollouts/failed_changes.h"
+#include "server/rollouts/saved_reports.h"
 #include "tests/server/rollouts/fleet_world.h"
 
 namespace holdfast::server::testing {
@@ -67,6 +68,58 @@ TEST(RolloutController, AChangeThatKillsSilentlyReachesTwoProcesses) {
   }
 }
 
+TEST(RolloutController, RestartsOfAllMembersDoNotLetAChangeKillAThirdProcess) {
+  for (int first = 1; first < 40; first += 2) {
+    for (const int second : {3, 18, 25}) {
+      FleetWorld world(first, "");
+      world.Add(20, {.reaction = ProcessReaction::kDies});
+      for (const int seconds : {first, second}) {
+        world.AdvanceTime(absl::Seconds(seconds));
+        world.RestartMembers();
+      }
+      world.RunWhile(Rollout::TRYING);
+      EXPECT_EQ(world.Exposed(), 2) << first << " " << second;
+      EXPECT_EQ(world.fault, ChangeFault::kFailed);
+    }
+  }
+}
+
+TEST(RolloutController, ARestartOfAllMembersDoesNotHideAServiceThatTheChangeHasKilled) {
+  FleetWorld world(1, "");
+  world.Add(3, {.name = "agent"});
+  world.Add(1, {.reaction = ProcessReaction::kDies, .name = "proxy"});
+  while (world.Count(&FleetProcess::crashed) == 0) world.Tick();
+  world.RestartMembers();
+  world.RunWhile(Rollout::TRYING);
+  EXPECT_THAT(world.rollout().outcome(), HasSubstr("1 mirror went silent"));
+}
+
+TEST(RolloutController, MirrorsThatEndWhileAllMembersAreDownAreOneAccident) {
+  FleetWorld world(1, "steps: '50'");
+  world.Add(100);
+  world.AdvanceTime(absl::Seconds(10));
+  EXPECT_EQ(world.rollout().saved_reports_size(), kSavedReportsMax);
+  for (FleetProcess& process : world.processes) process.alive = !process.got_change;
+  for (int restarts = 0; restarts < 2; ++restarts) {
+    world.RestartMembers();
+    world.AdvanceTime(absl::Seconds(30));
+  }
+  world.RunWhile(Rollout::TRYING);
+  EXPECT_EQ(world.state(), Rollout::WATCHING) << world.rollout().outcome();
+}
+
+TEST(RolloutController, AFarewellStillCountsAfterARestartOfAllMembers) {
+  FleetWorld world(1, "steps: '2'");
+  world.MarkSuspected();
+  world.Add(5);
+  world.AdvanceTime(absl::Seconds(10));
+  world.Leave(&world.FirstExposed());
+  world.Tick();
+  world.RestartMembers();
+  world.RunWhile(Rollout::TRYING);
+  EXPECT_EQ(world.state(), Rollout::WATCHING) << world.rollout().outcome();
+}
+
 TEST(RolloutController, RestartedProcessesReportCrashesBeforeAnyTimeout) {
   FleetWorld world(1, "");
   world.Add(200, {.reaction = ProcessReaction::kDiesAndRestarts});
@@ -82,6 +135,32 @@ TEST(RolloutController, TheOnlyMirrorDyingHaltsIt) {
   EXPECT_LT(world.RunWhile(Rollout::TRYING), absl::Seconds(185));
   EXPECT_THAT(world.rollout().outcome(), HasSubstr("1 mirror went silent"));
   EXPECT_EQ(world.fault, ChangeFault::kSuspected) << "it may have been an accident";
+}
+
+TEST(RolloutController, ASecondLossIsRememberedHoweverLateInTheStepItComes) {
+  for (int delay = 40; delay < 80; delay += 3) {
+    FleetWorld world(1, "step_ms: 5000 give_up_ms: 50000");
+    for (const int seconds : {45, 30 + delay}) {
+      world.AdvanceTime(absl::Seconds(seconds));
+      if (world.state() == Rollout::TRYING) world.Add(1, {.reaction = ProcessReaction::kDies});
+    }
+    world.RunWhile(Rollout::TRYING);
+    EXPECT_EQ(world.fault, world.Exposed() == 2 ? ChangeFault::kFailed : ChangeFault::kSuspected)
+        << delay;
+  }
+}
+
+TEST(RolloutController, ADaemonThatIsChosenWhileItRestartsIsNotTakenForAJob) {
+  FleetWorld world(1, "");
+  world.Add(1, {.reaction = ProcessReaction::kExits,
+                .started_at = absl::ZeroDuration(),
+                .dies_after = absl::Milliseconds(600)});
+  while (world.state() == Rollout::TRYING) {
+    world.Tick();
+    if (world.processes.size() > 1) world.processes.back().report.set_is_starting(true);
+  }
+  EXPECT_EQ(world.Exposed(), 2);
+  EXPECT_EQ(world.fault, ChangeFault::kFailed);
 }
 
 TEST(RolloutController, ALostMirrorInTheSecondTrialFailsTheChange) {
@@ -567,6 +646,15 @@ TEST_F(WatchedRollout, ARejectionOfTheCommitRevertsIt) {
   EXPECT_EQ(world_.fault, ChangeFault::kSuspected) << "the check itself may have been broken";
 }
 
+TEST_F(WatchedRollout, ARejectionByANewProcessWithCachedDataMayBeRepeated) {
+  world_.Add(1, {.started_at = world_.now()});
+  v1::MirrorCheckIn& report = world_.processes.back().report;
+  report.set_is_broken(true);
+  report.mutable_rejection()->set_first_revision(FleetWorld::kCommittedAt);
+  EXPECT_EQ(End(), Rollout::REVERTED);
+  EXPECT_EQ(world_.fault, ChangeFault::kSuspected);
+}
+
 TEST_F(WatchedRollout, ASecondRejectionOfTheSameCommitIsRemembered) {
   world_.MarkSuspected();
   world_.processes.front().report.mutable_rejection()->set_first_revision(FleetWorld::kCommittedAt);
@@ -617,6 +705,60 @@ TEST_F(WatchedRollout, TheServicesBehindAnAgentThatStopsAreOneLoss) {
   world_.AdvanceTime(absl::Seconds(10));
   Kill(10);
   EXPECT_EQ(End(), Rollout::COMMITTED);
+}
+
+// Returns a new process of a service that has missed the trial, and has crashed after the commit.
+FleetProcess ProxyAfterCrash(uint64_t crash, absl::Duration now) {
+  FleetProcess process = QuarantinedProxy(/*is_short=*/crash == 1);
+  process.started_at = now;
+  process.report.set_first_revision(FleetWorld::kCommittedAt);
+  process.report.mutable_rejection()->set_first_revision(FleetWorld::kCommittedAt);
+  process.report.mutable_rejection()->set_crash(crash);
+  return process;
+}
+
+class CrashWithoutTrial : public WatchedRollout {
+ protected:
+  // Runs the service through its quarantine, which outlasts the watch time.
+  void CrashOnce(absl::Duration lifetime, bool fails_at_end) {
+    world_.processes.resize(1);
+    world_.RestartMembers();  // They forget the other processes.
+    world_.proposal_waits = true;
+    FleetProcess proxy = ProxyAfterCrash(1, world_.now());
+    proxy.lifetime = lifetime;
+    proxy.fails_at_end = fails_at_end;
+    world_.Add(1, proxy);
+    world_.AdvanceTime(absl::Minutes(1));
+  }
+  void CrashAgain() {
+    world_.processes.back().alive = false;
+    world_.Add(1, ProxyAfterCrash(2, world_.now()));
+  }
+};
+
+TEST_F(CrashWithoutTrial, ASecondCrashOfADaemonRevertsTheChange) {
+  CrashOnce(absl::InfiniteDuration(), /*fails_at_end=*/false);
+  CrashAgain();
+  EXPECT_EQ(End(), Rollout::REVERTED);
+}
+
+TEST_F(CrashWithoutTrial, ASecondCrashOfRecycledWorkersRevertsTheChange) {
+  CrashOnce(absl::Seconds(4), /*fails_at_end=*/false);
+  CrashAgain();
+  EXPECT_EQ(End(), Rollout::REVERTED);
+}
+
+TEST_F(CrashWithoutTrial, AJobThatAlsoFailsInItsQuarantineDoesNotRevertTheChange) {
+  CrashOnce(absl::Seconds(4), /*fails_at_end=*/true);
+  CrashAgain();
+  EXPECT_EQ(End(), Rollout::COMMITTED);
+}
+
+TEST_F(CrashWithoutTrial, OneAccidentProlongsTheWatchOnlyUntilTheSecondTry) {
+  CrashOnce(absl::InfiniteDuration(), /*fails_at_end=*/false);
+  EXPECT_EQ(world_.state(), Rollout::WATCHING);
+  EXPECT_LT(world_.RunWhile(Rollout::WATCHING), absl::Seconds(17));
+  EXPECT_EQ(world_.state(), Rollout::COMMITTED);
 }
 
 TEST(FailedChanges, AGeneratorThatAlsoWritesATimestampGetsTwoTries) {

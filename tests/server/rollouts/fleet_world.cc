@@ -145,7 +145,10 @@ void FleetWorld::RunController() {
   using Action = RolloutDecision::Action;
   if (decision.action == Action::kWait) return;
   decision.next.set_outcome(decision.why);
-  if (decision.action == Action::kCommit) decision.next.set_committed_revision(kCommittedAt);
+  if (decision.action == Action::kCommit) {
+    decision.next.set_committed_revision(kCommittedAt);
+    decision.next.clear_saved_reports();
+  }
   const std::map<Action, v1::Rollout::State> states = {{Action::kUpdate, v1::Rollout::TRYING},
                                                        {Action::kCommit, v1::Rollout::WATCHING},
                                                        {Action::kHalt, v1::Rollout::HALTED},
@@ -153,6 +156,11 @@ void FleetWorld::RunController() {
                                                        {Action::kFinish, v1::Rollout::COMMITTED}};
   decision.next.set_state(states.at(decision.action));
   Store(decision.next);
+}
+
+void FleetWorld::RestartMembers() {
+  for (CheckIns& member : members_) member.SyncWithState({}, now_);
+  ChangeLeader();
 }
 
 void FleetWorld::Approve() {

@@ -73,6 +73,8 @@ class FleetWorld {
   absl::Duration RunWhile(v1::Rollout::State state);
   // Discards the controller's in-memory state, as a leader change does.
   void ChangeLeader() { memory_ = {}; }
+  // Discards the members' check-ins too.
+  void RestartMembers();
   // Advances time while all members and processes are paused.
   void Pause(absl::Duration time) { now_ += time; }
   // Moves the rollout to its next step, as an operator's approval does.
