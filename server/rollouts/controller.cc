@@ -43,6 +43,7 @@ RolloutDecision DecideWatch(const v1::Rollout& rollout, const ControllerRound& r
   } else if (round.now - memory.phase_since >= length && !verdict.may_still_fail &&
              round.now - memory.since >= kFirstCheckInsWithin) {
     decision.action = Action::kFinish;
+    decision.why = verdict.warning;
   } else if (AddCredentialPrefixes(memory.credential_prefixes, &decision.next)) {
     decision.action = Action::kUpdate;
   }

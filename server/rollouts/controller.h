@@ -64,14 +64,14 @@ struct RolloutDecision {
   enum class Action {
     kWait,
     kUpdate,  // Store `next`, which has another step, more mirrors or more credential prefixes.
-    kCommit,
+    kCommit,  // Commit the change, with the saved reports of `next`.
     kHalt,    // End the trial without committing the change.
     kRevert,  // Undo the committed change.
     kFinish,  // The watch time after the commit is over.
   };
   Action action = Action::kWait;
   v1::Rollout next = {};
-  std::string why = {};  // The reason for kHalt or kRevert, or a caveat for kCommit.
+  std::string why = {};                    // The reason for kHalt or kRevert, or else a caveat.
   ChangeFault fault = ChangeFault::kNone;  // For kHalt and kRevert.
   v1::RolloutProgress progress = {};  // The counts of mirrors and the time left, for operators.
 };

@@ -51,6 +51,11 @@ bool IsValidDecision(const v1::Rollout& rollout, const RolloutDecision& decision
   return INVARIANT(rollout.state() == (ends_trial ? v1::Rollout::TRYING : v1::Rollout::WATCHING));
 }
 
+StagedPrefix WithSavedReports(StagedPrefix staged, const v1::Rollout& next) {
+  if (staged.current.has_value()) *staged.current->mutable_saved_reports() = next.saved_reports();
+  return staged;
+}
+
 }  // namespace
 
 absl::Duration RolloutDriver::RunRound() {
@@ -209,7 +214,7 @@ absl::Status RolloutDriver::Execute(const StagedPrefix& staged, const RolloutDec
         return plan.End(v1::Rollout::HALTED, decision.why, decision.fault);
       });
     case Action::kFinish:
-      return End(staged, v1::Rollout::COMMITTED, "");
+      return End(staged, v1::Rollout::COMMITTED, decision.why);
     case Action::kRevert:
       return Write(staged, [&](const RolloutPlanner& plan) {
         return plan.Revert(decision.why, decision.fault, credentials);
@@ -219,7 +224,7 @@ absl::Status RolloutDriver::Execute(const StagedPrefix& staged, const RolloutDec
           Write(staged, [&](const RolloutPlanner& plan) { return plan.Update(decision.next); });
       break;
     case Action::kCommit:
-      status = Commit(staged, decision.why);
+      status = Commit(WithSavedReports(staged, decision.next), decision.why);
       break;
   }
   // Halt the trial, which would otherwise last for as long as the store is full.

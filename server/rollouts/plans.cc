@@ -384,7 +384,6 @@ absl::StatusOr<RolloutPlan> RolloutPlanner::Commit(std::string_view push_reason,
     return base::ErrInvariant();
   }
   record.set_state(v1::Rollout::WATCHING);
-  record.clear_saved_reports();
   record.set_changed_ms(now_ms_);
   record.set_caveat(std::string(caveat));
   const bool pushed = !push_reason.empty();

@@ -33,6 +33,19 @@ void SaveReports(const FleetStatus& fleet, const FleetStatus::Group& losses, v1:
   }
 }
 
+void SaveWorkingServices(const std::vector<uint32_t>& kinds, v1::Rollout* record) {
+  record->clear_saved_reports();
+  for (const uint32_t kind : kinds) {
+    if (record->saved_reports_size() == kSavedServicesMax) return;
+    record->add_saved_reports()->mutable_report()->set_kind(kind);
+  }
+}
+
+bool HasWorkedBeforeCommit(const v1::Rollout& record, uint32_t kind) {
+  return std::ranges::any_of(record.saved_reports(),
+                             [kind](const auto& saved) { return saved.report().kind() == kind; });
+}
+
 bool HasOutdatedReport(const FleetStatus& fleet) {
   return std::ranges::any_of(fleet.rollout().saved_reports(), [&fleet](const auto& saved) {
     const FleetStatus::Mirror* const mirror = fleet.Find(saved.report().id());
@@ -41,6 +54,7 @@ bool HasOutdatedReport(const FleetStatus& fleet) {
 }
 
 void RestoreReports(const v1::Rollout& record, absl::Duration now, ControllerMemory* memory) {
+  if (record.state() != v1::Rollout::TRYING) return;
   for (const v1::Rollout::SavedReport& saved : record.saved_reports()) {
     // A saved report is no evidence that its mirror is alive.
     const absl::Duration age =

@@ -8,6 +8,7 @@
 #include <set>
 #include <utility>
 
+#include "server/rollouts/saved_reports.h"
 #include "server/rollouts/timing.h"
 
 namespace holdfast::server {
@@ -77,6 +78,16 @@ class ServiceJudge {
     is_trial_ ? JudgeOnTrial(may_be_chosen) : JudgeAfterCommit();
   }
 
+  // Returns whether the service would have a control if the change were committed now.
+  bool WorksOnTrial() const {
+    return EndsInOrder() || std::ranges::any_of(mirrors_, [this](const Mirror* one) {
+             return fleet_.IsAlive(*one) && fleet_.IsLongRunning(*one) && !one->report.was_broken();
+           });
+  }
+  bool FailsWithoutControl() const {
+    return !is_trial_ && !has_control && usual_losses_.empty() && fleet_.CountAccidents(losses) > 1;
+  }
+
   ServiceVerdict verdict;
   ChangeFault fault = ChangeFault::kSuspected;  // Applies if the verdict is a failure.
   bool has_control = true;  // The service is known to work without the change, so `losses` count.
@@ -92,6 +103,7 @@ class ServiceJudge {
   bool HadChange(const Mirror* mirror) const;
   void LeaveOutUnreliableProcesses();
   bool IsJob() const;
+  bool EndsInOrder() const { return usual_losses_.empty() && usual_exits_.size() > 1; }
   bool FailsOften() const { return usual_losses_.size() * kControlRuns > usual_exits_.size(); }
   void CollectOnTrial();
   void CollectAfterCommit();
@@ -442,8 +454,8 @@ void ServiceJudge::CollectAfterCommit() {
   const auto is_established = [this](const Mirror* one) {
     return !one->report.is_new() || fleet_.IsLongRunning(*one);
   };
-  has_control = std::ranges::any_of(exposed, is_established) ||
-                (usual_losses_.empty() && usual_exits_.size() > 1) || WorksInQuarantine();
+  has_control = std::ranges::any_of(exposed, is_established) || EndsInOrder() ||
+                HasWorkedBeforeCommit(rollout_, kind_) || WorksInQuarantine();
   // A young process may be a job that fails by itself, so it counts only if none works.
   const bool one_works =
       std::ranges::any_of(exposed,
@@ -489,7 +501,9 @@ void ServiceJudge::JudgeAfterCommit() {
   absl::Duration used;
   for (const Mirror* const one : mirrors_) used += absl::Milliseconds(one->report.used_ms());
   const bool has_run = std::ranges::any_of(mirrors_, HasRunWithChange);
-  if (!has_run && std::ranges::none_of(fleet_.services().at(kind_), works)) {
+  if (FailsWithoutControl() && harmed.empty()) {
+    Conclude(Outcome::kUnknown, "it keeps failing, but was not seen to work without the change");
+  } else if (!has_run && std::ranges::none_of(fleet_.services().at(kind_), works)) {
     std::ssize(harmed) > tolerated_
         ? Conclude(Outcome::kFailed, FailureText(harmed))
         : Conclude(Outcome::kUnknown, "none of its processes is running or healthy");
@@ -579,6 +593,9 @@ FleetVerdict JudgeFleet(const FleetStatus& fleet, const MirrorFilter& may_be_cho
       all.failure = judge.verdict.why;
       all.fault = judge.fault;
     }
+    if (is_trial && judge.WorksOnTrial()) all.working.push_back(entry.first);
+    if (judge.FailsWithoutControl())
+      all.warning = fmt::format("no verdict for {}: {}", judge.verdict.name, judge.verdict.why);
     all.services.push_back(std::move(judge.verdict));
     AppendMirrors(judge.losses, &all.losses);
     AppendMirrors(judge.retired, &all.retired);

@@ -34,9 +34,11 @@ struct FleetVerdict {
   std::vector<ServiceVerdict> services;
   std::string failure;  // Why the rollout has to stop, or empty.
   ChangeFault fault = ChangeFault::kNone;
-  bool may_still_fail = false;  // It fails if overdue mirrors stay silent, or a crash recurs.
-  FleetStatus::Group losses;    // The mirrors that were lost while they had the change.
-  FleetStatus::Group retired;   // Those that have served it until their usual end.
+  bool may_still_fail = false;    // It fails if overdue mirrors stay silent, or a crash recurs.
+  FleetStatus::Group losses;      // The mirrors that were lost while they had the change.
+  FleetStatus::Group retired;     // Those that have served it until their usual end.
+  std::vector<uint32_t> working;  // On trial, the services that work without the change.
+  std::string warning;            // After the commit, names failures that lack a control.
   v1::RolloutProgress progress;
 };
 

@@ -707,6 +707,30 @@ TEST_F(WatchedRollout, TheServicesBehindAnAgentThatStopsAreOneLoss) {
   EXPECT_EQ(End(), Rollout::COMMITTED);
 }
 
+// Replaces all processes by ones of this service that crash after three seconds, again and again.
+void BeginCrashLoop(const std::string& service, FleetWorld* world) {
+  FleetProcess process = {.name = service,
+                          .started_at = world->now(),
+                          .lifetime = absl::Seconds(3),
+                          .fails_at_end = true};
+  process.report.set_first_revision(FleetWorld::kCommittedAt);
+  world->processes.clear();
+  world->Add(2, process);
+}
+
+TEST_F(WatchedRollout, ACrashLoopThatBeginsWhileTheMembersRestartRevertsIt) {
+  BeginCrashLoop("service", &world_);
+  world_.RestartMembers();
+  EXPECT_EQ(End(), Rollout::REVERTED);
+}
+
+TEST_F(WatchedRollout, TheOutcomeNamesAFailingServiceThatWasNeverSeenToWork) {
+  BeginCrashLoop("stranger", &world_);
+  world_.RestartMembers();
+  EXPECT_EQ(End(), Rollout::COMMITTED);
+  EXPECT_THAT(world_.rollout().outcome(), HasSubstr("stranger: it keeps failing"));
+}
+
 // Returns a new process of a service that has missed the trial, and has crashed after the commit.
 FleetProcess ProxyAfterCrash(uint64_t crash, absl::Duration now) {
   FleetProcess process = QuarantinedProxy(/*is_short=*/crash == 1);

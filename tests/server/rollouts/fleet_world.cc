@@ -145,10 +145,7 @@ void FleetWorld::RunController() {
   using Action = RolloutDecision::Action;
   if (decision.action == Action::kWait) return;
   decision.next.set_outcome(decision.why);
-  if (decision.action == Action::kCommit) {
-    decision.next.set_committed_revision(kCommittedAt);
-    decision.next.clear_saved_reports();
-  }
+  if (decision.action == Action::kCommit) decision.next.set_committed_revision(kCommittedAt);
   const std::map<Action, v1::Rollout::State> states = {{Action::kUpdate, v1::Rollout::TRYING},
                                                        {Action::kCommit, v1::Rollout::WATCHING},
                                                        {Action::kHalt, v1::Rollout::HALTED},
