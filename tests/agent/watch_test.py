@@ -91,6 +91,18 @@ class EventBuffer(Watching):
             self.assertEqual(stream.events_by_watch(250), dict.fromkeys(own, [(revision, KEY, "all")]))
         eventually(lambda: self.watchers() == 1)
 
+    def test_a_watch_begins_after_the_revision_of_its_created_response(self) -> None:
+        client, history = self.agent(prefix(**NO_GUARDS)).client(), History(self.store, self.random)
+        watches = []
+        with Loops(history.write_something) as writer:
+            for _ in range(20):
+                writer.await_progress(1)
+                stream = client.watches()
+                watches.append((stream, stream.create("/config/").header.revision))
+        last = history.write({KEY: "last"})
+        for stream, created in watches:
+            self.assertEqual(stream.events(last), history.between("/config/", created, last))
+
     def test_created_reports_the_mirrors_revision_and_not_the_stores(self) -> None:
         relay = self.relay()
         client = self.agent(through=relay).client()
@@ -102,6 +114,11 @@ class EventBuffer(Watching):
         self.assertEqual(stream.next().header.revision, self.first)
         events.open()
         self.assertEqual(stream.events(revision), [(revision, KEY, "late")])
+
+    def test_a_start_in_the_future_is_silent_until_it_is_reached(self) -> None:
+        watch = self.agent().client().watch(KEY, start_revision=self.first + 3)
+        revisions = [self.store.put(KEY, str(number)) for number in range(4)]
+        self.assertEqual(watch.events(revisions[3]), [(revisions[2], KEY, "2"), (revisions[3], KEY, "3")])
 
     def test_a_start_before_the_buffer(self) -> None:
         second = self.store.put(KEY, "second")

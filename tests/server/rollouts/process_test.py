@@ -307,6 +307,15 @@ class Overruling(Staged):
         self.assertRegex(self.ctl("rollout", "halt", "/config/"), r"halted: stopped.*\n.*reverted")
         self.assertEqual(self.store.get("/config/").values, {"/config/a": "old"})
 
+    def test_a_halt_reverts_after_a_compaction(self):
+        self.stage()
+        self.mirror()
+        self.ctl("put", "--staged", "/config/a", "new")
+        self.ctl("compact", str(self.rollout()["committed_revision"]))
+        self.assertIn("reverted", self.ctl("rollout", "halt", "/config/"))
+        self.assertEqual(self.store.get("/config/a").value, "old")
+        self.ctl("rollout", "status", "--wait-for-watch", code=REFUSED)
+
     def test_next_counts_no_step_beyond_the_last(self):
         self.stage("--steps=1", "--step-time=1h")
         verdict = self.folder / "verdict"
