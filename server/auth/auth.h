@@ -45,7 +45,7 @@ class Auth : public Component {
   // Never null. Call its Install on each service of the client port before that service gets a
   // call. Otherwise the service's calls go unchecked.
   AuthInterceptor* interceptor() { return &interceptor_; }
-  // Returns an error while the member may not serve clients, because auth has yet to be
+  // Returns an error while the member is not ready, because auth has yet to be
   // bootstrapped or the token signing key is missing (Auth F1, T1).
   absl::Status CheckSetUp() const { return host_.CheckSetUp(*host_.machine->auth()); }
   // Runs auth bootstrap, rotation of the token signing key and root recovery (an operator's reset

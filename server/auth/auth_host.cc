@@ -7,16 +7,21 @@
 
 namespace holdfast::server {
 
-absl::Status AuthHost::CheckSetUp(const AuthTables& tables) const {
+absl::Status AuthHost::CheckBootstrapped(const AuthTables& tables) const {
   if (bootstraps_auth && tables.never_modified()) {
     return ErrRightsTooOld(
         "this member serves no clients until the cluster has enabled authentication");
   }
+  return absl::OkStatus();
+}
+
+absl::Status AuthHost::CheckSetUp(const AuthTables& tables) const {
   if (tables.lacks_token_key()) {
     return ErrRightsTooOld(
-        "this cluster was restored from a backup, and needs a leader before its first login");
+        "this cluster was restored from a backup, and needs a leader to create its token signing "
+        "key");
   }
-  return absl::OkStatus();
+  return CheckBootstrapped(tables);
 }
 
 void AuthHost::ProposeAsMember(const auth::v1::Change& change, Done done) const {

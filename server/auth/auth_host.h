@@ -34,8 +34,10 @@ struct AuthHost : MemberContext {
   // A restore or a forced recovery begins a new one.
   std::function<protocol::StoreId()> store = [] { return protocol::StoreId(); };
 
-  // Returns an error if auth has yet to be bootstrapped, or has no token signing key. The member
-  // serves no clients until this returns OK.
+  // Returns an error if auth has yet to be bootstrapped. The member serves no clients until then.
+  absl::Status CheckBootstrapped(const AuthTables& tables) const;
+  // Also returns an error while the cluster has no token signing key. The member is not ready until
+  // then, because other members would reject its tokens.
   absl::Status CheckSetUp(const AuthTables& tables) const;
   // Proposes `change` in the member's own name rather than in a user's. Calls `done` with the
   // result.

@@ -85,7 +85,7 @@ class MethodAuthorizer final : public CallInterceptor {
     if (HasMode(RpcPermission::CheckMode::kHealth)) return absl::OkStatus();
     if (host_.is_replaying_log()) return ErrRightsTooOld("this member is still catching up");
     const std::shared_ptr<const AuthTables> tables = host_.machine->auth();
-    if (absl::Status status = host_.CheckSetUp(*tables); !status.ok()) return status;
+    if (absl::Status status = host_.CheckBootstrapped(*tables); !status.ok()) return status;
     if (permission_.check == nullptr) return absl::OkStatus();
     auto [caller, newer_than_tables] = identities_->Identify(context, *tables);
     if (newer_than_tables && (!caught_up.has_value() || (tables->enabled() && !caught_up->ok()))) {

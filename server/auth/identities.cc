@@ -72,7 +72,7 @@ absl::StatusOr<std::string> Identities::Issue(const AuthTables& tables, const Us
   if (const std::shared_ptr<const JwtTokens> jwt = Jwt(); jwt != nullptr && jwt->can_sign()) {
     return jwt->Sign(user.name(), tables.PasswordId(user), UnixSeconds());
   }
-  return Tokens::Issue(tables, user, password, member_.machine->logged_time_ms());
+  return tokens_.Issue(tables, user, password, member_.machine->logged_time_ms());
 }
 
 std::shared_ptr<const JwtTokens> Identities::Jwt() {

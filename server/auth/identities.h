@@ -58,6 +58,7 @@ class Identities {
   // Returns true if the last attempt to load the JWT keys failed. Keys that were loaded earlier
   // stay in use.
   bool jwt_keys_failing() const { return jwt_keys_failing_; }
+  const Tokens& tokens() const { return tokens_; }
 
  private:
   // Only JWTs use the wall clock, because other programs that issue or verify them do.

@@ -81,8 +81,8 @@ void Logins::Try(const LoginPtr& login) {
     return;
   }
   login->tried = account;
-  login->proven_by_token =
-      Tokens::ProvesPassword(TokenOf(*login->context), *tables, user, login->password);
+  login->proven_by_token = identities_->tokens().ProvesPassword(TokenOf(*login->context), *tables,
+                                                                user, login->password);
   const std::string peer = login->context->peer();
   pool_->Check({.address = peer.substr(0, peer.rfind(':')),
                 .user = login->name,

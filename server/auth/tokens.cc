@@ -31,7 +31,7 @@ std::string SecureRandomBytes(size_t count) {
 
 // `purpose` separates the two uses of the key. A password proof, whose input ends with bytes that
 // the caller chooses, can therefore never be a token's HMAC.
-std::string KeyedHash(const std::string& key, char purpose, std::string_view head,
+std::string KeyedHash(std::string_view key, char purpose, std::string_view head,
                       std::string_view tail, size_t bytes) {
   std::string input(1, purpose);
   input.append(head).append(tail);
@@ -44,13 +44,13 @@ std::string KeyedHash(const std::string& key, char purpose, std::string_view hea
   return hash;
 }
 
-std::string PasswordProofFor(const AuthTables& tables, std::string_view token,
+std::string PasswordProofFor(std::string_view key, std::string_view token,
                              const base::Secret& password) {
-  return KeyedHash(tables.state.token_key(), 'p', token.substr(0, kPasswordProofAt),
-                   password.Reveal(), kMacAt - kPasswordProofAt);
+  return KeyedHash(key, 'p', token.substr(0, kPasswordProofAt), password.Reveal(),
+                   kMacAt - kPasswordProofAt);
 }
 
-std::string MacFor(const std::string& key, std::string_view token) {
+std::string MacFor(std::string_view key, std::string_view token) {
   return KeyedHash(key, 't', token.substr(0, kMacAt), "", kTokenBytes - kMacAt);
 }
 
@@ -72,11 +72,8 @@ struct DecodedToken {
   bool Has(size_t at, const std::string& part) const {
     return CRYPTO_memcmp(&bytes[at], part.data(), part.size()) == 0;
   }
-  bool IsSigned(const AuthTables& tables) const {
-    const uint32_t behind = tables.state.token_key_number() - key_number();
-    const std::string& key =
-        behind == 0 ? tables.state.token_key() : tables.state.previous_token_key();
-    return behind <= 1 && !key.empty() && Has(kMacAt, MacFor(key, bytes));
+  bool IsSignedBy(std::string_view key) const {
+    return !key.empty() && Has(kMacAt, MacFor(key, bytes));
   }
   // Whatever a token claims, it cannot have been issued after its key was replaced (Auth T7).
   uint64_t IssuedMs(const auth::v1::State& state) const {
@@ -101,27 +98,35 @@ std::string Tokens::SerialOf(std::string_view text) {
   return absl::BytesToHexString(decoded->bytes.substr(kRandomAt, kPasswordProofAt - kRandomAt));
 }
 
+std::string_view Tokens::KeyFor(const AuthTables& tables, uint32_t number) const {
+  const uint32_t behind = tables.state.token_key_number() - number;
+  if (behind > 1) return {};
+  const std::string& shared =
+      behind == 0 ? tables.state.token_key() : tables.state.previous_token_key();
+  return shared.empty() ? own_key_ : shared;
+}
+
 std::string Tokens::Issue(const AuthTables& tables, const UserRecord& user,
-                          const base::Secret& password, uint64_t now_ms) {
-  CHECK(!tables.state.token_key().empty());
+                          const base::Secret& password, uint64_t now_ms) const {
+  const std::string_view key = KeyFor(tables, tables.state.token_key_number());
   std::string bytes;
   base::AppendBigEndian32(bytes, tables.state.token_key_number());
   for (const uint64_t number : {user.id(), tables.PasswordId(user), now_ms}) {
     base::AppendBigEndian64(bytes, number);
   }
   bytes += SecureRandomBytes(kPasswordProofAt - kRandomAt);
-  bytes += PasswordProofFor(tables, bytes, password);
-  bytes += MacFor(tables.state.token_key(), bytes);
+  bytes += PasswordProofFor(key, bytes, password);
+  bytes += MacFor(key, bytes);
   return std::string(kTokenPrefix) + absl::WebSafeBase64Escape(bytes);
 }
 
 bool Tokens::ProvesPassword(std::string_view token, const AuthTables& tables,
-                            const UserRecord& user, const base::Secret& password) {
+                            const UserRecord& user, const base::Secret& password) const {
   const std::optional<DecodedToken> decoded = DecodedToken::Of(token);
-  return decoded.has_value() && decoded->IsSigned(tables) &&
-         decoded->Number(kUserAt) == user.id() &&
+  const std::string_view key = KeyFor(tables, tables.state.token_key_number());
+  return decoded.has_value() && decoded->IsSignedBy(key) && decoded->Number(kUserAt) == user.id() &&
          decoded->Number(kPasswordAt) == tables.PasswordId(user) &&
-         decoded->Has(kPasswordProofAt, PasswordProofFor(tables, decoded->bytes, password));
+         decoded->Has(kPasswordProofAt, PasswordProofFor(key, decoded->bytes, password));
 }
 
 TokenCheckResult Tokens::Check(std::string_view token, const AuthTables& tables, uint64_t now_ms) {
@@ -135,7 +140,7 @@ TokenCheckResult Tokens::Check(std::string_view token, const AuthTables& tables,
     const std::optional<DecodedToken> decoded = DecodedToken::Of(token);
     if (!decoded.has_value()) return {};
     if (decoded->key_number() > tables.state.token_key_number()) return {.newer_than_tables = true};
-    if (!decoded->IsSigned(tables)) return {};
+    if (!decoded->IsSignedBy(KeyFor(tables, decoded->key_number()))) return {};
     const Caller caller = {Caller::Kind::kUser, decoded->Number(kUserAt),
                            decoded->Number(kPasswordAt)};
     entry = shard.Add(text, {caller, decoded->key_number(), decoded->IssuedMs(tables.state)});

@@ -1,5 +1,6 @@
 // Holdfast's own login tokens (Auth T1 to T5). They are signed with a key that all members share,
-// so any member can issue or verify one without contacting the others.
+// so any member can issue or verify one without contacting the others. A restored cluster has no
+// such key before its first leader, so until then each member signs with a key of its own.
 //
 // A token is "hf1." followed by the base64url encoding of these fields:
 //
@@ -55,14 +56,13 @@ class Tokens {
   // Returns the token's random serial number in hexadecimal, or an empty string if `text` is not a
   // token. The number identifies the token in the audit log, and grants no access.
   static std::string SerialOf(std::string_view text);
-  // Returns a new token. REQUIRES: `tables` has a signing key, and `password` is the user's
-  // password.
-  static std::string Issue(const AuthTables& tables, const UserRecord& user,
-                           const base::Secret& password, uint64_t now_ms);
+  // Returns a new token. REQUIRES: `password` is the user's password.
+  std::string Issue(const AuthTables& tables, const UserRecord& user, const base::Secret& password,
+                    uint64_t now_ms) const;
   // Returns true if `token` was issued under the current key for `password`, and that is still the
   // user's password. A login with such a token can skip bcrypt (Auth L3).
-  static bool ProvesPassword(std::string_view token, const AuthTables& tables,
-                             const UserRecord& user, const base::Secret& password);
+  bool ProvesPassword(std::string_view token, const AuthTables& tables, const UserRecord& user,
+                      const base::Secret& password) const;
 
   // Verifies the token's signature and TTL, and restarts the TTL on this member. CallerPermissions
   // checks whether the user and its password are still current.
@@ -94,7 +94,12 @@ class Tokens {
     absl::flat_hash_map<Text, CacheEntry> older;  // Dropped when `recent` is full.
   };
 
+  // Returns the signing key with this number, or an empty string if it is neither the current key
+  // nor the previous one.
+  std::string_view KeyFor(const AuthTables& tables, uint32_t number) const;
+
   const uint64_t ttl_ms_;
+  const std::string own_key_ = NewKey();  // It never leaves this process.
   std::array<Shard, kShards> shards_;
 };
 

@@ -16,6 +16,12 @@ class AuthMaintenanceTest : public AuthMember {
     Apply(std::vector<std::string>(ms / 20'000, "session_time { term: 3 advance_ms: 20000 }"));
   }
   uint32_t key_number() const { return machine_->auth()->state.token_key_number(); }
+  void LoseTokenKeyAsInARestore() {
+    Apply({"kind: END_ALL_TOKENS", "cluster_birth { incarnation: 2 replaces: 1 }"});
+    ASSERT_TRUE(machine_->auth()->lacks_token_key());
+  }
+
+  const Tokens elsewhere_{absl::Hours(1)};  // Those of another member.
 };
 
 TEST_F(AuthMaintenanceTest, ARotationLogsNobodyOut) {
@@ -37,8 +43,8 @@ TEST_F(AuthMaintenanceTest, NewTokensSignedWithARetiredKeyAreInvalid) {
   EXPECT_EQ(Call(root_, "Access.RotateKey"), "OK");
   AdvanceLoggedTime(80'000);
   const Metadata made = {
-      {"token", Tokens::Issue(*stolen, *stolen->FindUser(kRoot), base::Secret("guess"),
-                              machine_->logged_time_ms())}};
+      {"token", elsewhere_.Issue(*stolen, *stolen->FindUser(kRoot), base::Secret("guess"),
+                                 machine_->logged_time_ms())}};
   EXPECT_EQ(Get(made), kBadToken);
   EXPECT_EQ(Login("root", "guess", made)["refused"], kLoginFailed);
 }
@@ -92,19 +98,40 @@ TEST_F(AuthMaintenanceTest, EndTokensClosesStreamsAndKeepsPasswords) {
   }
 }
 
-TEST_F(AuthMaintenanceTest, WithoutATokenKeyLoginsFailAndAZeroKeyIsInvalid) {
+TEST_F(AuthMaintenanceTest, ARestoredMemberServesLoginsBeforeItsClusterHasATokenKey) {
   EnableAuthWithUsers();
-  // As after a restore.
-  Apply({"kind: END_ALL_TOKENS", "cluster_birth { incarnation: 2 replaces: 1 }"});
-  EXPECT_THAT(Login("ann", "pw-ann")["refused"], ::testing::HasSubstr("needs a leader"));
-  auth_->RunBackgroundTasks();
+  LoseTokenKeyAsInARestore();
+  EXPECT_FALSE(auth_->CheckSetUp().ok()) << "it is not ready";
+  EXPECT_EQ(Get(ann_), kBadToken);
+  EXPECT_EQ(Login("ann", "wrong")["refused"], kLoginFailed);
   EXPECT_EQ(Get(Login("ann", "pw-ann")), "OK");
+  const Metadata unused = Login("ann", "pw-ann");
+  const Metadata ended = Login("ann", "pw-ann");
 
+  auth_->RunBackgroundTasks();
+  EXPECT_TRUE(auth_->CheckSetUp().ok());
+  EXPECT_EQ(Get(unused), "OK") << "the first shared key logs nobody out";
+  EXPECT_EQ(Call(Login("root", "pw-root"), "Access.EndTokens", "all: true"), "OK");
+  EXPECT_EQ(Get(unused), kBadToken);
+  EXPECT_EQ(Get(ended), kBadToken);
+}
+
+TEST_F(AuthMaintenanceTest, NoOtherKeyStandsInForAMissingTokenKey) {
+  EnableAuthWithUsers();
+  LoseTokenKeyAsInARestore();
+  AuthTables tables = *machine_->auth();
+  const auto issue = [&] {
+    return Metadata{{"token", elsewhere_.Issue(tables, *tables.FindUser(kRoot), {}, 0)}};
+  };
+  const Metadata of_another_member = issue();
   // HMAC treats an empty key and a key of zero bytes as the same key.
-  AuthTables keyless = *machine_->auth();
-  keyless.state.set_token_key_number(key_number() - 1);
-  keyless.state.set_token_key(std::string(1, '\0'));
-  EXPECT_EQ(Get({{"token", Tokens::Issue(keyless, *keyless.FindUser(kRoot), {}, 0)}}), kBadToken);
+  tables.state.set_token_key(std::string(1, '\0'));
+  const Metadata of_an_empty_key = issue();
+  for (int rotations = 0; rotations < 3; ++rotations) {
+    EXPECT_EQ(Get(of_another_member), kBadToken) << rotations;
+    EXPECT_EQ(Get(of_an_empty_key), kBadToken) << rotations;
+    Apply({"kind: ROTATE_KEY token_key: 'shared'"});
+  }
 }
 
 TEST_F(AuthMaintenanceTest, ALongPasswordFromEtcdIsTruncatedAsInEtcd) {

@@ -91,7 +91,8 @@ TEST_F(AuthRace, ATokenNewerThanTheMemberIsInvalidOnlyAfterCatchingUp) {
   const auto issued_elsewhere = [this] {
     UserRecord user = *machine_->auth()->FindUser("ann");
     user.set_password_id(machine_->auth()->state.revision() + 1);
-    return Metadata{{"token", Tokens::Issue(*machine_->auth(), user, base::Secret("new"), 0)}};
+    return Metadata{
+        {"token", Tokens(absl::Hours(1)).Issue(*machine_->auth(), user, base::Secret("new"), 0)}};
   };
   const char* const get = "key: 'a' serializable: true";
   ApplyOnCatchUp({NewPassword("new")});

@@ -14,7 +14,7 @@ class TokensTest : public ::testing::Test {
     tables_.state.set_token_key(Tokens::NewKey());
     user_.set_id(5);
     user_.set_password_id(7);
-    token_ = Tokens::Issue(tables_, user_, password_, 1000);
+    token_ = tokens_.Issue(tables_, user_, password_, 1000);
   }
   bool IsValid(std::string_view token, uint64_t now_ms = 1000) {
     return tokens_.Check(token, tables_, now_ms).caller.kind != Caller::Kind::kBadToken;
@@ -32,7 +32,7 @@ TEST_F(TokensTest, NamesItsUserAndPassword) {
   const TokenCheckResult result = tokens_.Check(token_, tables_, 0);
   EXPECT_EQ(result.caller, (Caller{Caller::Kind::kUser, 5, 7}));
   EXPECT_FALSE(result.newer_than_tables);
-  EXPECT_NE(Tokens::Issue(tables_, user_, password_, 1000), token_);
+  EXPECT_NE(tokens_.Issue(tables_, user_, password_, 1000), token_);
 }
 
 TEST_F(TokensTest, AnyAlteredTokenIsInvalid) {
@@ -43,7 +43,7 @@ TEST_F(TokensTest, AnyAlteredTokenIsInvalid) {
     for (int bits = 1; bits < 256; ++bits) {
       std::string other = token_;
       other[at] = static_cast<char>(other[at] ^ bits);
-      ASSERT_FALSE(IsValid(other) || Tokens::ProvesPassword(other, tables_, user_, password_))
+      ASSERT_FALSE(IsValid(other) || tokens_.ProvesPassword(other, tables_, user_, password_))
           << at;
     }
   }
@@ -73,11 +73,11 @@ TEST_F(TokensTest, TheTtlCountsFromTheLastUseOnThisMember) {
 }
 
 TEST_F(TokensTest, ProvesOnlyThePasswordThatItWasIssuedFor) {
-  EXPECT_TRUE(Tokens::ProvesPassword(token_, tables_, user_, password_));
-  EXPECT_FALSE(Tokens::ProvesPassword(token_, tables_, user_, base::Secret("secre")));
-  EXPECT_FALSE(Tokens::ProvesPassword(token_, tables_, user_, base::Secret({"secret\0", 7})));
+  EXPECT_TRUE(tokens_.ProvesPassword(token_, tables_, user_, password_));
+  EXPECT_FALSE(tokens_.ProvesPassword(token_, tables_, user_, base::Secret("secre")));
+  EXPECT_FALSE(tokens_.ProvesPassword(token_, tables_, user_, base::Secret({"secret\0", 7})));
   user_.set_password_id(8);
-  EXPECT_FALSE(Tokens::ProvesPassword(token_, tables_, user_, password_));
+  EXPECT_FALSE(tokens_.ProvesPassword(token_, tables_, user_, password_));
 }
 
 }  // namespace

@@ -20,15 +20,18 @@ Version VersionOf(const mvccpb::KeyValue& record) {
           .seen_at = Now()};
 }
 
-void LoadRevision(EtcdClient& client, int64_t revision, Timeline* timeline) {
+// Returns whether the store is a restored one whose first leader may still raise its revision.
+bool LoadRevision(EtcdClient& client, int64_t revision, Timeline* timeline) {
   auto request = RequestFor<etcdserverpb::RangeRequest>("");
   request.set_serializable(true);
   request.set_revision(revision);
-  const auto result = client.Range(request);
-  if (!result.ok()) return;
+  auto result = client.Range(request);
+  if (!result.ok()) return false;
   Versions all;
   for (const mvccpb::KeyValue& record : result->kvs()) all[record.key()] = VersionOf(record);
   timeline->Load(revision, all, Now());
+  const std::string& incarnation = result.trailers["holdfast-incarnation"];
+  return incarnation.empty() || incarnation == "0";
 }
 
 void LogRevision(const Versions& events) {
@@ -70,9 +73,11 @@ void RecordHistory(const Process* member, const std::string& user, Timeline* tim
     }
     if (response.compact_revision() == 0) {
       client.ForgetToken();
-    } else if (member->alive()) {
-      LoadRevision(client, response.compact_revision(), timeline);
+      continue;
     }
+    // An open watch would not show that the revision was raised.
+    while (member->alive() && LoadRevision(client, response.compact_revision(), timeline))
+      Sleep(kWatchAgainAfter);
   }
 }
 
