@@ -1,3 +1,5 @@
+holdfast_python_test(known_faults_test simulation DETERMINISTIC known_faults_test.py)
+
 # The whole store in virtual time. Its kernel switches x86-64 stacks and replaces private functions
 # of Debian 12's libraries, and a sanitizer would replace the same functions of the C library.
 if(HOLDFAST_SANITIZE OR NOT CMAKE_SYSTEM_PROCESSOR STREQUAL x86_64

@@ -12,7 +12,6 @@ import unittest
 from pathlib import Path
 
 BIN = Path(sys.argv[1]).resolve() / "bin"
-HERE = Path(__file__).resolve().parent
 
 
 def simulate(*arguments):
@@ -124,12 +123,6 @@ class Tool(unittest.TestCase):
         checks, violations = simulate("--list").stdout.split("judges:")[1].split("violates:")
         self.assertEqual({name.split("/")[0] for name in checks.split()}, {f"G{n}" for n in range(1, 21)})
         self.assertLessEqual(set(re.findall(r"G\d+/[a-z-]+", violations)), set(checks.split()))
-
-    def test_the_manual_admits_each_guarantee_that_is_known_to_be_broken(self):
-        violations = simulate("--list").stdout.split("violates:")[1]
-        page = (HERE.parents[1] / "docs/reference/guarantees.md").read_text()
-        table = page.split("## Known faults")[1].split("\n#")[0]
-        self.assertEqual(set(re.findall(r"(?m)^\| (G\d+) \|", table)), set(re.findall(r"(G\d+)/", violations)))
 
     def test_the_shipped_programs_contain_none_of_it(self):
         def has_simulation(program):
