@@ -12,6 +12,7 @@
 #include <cstdint>
 #include <map>
 #include <string>
+#include <vector>
 
 #include "absl/time/time.h"
 #include "holdfast/rollouts.pb.h"
@@ -64,7 +65,7 @@ struct RolloutDecision {
   enum class Action {
     kWait,
     kUpdate,  // Store `next`, which has another step, more mirrors or more credential prefixes.
-    kCommit,  // Commit the change, with the saved reports of `next`.
+    kCommit,
     kHalt,    // End the trial without committing the change.
     kRevert,  // Undo the committed change.
     kFinish,  // The watch time after the commit is over.
@@ -73,6 +74,7 @@ struct RolloutDecision {
   v1::Rollout next = {};
   std::string why = {};                    // The reason for kHalt or kRevert, or else a caveat.
   ChangeFault fault = ChangeFault::kNone;  // For kHalt and kRevert.
+  std::vector<uint32_t> working_services = {};  // For kCommit, as in v1::Rollout.
   v1::RolloutProgress progress = {};  // The counts of mirrors and the time left, for operators.
 };
 

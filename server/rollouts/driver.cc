@@ -51,11 +51,6 @@ bool IsValidDecision(const v1::Rollout& rollout, const RolloutDecision& decision
   return INVARIANT(rollout.state() == (ends_trial ? v1::Rollout::TRYING : v1::Rollout::WATCHING));
 }
 
-StagedPrefix WithSavedReports(StagedPrefix staged, const v1::Rollout& next) {
-  if (staged.current.has_value()) *staged.current->mutable_saved_reports() = next.saved_reports();
-  return staged;
-}
-
 }  // namespace
 
 absl::Duration RolloutDriver::RunRound() {
@@ -224,7 +219,7 @@ absl::Status RolloutDriver::Execute(const StagedPrefix& staged, const RolloutDec
           Write(staged, [&](const RolloutPlanner& plan) { return plan.Update(decision.next); });
       break;
     case Action::kCommit:
-      status = Commit(WithSavedReports(staged, decision.next), decision.why);
+      status = Commit(staged, decision);
       break;
   }
   // Halt the trial, which would otherwise last for as long as the store is full.
@@ -232,11 +227,12 @@ absl::Status RolloutDriver::Execute(const StagedPrefix& staged, const RolloutDec
   return End(staged, v1::Rollout::HALTED, kOutOfSpace);
 }
 
-absl::Status RolloutDriver::Commit(const StagedPrefix& staged, std::string_view caveat) {
+absl::Status RolloutDriver::Commit(const StagedPrefix& staged, const RolloutDecision& decision) {
   const v1::Rollout& rollout = *staged.in_progress();
-  absl::Status status = Write(
-      staged, [caveat](const RolloutPlanner& plan) { return plan.Commit({}, caveat); },
-      ProposerOf(rollout));
+  const auto commit = [&decision](const RolloutPlanner& plan) {
+    return plan.Commit({}, decision.why, decision.working_services);
+  };
+  absl::Status status = Write(staged, commit, ProposerOf(rollout));
   if (IsLostPermission(status)) {
     return End(staged, v1::Rollout::HALTED, LostPermissionText(rollout));
   }

@@ -77,7 +77,7 @@ class RolloutDriver {
   bool WaitsWithoutChange(const StagedPrefix& staged, TrackedRollout* tracked) const;
   absl::Status Execute(const StagedPrefix& staged, const RolloutDecision& decision,
                        const CredentialPrefixes& credentials);
-  absl::Status Commit(const StagedPrefix& staged, std::string_view caveat);
+  absl::Status Commit(const StagedPrefix& staged, const RolloutDecision& decision);
   absl::Status Write(const StagedPrefix& staged, RolloutWriter::Plan plan,
                      const Caller& caller = RolloutWriter::kMember);
   absl::Status End(const StagedPrefix& staged, v1::Rollout::State state, std::string_view why);

@@ -41,7 +41,10 @@ bool MergeReport(const CensusReport& report, bool is_newer, CensusReport* known)
   if (wins && !is_from_successor) *known = report;
   // That it has read the change remains known after its trial.
   if (used_ms.has_value() && !known->has_used_ms()) known->set_used_ms(*used_ms);
-  if (wins) known->set_state(report.state());
+  if (wins) {
+    known->set_state(report.state());
+    known->clear_may_have_left();
+  }
   if (known->who().empty()) known->set_who(report.who());
   known->set_was_broken(was_broken);
   known->set_started_with_change(started_with_change);
@@ -194,10 +197,12 @@ bool FleetStatus::IsBystander(const Mirror& mirror) const {
 }
 
 // Losses are one accident if they had the change at the same time, fell silent together, and share
-// a client, a disk cache, or a machine or connection that has gone silent as a whole.
+// a client, a disk cache, or a machine or connection that has gone silent as a whole. So are
+// those whose farewells may have been lost in a restart of the members (Rollout D10).
 int64_t FleetStatus::CountAccidents(Group losses) const {
+  constexpr uint64_t kRestartOfMembers = uint64_t{1} << 32;  // Differs from every id in a report.
   std::ranges::sort(losses, {}, &Mirror::last_seen_at);
-  std::map<uint32_t, absl::Duration> last_accident_at;
+  std::map<uint64_t, absl::Duration> last_accident_at;
   int64_t accidents = 0;
   for (const Mirror* const loss : losses) {
     const CensusReport& report = loss->report;
@@ -205,18 +210,19 @@ int64_t FleetStatus::CountAccidents(Group losses) const {
         rollout_.state() == v1::Rollout::TRYING     ? absl::Milliseconds(report.served_ms())
         : report.has_up_ms() && report.crash() == 0 ? absl::Milliseconds(report.up_ms())
                                                     : kAliveWithin;
-    std::set<uint32_t> shared = {report.client(), report.cache()};
+    std::set<uint64_t> shared = {report.client(), report.cache()};
+    if (report.may_have_left()) shared.insert(kRestartOfMembers);
     if (!working_.contains(report.connection())) shared.insert(report.connection());
     if (!working_.empty() && !working_.contains(report.machine())) shared.insert(report.machine());
     shared.erase(0);
-    const auto has_just_failed = [&](uint32_t id) {
+    const auto has_just_failed = [&](uint64_t id) {
       const auto found = last_accident_at.find(id);
       return found != last_accident_at.end() &&
              loss->last_seen_at - found->second <= std::min(exposure, kAliveWithin);
     };
     if (std::ranges::any_of(shared, has_just_failed)) continue;
     ++accidents;
-    for (const uint32_t id : shared) last_accident_at[id] = loss->last_seen_at;
+    for (const uint64_t id : shared) last_accident_at[id] = loss->last_seen_at;
   }
   return accidents;
 }

@@ -128,6 +128,7 @@ RolloutPlan RolloutPlanner::Conclude(v1::Rollout record, v1::Rollout::State stat
   record.clear_step_first();
   record.clear_awaited_jobs();
   record.clear_saved_reports();
+  record.clear_working_services();
   record.clear_credential_prefixes();
   if (state == v1::Rollout::HALTED || state == v1::Rollout::REVERTED) {
     record.set_last_failed_id(record.id());
@@ -367,8 +368,9 @@ absl::Status RolloutPlanner::AddOwnApproval(RolloutPlan* plan) const {
   return status.ok() ? AddApproval(view_, key, approval, &plan->txn) : status;
 }
 
-absl::StatusOr<RolloutPlan> RolloutPlanner::Commit(std::string_view push_reason,
-                                                   std::string_view caveat) const {
+absl::StatusOr<RolloutPlan> RolloutPlanner::Commit(
+    std::string_view push_reason, std::string_view caveat,
+    std::span<const uint32_t> working_services) const {
   // A push is more recent than the waiting proposal, so that proposal cannot block it.
   StagedPrefix checked = staged_;
   if (!push_reason.empty()) checked.waiting.reset();
@@ -386,6 +388,8 @@ absl::StatusOr<RolloutPlan> RolloutPlanner::Commit(std::string_view push_reason,
   record.set_state(v1::Rollout::WATCHING);
   record.set_changed_ms(now_ms_);
   record.set_caveat(std::string(caveat));
+  record.clear_saved_reports();
+  record.mutable_working_services()->Assign(working_services.begin(), working_services.end());
   const bool pushed = !push_reason.empty();
   RolloutPlan plan = !pushed && record.rule().watch_ms() > 0
                          ? Store(record)

@@ -10,6 +10,7 @@
 
 #include <cstddef>
 #include <cstdint>
+#include <span>
 #include <string>
 #include <string_view>
 #include <vector>
@@ -72,9 +73,10 @@ class RolloutPlanner {
                   ChangeFault fault = ChangeFault::kNone) const;
   // Writes the change for all readers. A non-empty `push_reason` makes this a push, an emergency
   // commit that is not watched afterwards. `caveat` records what the trial has not verified.
-  // Returns Aborted if CheckKeys fails.
+  // `working_services` is stored for the watch time. Returns Aborted if CheckKeys fails.
   absl::StatusOr<RolloutPlan> Commit(std::string_view push_reason = {},
-                                     std::string_view caveat = {}) const;
+                                     std::string_view caveat = {},
+                                     std::span<const uint32_t> working_services = {}) const;
   // Restores the values from before the commit. It skips keys that are under `credential_prefixes`,
   // that the record lists as credentials, or that were changed after the commit. If the revert is
   // impossible, the rollout ends as COMMITTED. Credentials are keys that a client mirrors with a

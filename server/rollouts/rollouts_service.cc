@@ -115,6 +115,7 @@ v1::Rollout RolloutsService::WithoutInternalFields(v1::Rollout rollout) {
   rollout.clear_is_suspected();
   rollout.clear_awaited_jobs();
   rollout.clear_saved_reports();
+  rollout.clear_working_services();
   rollout.clear_credential_prefixes();
   return rollout;
 }

@@ -7,8 +7,6 @@
 namespace holdfast::server {
 
 void SaveReports(const FleetStatus& fleet, const FleetStatus::Group& losses, v1::Rollout* record) {
-  // The ids of real clients are odd.
-  constexpr uint32_t kCommonClient = 2;
   record->clear_saved_reports();
   const auto has_room = [record] { return record->saved_reports_size() < kSavedReportsMax; };
   const auto save = [record](const FleetStatus::Mirror& mirror) {
@@ -24,26 +22,11 @@ void SaveReports(const FleetStatus& fleet, const FleetStatus::Group& losses, v1:
   }
   for (int i = record->chosen_size() - 1; i >= 0 && has_room(); --i) {
     if (!fleet.IsAtRisk(record->chosen(i))) continue;
-    // Farewells are lost while the members are down, so if several of these mirrors never report
-    // again, they count as one accident.
     v1::Census::Mirror* const report = save(*fleet.Find(record->chosen(i)));
-    report->set_client(kCommonClient);
+    report->set_may_have_left(true);
     report->clear_heard_ms_ago();
     report->clear_had_no_offer();
   }
-}
-
-void SaveWorkingServices(const std::vector<uint32_t>& kinds, v1::Rollout* record) {
-  record->clear_saved_reports();
-  for (const uint32_t kind : kinds) {
-    if (record->saved_reports_size() == kSavedServicesMax) return;
-    record->add_saved_reports()->mutable_report()->set_kind(kind);
-  }
-}
-
-bool HasWorkedBeforeCommit(const v1::Rollout& record, uint32_t kind) {
-  return std::ranges::any_of(record.saved_reports(),
-                             [kind](const auto& saved) { return saved.report().kind() == kind; });
 }
 
 bool HasOutdatedReport(const FleetStatus& fleet) {
@@ -54,14 +37,21 @@ bool HasOutdatedReport(const FleetStatus& fleet) {
 }
 
 void RestoreReports(const v1::Rollout& record, absl::Duration now, ControllerMemory* memory) {
-  if (record.state() != v1::Rollout::TRYING) return;
   for (const v1::Rollout::SavedReport& saved : record.saved_reports()) {
     // A saved report is no evidence that its mirror is alive.
     const absl::Duration age =
         kAliveWithin + absl::Milliseconds(int64_t{saved.report().heard_ms_ago()} + 1);
     memory->members.try_emplace(saved.member());
-    memory->mirrors.try_emplace(
-        saved.report().id(), ControllerMemory::Mirror{saved.report(), now - age, saved.member()});
+    ControllerMemory::Mirror restored = {saved.report(), now - age, saved.member()};
+    ControllerMemory::Mirror& known =
+        memory->mirrors.try_emplace(saved.report().id(), restored).first->second;
+    // A member that has restarted hears of all earlier crashes at once, from the next process. Only
+    // the saved reports still show whether they have happened together.
+    const bool is_only_known_from_successor =
+        known.report.state() == v1::Census::Mirror::CRASHED && known.report.client() == 0;
+    if (memory->since != now || !is_only_known_from_successor) continue;
+    MergeReport(known.report, /*is_newer=*/true, &restored.report);
+    known = restored;
   }
 }
 

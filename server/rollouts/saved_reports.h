@@ -2,26 +2,16 @@
 // when they restart, and a lost mirror sends no further one (Rollout D10). This code is pure.
 #pragma once
 
-#include <cstdint>
-#include <vector>
-
 #include "server/rollouts/fleet_status.h"
 
 namespace holdfast::server {
 
 // Bounds the size of the record. A trial of 3,000 mirrors is halted by this many losses.
 inline constexpr int kSavedReportsMax = 32;
-inline constexpr int kSavedServicesMax = 1000;
 
 // Replaces the reports in `record` with those of `losses`, and of the chosen mirrors that have yet
 // to serve the step time.
 void SaveReports(const FleetStatus& fleet, const FleetStatus::Group& losses, v1::Rollout* record);
-
-// For the commit, replaces the reports in `record` with one for each service that is known to work
-// without the change. These have only their `kind`.
-void SaveWorkingServices(const std::vector<uint32_t>& kinds, v1::Rollout* record);
-// REQUIRES: the rollout is committed.
-bool HasWorkedBeforeCommit(const v1::Rollout& record, uint32_t kind);
 
 // Returns whether the record lists a mirror that has ended in order. It has to be written again,
 // or else a later leader would take that mirror for lost.

@@ -31,8 +31,8 @@ inline constexpr absl::Duration kSuddenWithin = absl::Seconds(2);
 // Within this time, every mirror has learned of a rollout from a bookmark (a progress message on
 // its watch) and has checked in.
 inline constexpr absl::Duration kFirstCheckInsWithin = absl::Milliseconds(1500);
-// If the next proposed change is waiting, a committed change is watched for failures for at most
-// this long.
+// If the next proposed change is waiting, the watch time of a committed change is at most this.
+// Like any watch, it continues while a failure may be about to show (Rollout D5).
 inline constexpr absl::Duration kWatchTimeIfProposalWaits = absl::Seconds(30);
 
 // A member offers a change to mirrors only while its own data is at most this old. An offer is

@@ -200,7 +200,7 @@ void TrialEvaluator::Advance() {
   if (!HasStep() && TryOnCanaries() && TryOnEachService(/*may_begin=*/true)) {
     decision_.action = Action::kCommit;
     decision_.why = Caveat();
-    SaveWorkingServices(verdict_.working, &next_);
+    decision_.working_services = verdict_.working;
   }
   if (decision_.action != Action::kWait) return;
   if (next_.step() != rollout_.step() || next_.chosen_size() != rollout_.chosen_size() ||

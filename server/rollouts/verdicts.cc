@@ -8,7 +8,6 @@
 #include <set>
 #include <utility>
 
-#include "server/rollouts/saved_reports.h"
 #include "server/rollouts/timing.h"
 
 namespace holdfast::server {
@@ -20,6 +19,8 @@ using Group = FleetStatus::Group;
 using Outcome = ServiceVerdict::Result;
 
 constexpr int kListedServicesMax = 100;
+// Bounds the size of the rollout's record.
+constexpr size_t kWorkingServicesMax = 1000;
 // A service of short processes works if this many have ended in order. It is unreliable if at least
 // one in this many fails.
 constexpr size_t kControlRuns = 5;
@@ -91,8 +92,8 @@ class ServiceJudge {
   ServiceVerdict verdict;
   ChangeFault fault = ChangeFault::kSuspected;  // Applies if the verdict is a failure.
   bool has_control = true;  // The service is known to work without the change, so `losses` count.
-  bool awaits_second_try =
-      false;  // After the commit, only that can show if a crash was an accident.
+  // After the commit, only a second try can show whether a crash was an accident.
+  bool awaits_second_try = false;
   Group losses;
   Group overdue;
   Group crashes;  // After the commit, one restarted process for each crash.
@@ -455,7 +456,7 @@ void ServiceJudge::CollectAfterCommit() {
     return !one->report.is_new() || fleet_.IsLongRunning(*one);
   };
   has_control = std::ranges::any_of(exposed, is_established) || EndsInOrder() ||
-                HasWorkedBeforeCommit(rollout_, kind_) || WorksInQuarantine();
+                std::ranges::count(rollout_.working_services(), kind_) > 0 || WorksInQuarantine();
   // A young process may be a job that fails by itself, so it counts only if none works.
   const bool one_works =
       std::ranges::any_of(exposed,
@@ -593,7 +594,8 @@ FleetVerdict JudgeFleet(const FleetStatus& fleet, const MirrorFilter& may_be_cho
       all.failure = judge.verdict.why;
       all.fault = judge.fault;
     }
-    if (is_trial && judge.WorksOnTrial()) all.working.push_back(entry.first);
+    if (is_trial && all.working.size() < kWorkingServicesMax && judge.WorksOnTrial())
+      all.working.push_back(entry.first);
     if (judge.FailsWithoutControl())
       all.warning = fmt::format("no verdict for {}: {}", judge.verdict.name, judge.verdict.why);
     all.services.push_back(std::move(judge.verdict));

@@ -1,6 +1,6 @@
 holdfast_test(server_rollouts_test server
-  DETERMINISTIC check_ins_test.cc controller_test.cc fleet_world.cc rules_test.cc staging_test.cc
-          limits_test.cc ../changes/change_world.cc
+  DETERMINISTIC check_ins_test.cc controller_test.cc failed_changes_test.cc fleet_world.cc
+          rules_test.cc staging_test.cc watch_time_test.cc limits_test.cc ../changes/change_world.cc
   LIBS holdfast_server)
 
 holdfast_python_test(rollouts_process_test process REAL_TIME process_test.py ${CMAKE_BINARY_DIR}

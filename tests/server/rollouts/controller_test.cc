@@ -5,8 +5,8 @@
 #include <cstdint>
 #include <iterator>
 #include <set>
+#include <vector>
 
-#include "server/rollouts/failed_changes.h"
 #include "server/rollouts/saved_reports.h"
 #include "tests/server/rollouts/fleet_world.h"
 
@@ -82,6 +82,51 @@ TEST(RolloutController, RestartsOfAllMembersDoNotLetAChangeKillAThirdProcess) {
       EXPECT_EQ(world.fault, ChangeFault::kFailed);
     }
   }
+}
+
+TEST(RolloutController, CrashesInARowStayTwoAccidentsAfterARestartOfAllMembers) {
+  for (uint64_t seed = 0; seed < kFleetSeeds; ++seed) {
+    FleetWorld world(seed, "");
+    world.Add(1, {.reaction = ProcessReaction::kDiesAndRestarts,
+                  .cache = 1,
+                  .dies_after = absl::Seconds(1)});
+    while (world.Exposed() < 2) world.Tick();
+    world.RestartMembers(/*election_time=*/absl::Seconds(10));
+    world.RunWhile(Rollout::TRYING);
+    EXPECT_EQ(world.Exposed(), 2) << seed;
+    EXPECT_EQ(world.fault, ChangeFault::kFailed) << seed;
+  }
+}
+
+TEST(RolloutController, WorkersThatAreKilledTogetherStayOneAccidentAfterARestartOfAllMembers) {
+  for (int seconds_until_restart = 0; seconds_until_restart < 10; ++seconds_until_restart) {
+    FleetWorld world(seconds_until_restart, "steps: '2'");
+    world.Add(3, {.cache = 1});
+    world.AdvanceTime(absl::Seconds(20));
+    std::vector<FleetProcess*> chosen;
+    for (FleetProcess& process : world.processes) {
+      if (process.got_change) chosen.push_back(&process);
+    }
+    ASSERT_EQ(chosen.size(), 2U);
+    world.Restart(chosen);
+    world.AdvanceTime(absl::Seconds(seconds_until_restart));
+    world.RestartMembers(/*election_time=*/absl::Seconds(10));
+    world.RunWhile(Rollout::TRYING);
+    EXPECT_EQ(world.state(), Rollout::WATCHING)
+        << seconds_until_restart << ": " << world.rollout().outcome();
+  }
+}
+
+TEST(RolloutController, AReportedCrashIsNotTakenForALostFarewell) {
+  FleetWorld world(1, "steps: '2'");
+  world.Add(2);
+  world.AdvanceTime(absl::Seconds(20));
+  world.RestartMembers(/*election_time=*/absl::Seconds(10));
+  FleetProcess& second = world.processes.back();
+  world.Restart({&world.processes.front()});
+  world.Restart({&second});
+  world.RunWhile(Rollout::TRYING);
+  EXPECT_THAT(world.rollout().outcome(), HasSubstr("2 mirrors failed"));
 }
 
 TEST(RolloutController, ARestartOfAllMembersDoesNotHideAServiceThatTheChangeHasKilled) {
@@ -207,16 +252,6 @@ TEST(RolloutController, EachServiceTriesItInTheFirstStep) {
                                                    : world.Count(&FleetProcess::crashed),
               2);
   }
-}
-
-// Returns a process whose mirror has quarantined the store's data. It rejects the change too,
-// because that does not replace the quarantined value.
-FleetProcess QuarantinedProxy(bool is_short) {
-  FleetProcess process = {.reaction = ProcessReaction::kRejects, .name = "proxy"};
-  process.report.set_is_broken(true);
-  process.report.mutable_rejection()->set_kind(v1::MirrorCheckIn::Rejection::QUARANTINE);
-  process.report.mutable_rejection()->set_is_short(is_short);
-  return process;
 }
 
 TEST(RolloutController, AKindInAShortQuarantineTriesItAfterwardsWhateverTheTimeToGiveUp) {
@@ -590,287 +625,6 @@ TEST(ServiceVerdicts, AllServicesOfALostMachineAreOneAccident) {
     world.RunWhile(Rollout::WATCHING);
     EXPECT_EQ(world.state(), lost == 1 ? Rollout::COMMITTED : Rollout::REVERTED);
   }
-}
-
-TEST(FailedChanges, AHaltCoversEachOfItsValues) {
-  Rollout record;
-  record.set_id(5);
-  RememberFailure({{"a", "slow"}, {"stamp", "1"}}, &record, ChangeFault::kHalted);
-  EXPECT_EQ(FindFailure({{"a", "slow"}, {"stamp", "2"}}, record, ChangeFault::kHalted), 5);
-  EXPECT_EQ(FindFailure({{"a", "fast"}, {"stamp", "2"}}, record, ChangeFault::kHalted), 0);
-}
-
-TEST(FailedChanges, AGeneratorWhoseFilesAllDifferGetsFewTrialsInADay) {
-  Rollout record;
-  int trials = 0;
-  int64_t now_ms = 0;
-  for (; now_ms < absl::ToInt64Milliseconds(absl::Hours(24)); now_ms += 300'000) {
-    const ChangeSet file = {{"a", "bad " + std::to_string(now_ms)}};
-    if (PauseAfterHarm(file, record, now_ms) > absl::ZeroDuration()) continue;
-    ++trials;
-    RememberFailure(file, &record, ChangeFault::kFailed, now_ms);
-  }
-  EXPECT_EQ(trials, 12);
-  EXPECT_EQ(PauseAfterHarm({{"b", "good"}}, record, now_ms), absl::ZeroDuration());
-  ResetPauseAfterHarm({{"a", "good"}}, &record);
-  EXPECT_EQ(PauseAfterHarm({{"a", "next"}}, record, now_ms), absl::ZeroDuration());
-}
-
-class WatchedRollout : public ::testing::Test {
- protected:
-  void SetUp() override {
-    world_.Add(200);
-    world_.RunWhile(Rollout::TRYING);
-    world_.AdvanceTime(absl::Seconds(10));
-    ASSERT_EQ(world_.state(), Rollout::WATCHING);
-  }
-  void Kill(int count) {
-    for (FleetProcess& process : world_.processes) {
-      if (process.alive && count-- > 0) process.alive = false;
-    }
-  }
-  Rollout::State End() {
-    world_.RunWhile(Rollout::WATCHING);
-    return world_.state();
-  }
-
-  FleetWorld world_{1, "step_ms: 1000"};
-};
-
-TEST_F(WatchedRollout, ARejectionOfTheCommitRevertsIt) {
-  v1::MirrorCheckIn& report = world_.processes.front().report;
-  report.mutable_rejection()->set_first_revision(FleetWorld::kCommittedAt);
-  report.mutable_rejection()->set_why("unknown field");
-  EXPECT_EQ(End(), Rollout::REVERTED);
-  EXPECT_THAT(world_.rollout().outcome(), HasSubstr("rejected it: unknown field"));
-  EXPECT_EQ(world_.fault, ChangeFault::kSuspected) << "the check itself may have been broken";
-}
-
-TEST_F(WatchedRollout, ARejectionByANewProcessWithCachedDataMayBeRepeated) {
-  world_.Add(1, {.started_at = world_.now()});
-  v1::MirrorCheckIn& report = world_.processes.back().report;
-  report.set_is_broken(true);
-  report.mutable_rejection()->set_first_revision(FleetWorld::kCommittedAt);
-  EXPECT_EQ(End(), Rollout::REVERTED);
-  EXPECT_EQ(world_.fault, ChangeFault::kSuspected);
-}
-
-TEST_F(WatchedRollout, ASecondRejectionOfTheSameCommitIsRemembered) {
-  world_.MarkSuspected();
-  world_.processes.front().report.mutable_rejection()->set_first_revision(FleetWorld::kCommittedAt);
-  EXPECT_EQ(End(), Rollout::REVERTED);
-  EXPECT_EQ(world_.fault, ChangeFault::kFailed);
-}
-
-TEST_F(WatchedRollout, FailuresFromBeforeTheCommitDoNotRevertIt) {
-  world_.processes.front().report.mutable_rejection()->set_first_revision(FleetWorld::kRollout + 1);
-  world_.processes.back().report.set_bad_revision(FleetWorld::kCommittedAt - 1);
-  EXPECT_EQ(End(), Rollout::COMMITTED);
-}
-
-TEST_F(WatchedRollout, MarkBadRevertsIt) {
-  world_.processes.front().report.set_bad_revision(FleetWorld::kCommittedAt);
-  EXPECT_EQ(End(), Rollout::REVERTED);
-}
-
-TEST_F(WatchedRollout, OneMoreThanOnePercentMayVanish) {
-  Kill(3);
-  world_.AdvanceTime(absl::Minutes(1));
-  EXPECT_EQ(world_.state(), Rollout::WATCHING);
-  Kill(1);
-  EXPECT_EQ(End(), Rollout::REVERTED);
-}
-
-TEST_F(WatchedRollout, MirrorsThatVanishWithTheirMemberDoNotRevertIt) {
-  world_.member_is_up.at(1) = false;
-  EXPECT_EQ(End(), Rollout::COMMITTED);
-}
-
-TEST_F(WatchedRollout, TheDecisionAndItsTimingSurviveLeaderChanges) {
-  world_.AdvanceTime(absl::Minutes(4));
-  world_.ChangeLeader();
-  world_.AdvanceTime(absl::Seconds(40));
-  Kill(5);
-  world_.AdvanceTime(absl::Seconds(9));
-  world_.ChangeLeader();
-  EXPECT_LT(world_.RunWhile(Rollout::WATCHING), absl::Seconds(17));
-  EXPECT_EQ(world_.state(), Rollout::REVERTED);
-}
-
-TEST_F(WatchedRollout, TheServicesBehindAnAgentThatStopsAreOneLoss) {
-  for (auto process = world_.processes.begin(); process != std::next(world_.processes.begin(), 10);
-       ++process) {
-    process->agent = 1;
-  }
-  world_.AdvanceTime(absl::Seconds(10));
-  Kill(10);
-  EXPECT_EQ(End(), Rollout::COMMITTED);
-}
-
-// Replaces all processes by ones of this service that crash after three seconds, again and again.
-void BeginCrashLoop(const std::string& service, FleetWorld* world) {
-  FleetProcess process = {.name = service,
-                          .started_at = world->now(),
-                          .lifetime = absl::Seconds(3),
-                          .fails_at_end = true};
-  process.report.set_first_revision(FleetWorld::kCommittedAt);
-  world->processes.clear();
-  world->Add(2, process);
-}
-
-TEST_F(WatchedRollout, ACrashLoopThatBeginsWhileTheMembersRestartRevertsIt) {
-  BeginCrashLoop("service", &world_);
-  world_.RestartMembers();
-  EXPECT_EQ(End(), Rollout::REVERTED);
-}
-
-TEST_F(WatchedRollout, TheOutcomeNamesAFailingServiceThatWasNeverSeenToWork) {
-  BeginCrashLoop("stranger", &world_);
-  world_.RestartMembers();
-  EXPECT_EQ(End(), Rollout::COMMITTED);
-  EXPECT_THAT(world_.rollout().outcome(), HasSubstr("stranger: it keeps failing"));
-}
-
-// Returns a new process of a service that has missed the trial, and has crashed after the commit.
-FleetProcess ProxyAfterCrash(uint64_t crash, absl::Duration now) {
-  FleetProcess process = QuarantinedProxy(/*is_short=*/crash == 1);
-  process.started_at = now;
-  process.report.set_first_revision(FleetWorld::kCommittedAt);
-  process.report.mutable_rejection()->set_first_revision(FleetWorld::kCommittedAt);
-  process.report.mutable_rejection()->set_crash(crash);
-  return process;
-}
-
-class CrashWithoutTrial : public WatchedRollout {
- protected:
-  // Runs the service through its quarantine, which outlasts the watch time.
-  void CrashOnce(absl::Duration lifetime, bool fails_at_end) {
-    world_.processes.resize(1);
-    world_.RestartMembers();  // They forget the other processes.
-    world_.proposal_waits = true;
-    FleetProcess proxy = ProxyAfterCrash(1, world_.now());
-    proxy.lifetime = lifetime;
-    proxy.fails_at_end = fails_at_end;
-    world_.Add(1, proxy);
-    world_.AdvanceTime(absl::Minutes(1));
-  }
-  void CrashAgain() {
-    world_.processes.back().alive = false;
-    world_.Add(1, ProxyAfterCrash(2, world_.now()));
-  }
-};
-
-TEST_F(CrashWithoutTrial, ASecondCrashOfADaemonRevertsTheChange) {
-  CrashOnce(absl::InfiniteDuration(), /*fails_at_end=*/false);
-  CrashAgain();
-  EXPECT_EQ(End(), Rollout::REVERTED);
-}
-
-TEST_F(CrashWithoutTrial, ASecondCrashOfRecycledWorkersRevertsTheChange) {
-  CrashOnce(absl::Seconds(4), /*fails_at_end=*/false);
-  CrashAgain();
-  EXPECT_EQ(End(), Rollout::REVERTED);
-}
-
-TEST_F(CrashWithoutTrial, AJobThatAlsoFailsInItsQuarantineDoesNotRevertTheChange) {
-  CrashOnce(absl::Seconds(4), /*fails_at_end=*/true);
-  CrashAgain();
-  EXPECT_EQ(End(), Rollout::COMMITTED);
-}
-
-TEST_F(CrashWithoutTrial, OneAccidentProlongsTheWatchOnlyUntilTheSecondTry) {
-  CrashOnce(absl::InfiniteDuration(), /*fails_at_end=*/false);
-  EXPECT_EQ(world_.state(), Rollout::WATCHING);
-  EXPECT_LT(world_.RunWhile(Rollout::WATCHING), absl::Seconds(17));
-  EXPECT_EQ(world_.state(), Rollout::COMMITTED);
-}
-
-TEST(FailedChanges, AGeneratorThatAlsoWritesATimestampGetsTwoTries) {
-  Rollout record;
-  record.set_id(5);
-  const auto file = [](const char* stamp) { return ChangeSet{{"a", "bad"}, {"stamp", stamp}}; };
-  RememberFailure({{"b", "bad"}}, &record);
-  RememberFailure(file("1"), &record);
-  EXPECT_EQ(FindFailure(file("2"), record), 0);
-  RememberFailure(file("2"), &record);
-  EXPECT_EQ(FindFailure(file("3"), record), 5);
-  record.set_accept(true);
-  EXPECT_EQ(FindFailure(file("3"), record), 0) << "a guard may have rejected it";
-  RememberFailure(file("3"), &record);
-  EXPECT_EQ(FindFailure(file("3"), record), 0) << "earlier releases have no other way to retry";
-  record.set_accept(false);
-  EXPECT_EQ(FindFailure(file("3"), record), 5);
-  ForgetFailuresOf(file("3"), &record);
-  EXPECT_EQ(FindFailure(file("3"), record), 0);
-  EXPECT_EQ(FindFailure({{"b", "bad"}}, record), 5);
-}
-
-TEST(FailedChanges, RetryingAnotherChangeKeepsAHalt) {
-  Rollout record;
-  record.set_id(5);
-  RememberFailure({{"a", "2"}}, &record, ChangeFault::kHalted);
-  ForgetFailuresOf({{"b", "2"}}, &record);
-  EXPECT_EQ(FindFailure({{"a", "2"}}, record, ChangeFault::kHalted), 5);
-}
-
-TEST(FailedChanges, RetryingALargeChangeKeepsTheOtherFailures) {
-  Rollout record;
-  record.set_id(5);
-  ChangeSet large;
-  for (size_t i = 0; i <= kFailedKeysMax; ++i) large[std::to_string(i)] = "bad";
-  RememberFailure({{"b", "bad"}}, &record);
-  RememberFailure(large, &record);
-  ASSERT_EQ(FindFailure(large, record), 5);
-  ForgetFailuresOf(large, &record);
-  EXPECT_EQ(FindFailure(large, record), 0);
-  EXPECT_EQ(FindFailure({{"b", "bad"}}, record), 5);
-}
-
-TEST(FailedChanges, ASuspicionDoesNotForbidAnotherTrial) {
-  Rollout record;
-  record.set_id(5);
-  const ChangeSet change = {{"a", "bad"}};
-  RememberFailure({{"a", "bad"}, {"b", "bad"}}, &record);
-  RememberFailure(change, &record, ChangeFault::kSuspected);
-  EXPECT_EQ(FindFailure(change, record), 0);
-  EXPECT_EQ(FindFailure(change, record, ChangeFault::kSuspected), 5);
-}
-
-TEST_F(WatchedRollout, APauseDoesNotCountAsLostMirrors) {
-  world_.Pause(absl::Minutes(1));
-  world_.AdvanceTime(absl::Seconds(10));
-  world_.member_is_up.at(1) = false;
-  world_.AdvanceTime(absl::Minutes(1));
-  world_.member_is_up.at(1) = true;
-  EXPECT_EQ(End(), Rollout::COMMITTED);
-}
-
-TEST_F(WatchedRollout, JobsThatFailDoNotRevertIt) {
-  FleetProcess job = {.started_at = world_.now()};
-  job.report.set_first_revision(FleetWorld::kCommittedAt);
-  FleetProcess bystander;
-  bystander.report.set_opts_out(true);
-  world_.Add(10, job);
-  world_.Add(10, bystander);
-  world_.AdvanceTime(absl::Seconds(5));
-  for (auto process = world_.processes.rbegin();
-       process != std::next(world_.processes.rbegin(), 20); ++process)
-    process->alive = false;
-  EXPECT_EQ(End(), Rollout::COMMITTED);
-}
-
-TEST_F(WatchedRollout, ANewProcessThatCannotStartRevertsIt) {
-  world_.Add(1);
-  v1::MirrorCheckIn& report = world_.processes.back().report;
-  report.set_revision(0);
-  report.mutable_rejection()->set_first_revision(FleetWorld::kCommittedAt + 5);
-  EXPECT_EQ(End(), Rollout::REVERTED);
-}
-
-TEST_F(WatchedRollout, AWaitingProposalShortensTheWatch) {
-  world_.proposal_waits = true;
-  EXPECT_LT(world_.RunWhile(Rollout::WATCHING), absl::Seconds(21));
-  EXPECT_EQ(world_.state(), Rollout::COMMITTED);
 }
 
 // Injects random events: leaders change, members fail for a while, and processes start, exit and

@@ -12,6 +12,14 @@ namespace holdfast::server::testing {
 using Reaction = FleetProcess::Reaction;
 using TrialReport = v1::MirrorCheckIn::Trial;
 
+FleetProcess QuarantinedProxy(bool is_short) {
+  FleetProcess process = {.reaction = Reaction::kRejects, .name = "proxy"};
+  process.report.set_is_broken(true);
+  process.report.mutable_rejection()->set_kind(v1::MirrorCheckIn::Rejection::QUARANTINE);
+  process.report.mutable_rejection()->set_is_short(is_short);
+  return process;
+}
+
 FleetWorld::FleetWorld(uint64_t seed, const std::string& rule) : rng_(seed) {
   v1::Rollout rollout;
   rollout.set_id(kRollout);
@@ -52,6 +60,7 @@ v1::CheckInResponse FleetWorld::CheckIn(const FleetProcess& process, bool leavin
   request.set_name(process.name);
   request.set_leaving(leaving);
   request.set_machine(process.machine);
+  request.set_cache(process.cache);
   request.mutable_labels()->insert(process.labels.begin(), process.labels.end());
   v1::MirrorCheckIn* const mirror = request.add_mirrors();
   *mirror = process.report;
@@ -98,6 +107,22 @@ void FleetWorld::Replace(FleetProcess* process) {
   Add(1, successor);
 }
 
+void FleetWorld::Restart(const std::vector<FleetProcess*>& crashed) {
+  const FleetProcess& like = *crashed.front();
+  FleetProcess successor = {.reaction = like.reaction, .name = like.name, .cache = like.cache};
+  for (FleetProcess* const process : crashed) {
+    process->alive = false;
+    successor.report.mutable_trials()->MergeFrom(process->report.trials());
+    TrialReport* const crash = successor.report.add_trials();
+    crash->set_rollout(kRollout);
+    crash->set_state(TrialReport::CRASHED);
+    crash->set_predecessor(process->id);
+  }
+  for (TrialReport& crash : *successor.report.mutable_trials())
+    crash.set_may_try_again(successor.report.trials_size() == 1);
+  Add(1, successor);
+}
+
 void FleetWorld::Run(FleetProcess* process) {
   if (now_ - process->started_at.value_or(now_) >= process->lifetime) return Replace(process);
   if (process->reaction >= Reaction::kDies && process->serving_since.has_value() &&
@@ -105,14 +130,8 @@ void FleetWorld::Run(FleetProcess* process) {
     if (process->reaction == Reaction::kExits) return Replace(process);
     process->alive = false;
     process->crashed = true;
-    if (process->reaction == Reaction::kDies) return;
-    FleetProcess successor = {.reaction = process->reaction, .name = process->name};
-    TrialReport* const crash = successor.report.add_trials();
-    crash->set_rollout(kRollout);
-    crash->set_state(TrialReport::CRASHED);
-    crash->set_predecessor(process->id);
-    crash->set_may_try_again(process->report.trials().empty());
-    return Add(1, successor);
+    if (process->reaction == Reaction::kDiesAndRestarts) Restart({process});
+    return;
   }
   if (now_ < process->next_check_in || !member_is_up.at(process->member)) return;
   const v1::CheckInResponse response = CheckIn(*process, /*leaving=*/false);
@@ -145,7 +164,11 @@ void FleetWorld::RunController() {
   using Action = RolloutDecision::Action;
   if (decision.action == Action::kWait) return;
   decision.next.set_outcome(decision.why);
-  if (decision.action == Action::kCommit) decision.next.set_committed_revision(kCommittedAt);
+  if (decision.action == Action::kCommit) {
+    decision.next.set_committed_revision(kCommittedAt);
+    decision.next.clear_saved_reports();
+    for (const uint32_t kind : decision.working_services) decision.next.add_working_services(kind);
+  }
   const std::map<Action, v1::Rollout::State> states = {{Action::kUpdate, v1::Rollout::TRYING},
                                                        {Action::kCommit, v1::Rollout::WATCHING},
                                                        {Action::kHalt, v1::Rollout::HALTED},
@@ -155,7 +178,8 @@ void FleetWorld::RunController() {
   Store(decision.next);
 }
 
-void FleetWorld::RestartMembers() {
+void FleetWorld::RestartMembers(absl::Duration election_time) {
+  leader_from_ = now_ + election_time;
   for (CheckIns& member : members_) member.SyncWithState({}, now_);
   ChangeLeader();
 }
@@ -172,7 +196,7 @@ void FleetWorld::Tick() {
   for (FleetProcess& process : processes) {
     if (process.alive) Run(&process);
   }
-  if (IsInProgress(rollout_)) RunController();
+  if (IsInProgress(rollout_) && now_ >= leader_from_) RunController();
 }
 
 void FleetWorld::AdvanceTime(absl::Duration time) {

@@ -13,6 +13,7 @@
 #include <map>
 #include <optional>
 #include <string>
+#include <vector>
 
 #include "absl/time/time.h"
 #include "base/rng.h"
@@ -36,6 +37,7 @@ struct FleetProcess {
   std::optional<absl::Duration> started_at = std::nullopt;
   uint64_t agent = 0;    // If not 0, it shares the connection of this agent (a local proxy).
   uint32_t machine = 0;  // If not 0, it shares this machine.
+  uint32_t cache = 0;    // If not 0, it shares this disk cache, as its successors do.
   // After this time it is replaced. It ends in order, unless `fails_at_end` is set.
   absl::Duration lifetime = absl::InfiniteDuration();
   bool fails_at_end = false;
@@ -49,6 +51,10 @@ struct FleetProcess {
   absl::Duration next_check_in = absl::ZeroDuration();
   v1::MirrorCheckIn report = {};  // What it reports, besides its id and its current trial.
 };
+
+// Returns a process whose mirror has quarantined the store's data. It rejects the change too,
+// because that does not replace the quarantined value.
+FleetProcess QuarantinedProxy(bool is_short);
 
 class FleetWorld {
  public:
@@ -73,14 +79,16 @@ class FleetWorld {
   absl::Duration RunWhile(v1::Rollout::State state);
   // Discards the controller's in-memory state, as a leader change does.
   void ChangeLeader() { memory_ = {}; }
-  // Discards the members' check-ins too.
-  void RestartMembers();
+  // Discards the members' check-ins too. They then run without a leader for `election_time`.
+  void RestartMembers(absl::Duration election_time = absl::ZeroDuration());
   // Advances time while all members and processes are paused.
   void Pause(absl::Duration time) { now_ += time; }
   // Moves the rollout to its next step, as an operator's approval does.
   void Approve();
   // Records that a mirror was lost in an earlier trial of the same change.
   void MarkSuspected() { rollout_.set_is_suspected(true); }
+  // Starts a process that reports the crashes of `crashed`, and those that they had reported.
+  void Restart(const std::vector<FleetProcess*>& crashed);
   // Makes the process exit cleanly, with a last check-in.
   void Leave(FleetProcess* process);
 
@@ -112,6 +120,7 @@ class FleetWorld {
 
   base::Rng rng_;
   absl::Duration now_ = absl::Hours(1);
+  absl::Duration leader_from_;
   v1::Rollout rollout_;
   StagingState staging_;
   std::array<CheckIns, 3> members_;
