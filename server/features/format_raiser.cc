@@ -5,6 +5,7 @@
 
 #include "base/log.h"
 #include "base/strings.h"
+#include "server/apply/state_machine.h"
 #include "server/features/features.h"
 #include "wire/etcd/etcd_errors.h"
 
