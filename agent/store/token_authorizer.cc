@@ -218,10 +218,10 @@ void TokenAuthorizer::OnTokenReply(const std::string& token, const base::ClockSa
   const std::string digest = DigestOf(token);
   const ObservedStore seen = observed_store_();
   std::unique_lock lock(mutex_);
-  absl::Status unknown =
-      absl::UnavailableError(fmt::format("holdfast: this agent has not seen the caller's token, "
-                                         "and cannot verify it with a member: {}",
-                                         reply.status.error_message()));
+  absl::Status unknown = absl::UnavailableError(
+      fmt::format("holdfast: this agent has not seen the caller's token, "
+                  "and cannot verify it with a member: {}",
+                  reply.status.ok() ? "it may have no data yet" : reply.status.error_message()));
   if (auto parsed = ParseReply(reply, asked, seen)) {
     auto& [era, result] = *parsed;
     result.expires = CanExpire(token);

@@ -140,7 +140,9 @@ TokenCheckResult Tokens::Check(std::string_view token, const AuthTables& tables,
     const std::optional<DecodedToken> decoded = DecodedToken::Of(token);
     if (!decoded.has_value()) return {};
     if (decoded->key_number() > tables.state.token_key_number()) return {.newer_than_tables = true};
-    if (!decoded->IsSignedBy(KeyFor(tables, decoded->key_number()))) return {};
+    // While there is no shared key, another member may have signed it with its own.
+    if (!decoded->IsSignedBy(KeyFor(tables, decoded->key_number())))
+      return {.newer_than_tables = tables.lacks_token_key()};
     const Caller caller = {Caller::Kind::kUser, decoded->Number(kUserAt),
                            decoded->Number(kPasswordAt)};
     entry = shard.Add(text, {caller, decoded->key_number(), decoded->IssuedMs(tables.state)});

@@ -63,6 +63,18 @@ TEST_F(TokensTest, AnUnknownKeyOrRevisionIsReportedAsNewerThanTheTables) {
   EXPECT_TRUE(tokens_.Check(token_, tables_, 1000).newer_than_tables);
 }
 
+TEST_F(TokensTest, WithoutASharedKeyAnotherMembersTokenIsNotCalledInvalid) {
+  tables_.state.clear_token_key();
+  const std::string foreign = Tokens(absl::Seconds(10)).Issue(tables_, user_, password_, 1000);
+  EXPECT_TRUE(IsValid(tokens_.Issue(tables_, user_, password_, 1000)));
+  EXPECT_FALSE(IsValid(foreign));
+  EXPECT_TRUE(tokens_.Check(foreign, tables_, 1000).newer_than_tables);
+  tables_.state.set_token_key_number(3);
+  tables_.state.set_token_key(Tokens::NewKey());
+  EXPECT_FALSE(IsValid(foreign));
+  EXPECT_FALSE(tokens_.Check(foreign, tables_, 1000).newer_than_tables);
+}
+
 TEST_F(TokensTest, TheTtlCountsFromTheLastUseOnThisMember) {
   EXPECT_TRUE(IsValid(token_, 10'999));
   EXPECT_TRUE(IsValid(token_, 20'998));
