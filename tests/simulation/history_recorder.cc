@@ -10,6 +10,7 @@ namespace holdfast::simulation {
 namespace {
 
 constexpr absl::Duration kWatchAgainAfter = absl::Milliseconds(100);
+constexpr absl::Duration kLookForRaiseEvery = absl::Seconds(2);
 
 Version VersionOf(const mvccpb::KeyValue& record) {
   return {.revision = record.mod_revision(),
@@ -61,10 +62,13 @@ void AddEvents(const etcdserverpb::WatchResponse& response, const Process* membe
 
 void RecordHistory(const Process* member, const std::string& user, Timeline* timeline) {
   EtcdClient client(AddressFor(ThisProcess(), member->host, kClientPort), user);
+  bool may_be_raised = false;
   for (Sleep(kWatchAgainAfter); member->alive(); Sleep(kWatchAgainAfter)) {
     auto request = RequestFor<etcdserverpb::WatchCreateRequest>("");
     request.set_start_revision(timeline->last() + 1);
-    const auto watch = client.Watch(request, absl::InfiniteDuration());
+    // Only a new watch shows that the revision was raised, unless a write follows.
+    const auto watch =
+        client.Watch(request, may_be_raised ? kLookForRaiseEvery : absl::InfiniteDuration());
     etcdserverpb::WatchResponse response;
     // After a lost connection, the response may come from the next process on that machine.
     while (watch->Read(&response) && !response.canceled() &&
@@ -73,11 +77,11 @@ void RecordHistory(const Process* member, const std::string& user, Timeline* tim
     }
     if (response.compact_revision() == 0) {
       client.ForgetToken();
-      continue;
+      if (may_be_raised && member->alive())
+        may_be_raised = LoadRevision(client, timeline->last(), timeline);
+    } else if (member->alive()) {
+      may_be_raised = LoadRevision(client, response.compact_revision(), timeline);
     }
-    // An open watch would not show that the revision was raised.
-    while (member->alive() && LoadRevision(client, response.compact_revision(), timeline))
-      Sleep(kWatchAgainAfter);
   }
 }
 
