@@ -71,7 +71,8 @@ void Probation::NoteWithdrawal(absl::Duration now) {
 
 bool Probation::DistrustBest(absl::Duration now) {
   const bool follows_withdrawal = now < withdrawn_at_ + kErrorsLingerFor;
-  if (follows_withdrawal && changed_at_ == withdrawn_at_) return false;
+  // Only data that has passed its probation is presumed not to cause the errors that linger.
+  if (follows_withdrawal && changed_at_ == withdrawn_at_ && !good_is_unproven_) return false;
   // Such a mark may be about the previous data, so it counts only while the marks continue.
   const bool is_doubtful = follows_withdrawal || now < distrusted_replaced_at_ + kErrorsLingerFor ||
                            (decided_.has_value() && now < changed_at_ + kErrorsLingerFor);
