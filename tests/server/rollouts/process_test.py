@@ -347,6 +347,16 @@ class Overruling(Staged):
 
 
 class Evidence(Staged):
+    def test_a_commit_removes_the_saved_reports(self):
+        self.stage("--steps=1", "--step-time=1h")
+        mirror = self.mirror()
+        self.propose("new")
+        eventually(lambda: mirror.get("/config/a").trial)
+        self.assertIn("saved_reports", self.store.get("holdfast/rollouts//config/").value)
+        self.ctl("rollout", "next", "/config/")
+        self.await_state("watching")
+        self.assertNotIn("saved_reports", self.store.get("holdfast/rollouts//config/").value)
+
     def test_a_harmful_change_is_tried_again_only_with_retry(self):
         self.stage("--step-time=1h", "--services=web, s3")
         mirror = self.mirror(name="s3")
