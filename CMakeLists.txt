@@ -8,10 +8,11 @@ set(CMAKE_CXX_EXTENSIONS OFF)
 set(CMAKE_POSITION_INDEPENDENT_CODE ON)
 set(CMAKE_CXX_SCAN_FOR_MODULES OFF)  # There are none, and scanning doubles the preprocessing.
 
+set(HOLDFAST_SANITIZE "" CACHE STRING "address or thread: build everything with that sanitizer")
+
 include(cmake/dependencies.cmake)
 
 add_library(holdfast_warnings INTERFACE)
-set(HOLDFAST_SANITIZE "" CACHE STRING "address or thread: build everything with that sanitizer")
 if(HOLDFAST_SANITIZE)
   add_compile_options(-fsanitize=${HOLDFAST_SANITIZE})
   add_link_options(-fsanitize=${HOLDFAST_SANITIZE})
@@ -35,6 +36,7 @@ set(CMAKE_CXX_FLAGS_RELWITHDEBINFO "-O2 -g1 -fno-omit-frame-pointer")
 add_compile_options(-fno-plt -fno-semantic-interposition)
 # No program names a folder of the machine that built it.
 add_compile_options(-ffile-prefix-map=${PROJECT_SOURCE_DIR}=.)
+include(cmake/sanitizers.cmake)
 include(cmake/compile_jobs.cmake)
 include(cmake/compiler_cache.cmake)
 
@@ -50,7 +52,6 @@ endif()
 # Tests compile in half of the time so; what they test stays as it is shipped.
 set(HOLDFAST_TEST_OPTIONS -O0)
 
-enable_testing()
 add_subdirectory(base)
 add_subdirectory(api)
 add_subdirectory(protocol)
@@ -64,6 +65,7 @@ add_subdirectory(agent)
 add_subdirectory(bench)
 add_subdirectory(deploy/manual)
 add_subdirectory(deploy/systemd)
+enable_testing()
 add_subdirectory(tests)
 
 include(cmake/units.cmake)
