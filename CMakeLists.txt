@@ -8,6 +8,9 @@ set(CMAKE_CXX_EXTENSIONS OFF)
 set(CMAKE_POSITION_INDEPENDENT_CODE ON)
 set(CMAKE_CXX_SCAN_FOR_MODULES OFF)  # There are none, and scanning doubles the preprocessing.
 
+if(PROJECT_IS_TOP_LEVEL)
+  option(BUILD_TESTING "Build the tests, and offer the microbenchmarks" ON)
+endif()
 set(HOLDFAST_SANITIZE "" CACHE STRING "address or thread: build everything with that sanitizer")
 
 include(cmake/dependencies.cmake)
@@ -65,8 +68,10 @@ add_subdirectory(agent)
 add_subdirectory(bench)
 add_subdirectory(deploy/manual)
 add_subdirectory(deploy/systemd)
-enable_testing()
-add_subdirectory(tests)
+if(BUILD_TESTING)
+  enable_testing()
+  add_subdirectory(tests)
+endif()
 
 include(cmake/units.cmake)
 include(cmake/precompiled.cmake)

@@ -108,22 +108,9 @@ add_dependencies(holdfast-bench holdfast_example_login_service)
 install(TARGETS holdfast_example_login_service
         RUNTIME DESTINATION libexec/holdfast COMPONENT holdfast_bench)
 
-# Micro benchmarks are built by their names, or all of them as `micro_benchmarks`.
-add_custom_target(micro_benchmarks)
-function(holdfast_micro_bench name)
-  add_executable(${name} EXCLUDE_FROM_ALL micro/${name}.cc)
-  target_link_libraries(${name} PRIVATE ${ARGN} benchmark::benchmark_main)
-  add_dependencies(micro_benchmarks ${name})
-endfunction()
-# jemalloc first, as in holdfastd.
-holdfast_micro_bench(mvcc_bench holdfast_mvcc holdfast_deps::jemalloc RocksDB::rocksdb-shared)
-holdfast_micro_bench(history_bench holdfast_mvcc holdfast_deps::jemalloc RocksDB::rocksdb-shared)
-holdfast_micro_bench(apply_bench holdfast_server holdfast_deps::jemalloc)
-holdfast_micro_bench(log_bench holdfast_raft_log RocksDB::rocksdb-shared)
-holdfast_micro_bench(core_bench holdfast_raft)
-# jemalloc first, as in holdfastd.
-holdfast_micro_bench(replication_bench holdfast_server holdfast_deps::jemalloc)
-holdfast_micro_bench(mirror_bench holdfast_client holdfast_base absl::flat_hash_map)
+if(BUILD_TESTING)
+  add_subdirectory(micro)
+endif()
 
 # ./dev demo
 add_executable(holdfast-demo demo/corpus.cc demo/demo.cc demo/main.cc demo/service_watch.cc)
@@ -131,14 +118,8 @@ target_link_libraries(holdfast-demo PRIVATE holdfast_local_cluster holdfast::hol
 target_compile_options(holdfast-demo PRIVATE -O0)  # It is not shipped, and it mostly waits.
 add_executable(holdfast-demo-outage demo/outage_main.cc)
 target_link_libraries(holdfast-demo-outage PRIVATE holdfast_drills_core)
-# What the demo needs for its first result, and all that it needs. `./dev budget` measures them.
+# What the demo needs for its first result, and all that it needs.
 add_custom_target(demo_start)
 add_dependencies(demo_start holdfastd holdfast-demo holdfast_example_config_service)
 add_custom_target(demo)
 add_dependencies(demo demo_start holdfast-demo-outage holdfast-agent holdfast_example_login_service)
-
-# What a call of the client library costs.
-add_executable(client_bench EXCLUDE_FROM_ALL micro/client_bench.cc)
-target_link_libraries(client_bench PRIVATE
-  holdfast::holdfast holdfast_base holdfast_api CLI11::CLI11 gRPC::grpc++ holdfast_warnings)
-add_dependencies(micro_benchmarks client_bench)

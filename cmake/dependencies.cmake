@@ -89,7 +89,7 @@ if(NOT TARGET holdfast_deps::isal)
   message(STATUS "Holdfast computes checksums without ISA-L, which is slower")
 endif()
 
-# The programs and the tests.
+# The programs.
 if(PROJECT_IS_TOP_LEVEL)
   holdfast_need_package(librocksdb-dev rocksdb RocksDB CONFIG)
   if(RocksDB_FOUND AND RocksDB_VERSION VERSION_LESS 7.8)
@@ -114,6 +114,10 @@ if(PROJECT_IS_TOP_LEVEL)
     prometheus/text_serializer.h)
   holdfast_need_library(libcairo2-dev cairo cairo cairo/cairo.h)
   holdfast_need_package(pkg-config pkgconf PkgConfig)
+endif()
+
+# The tests and the microbenchmarks.
+if(PROJECT_IS_TOP_LEVEL AND BUILD_TESTING)
   holdfast_need_package(libgtest-dev gtest GTest CONFIG)
   if(NOT TARGET GTest::gmock)
     holdfast_lacks(GoogleMock libgmock-dev gmock)

@@ -35,9 +35,11 @@ function(holdfast_precompile name)
 endfunction()
 
 holdfast_precompile(holdfast_precompiled)
-holdfast_precompile(holdfast_precompiled_for_tests <gmock/gmock.h> <gtest/gtest.h>)
-target_link_libraries(holdfast_precompiled_for_tests PRIVATE GTest::gmock)
-target_compile_options(holdfast_precompiled_for_tests PRIVATE ${HOLDFAST_TEST_OPTIONS})
+if(BUILD_TESTING)
+  holdfast_precompile(holdfast_precompiled_for_tests <gmock/gmock.h> <gtest/gtest.h>)
+  target_link_libraries(holdfast_precompiled_for_tests PRIVATE GTest::gmock)
+  target_compile_options(holdfast_precompiled_for_tests PRIVATE ${HOLDFAST_TEST_OPTIONS})
+endif()
 
 # A precompiled header is valid only with the options and macros that it was built with. Targets
 # with different ones compile without it: generated code, the drills, and the programs' main().
