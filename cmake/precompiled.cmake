@@ -1,9 +1,9 @@
 # Parses the headers of the standard library, Abseil, fmt and Protobuf once, instead of once for
 # each unit. None of our own headers is precompiled, so no edit causes that work to be repeated.
 #
-# Precompiling is off without HOLDFAST_UNITS, because that build is for clang-tidy, and must reveal
-# a missing #include. It is also off for compilers other than gcc, which have different rules for
-# sharing a precompiled header between targets.
+# Precompiling is off without HOLDFAST_UNITS, because that build is for tools that read one file at
+# a time. It is also off for compilers other than gcc, which have different rules for sharing a
+# precompiled header between targets.
 if(NOT HOLDFAST_UNITS OR NOT CMAKE_CXX_COMPILER_ID STREQUAL GNU)
   return()
 endif()
@@ -44,7 +44,7 @@ endif()
 # A precompiled header is valid only with the options and macros that it was built with. Targets
 # with different ones compile without it: generated code, the drills, and the programs' main().
 holdfast_compiled_targets(${PROJECT_SOURCE_DIR} targets)
-list(FILTER targets EXCLUDE REGEX "^holdfast_(precompiled|headers$)")
+list(FILTER targets EXCLUDE REGEX "^holdfast_precompiled")
 foreach(target IN LISTS targets)
   get_target_property(type ${target} TYPE)
   get_target_property(options ${target} COMPILE_OPTIONS)

@@ -108,8 +108,8 @@ target_compile_definitions(holdfast_source_path PRIVATE
 target_link_libraries(holdfast_test_main PUBLIC holdfast_source_path)
 
 foreach(folder wall_clock history mutants tls secrets base storage replication wire link server client bench process
-        accounts auth ctl compat headers deploy upgrade peers agent recovery ui manual
-        providers workers_kv simulation sanitize budget ci last_release ansible)
+        accounts auth ctl compat deploy upgrade peers agent recovery ui manual
+        providers workers_kv simulation sanitize ci lint last_release ansible)
   # The folder and those below it inherit this label, by which `./dev test` selects.
   set_property(DIRECTORY PROPERTY LABELS tests/${folder})
   add_subdirectory(${folder})

@@ -13,10 +13,16 @@ import sys
 import tempfile
 from pathlib import Path
 
-from budget import toolchain_of
-
 GROWTH_PERCENT_MAX = 5
 RUN_SECONDS_MAX = 900
+
+
+def toolchain_of(build: Path) -> str:
+    """Returns the compiler's target and version, on which the counts depend."""
+    [compiler] = re.findall(r"^CMAKE_CXX_COMPILER:\w+=(.*)", (build / "CMakeCache.txt").read_text(),
+                            re.MULTILINE)
+    return " ".join(subprocess.check_output([compiler, option], text=True).strip()
+                    for option in ("-dumpmachine", "-dumpversion"))
 
 
 def measure(build: Path) -> dict[str, int]:

@@ -1,13 +1,9 @@
-"""Asks git about a checkout, and keeps the record of where each step of CI last passed."""
+"""Asks git about a checkout."""
 
 import os
-import re
 import subprocess
 from dataclasses import dataclass
 from pathlib import Path
-
-PASSED = ".ci/passed"
-PASSED_HEADING = "# The commit at which each step last passed. `./dev ci --record` writes this.\n"
 
 
 @dataclass(frozen=True)
@@ -38,18 +34,3 @@ class Checkout:
         """Returns the files that exist and are not ignored, also those that are not yet added."""
         names = self.git("ls-files", "--cached", "--others", "--exclude-standard").splitlines()
         return {name for name in names if (self.root / name).is_file()}
-
-    def changed_since(self, commit: str, *paths: str) -> list[str]:
-        """Returns the files that were added, edited or deleted, whether committed or not."""
-        return (self.git("diff", "--no-renames", "--name-only", commit, "--", *paths)
-                + self.git("ls-files", "--others", "--exclude-standard", "--", *paths)).splitlines()
-
-    def passed(self) -> dict[str, str]:
-        """Returns the commit at which each step last passed."""
-        text = (self.root / PASSED).read_text("utf-8")
-        return dict(re.findall(r"^([\w-]+) +([0-9a-f]+) *$", text, re.MULTILINE))
-
-    def record_pass(self, step: str, commit: str) -> None:
-        commits = sorted({**self.passed(), step: commit}.items())
-        lines = "".join(f"{name:<17}{at}\n" for name, at in commits)
-        (self.root / PASSED).write_text(PASSED_HEADING + lines)
