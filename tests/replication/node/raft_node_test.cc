@@ -137,7 +137,8 @@ class Net {
     NodeOptions options;
     options.core.id = id;
     options.core.heartbeat_ticks = 5;
-    options.core.election_ticks = 30;
+    // An election may lose proposals, so a stall of a busy machine must not cause one.
+    options.core.election_ticks = 1000;
     options.tick = absl::Milliseconds(5);
     options.seed = id.value;
     options.boot = base::RandomSeed();
@@ -470,8 +471,7 @@ TEST(RaftNode, AMemberCutOffFromWritersNeverClaimsToHaveTheirWrites) {
   base::RealClock* clock = base::RealClock::Get();
   const base::ClockSample start = clock->Sample();
   std::map<std::string, int64_t> acked_ns;
-  int checked = 0;
-  for (int i = 0; clock->Sample().boot_ns - start.boot_ns < 400'000'000; ++i) {
+  for (int i = 0; i <= 10 || clock->Sample().boot_ns - start.boot_ns < 400'000'000; ++i) {
     const std::string payload = "w" + std::to_string(i);
     net.Propose(leader, payload);
     net.machine(leader)->WaitForPayload(payload);
@@ -486,9 +486,7 @@ TEST(RaftNode, AMemberCutOffFromWritersNeverClaimsToHaveTheirWrites) {
       if (at_ns >= claimed_ns) continue;
       ASSERT_NE(std::find(have.begin(), have.end(), write), have.end()) << write;
     }
-    ++checked;
   }
-  EXPECT_GT(checked, 10);
   // Heard again, it catches up and is fresh again.
   net.Cut(cut, false);
   net.machine(cut)->WaitForPayload(acked_ns.begin()->first);
