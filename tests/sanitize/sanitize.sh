@@ -3,6 +3,10 @@
 
 SANITIZED_PROGRAMS=(holdfastd holdfast-agent log_test mvcc_test disk_test raft_test node_tests
   agent_test)
+# The tests also use these from the ordinary build. Python could not load an instrumented library.
+ORDINARY_TARGETS=(holdfastctl holdfast_example_edge_service holdfast_wall_clock holdfast_c)
+ORDINARY_FILES=(bin/{holdfastctl,holdfast_example_edge_service,libholdfast_wall_clock.so}
+  client/libholdfast.so)
 SANITIZED_TESTS=(
   # The parts of a member and of an agent, in the test's own process.
   '(log|mvcc|disk|raft|node|recovery_table|agent)_test(_real_time)?'
@@ -13,14 +17,12 @@ SANITIZED_TESTS=(
 
 # sanitize_with KIND [CTEST ARGS]: fails if a test fails or any process writes a report.
 sanitize_with() {
-  local kind=$1 out failed=0 tests
+  local kind=$1 out file tests failed=0
   out=$(realpath "$BUILD")/sanitize-$kind
   tests=$(IFS='|' && echo "^(${SANITIZED_TESTS[*]})$")
   CC=gcc CXX=g++ BUILD=$out HOLDFAST_CMAKE_ARGS=-DHOLDFAST_SANITIZE=$kind \
     cmd_build "${SANITIZED_PROGRAMS[@]}" || return
-  # The tests' clients are not instrumented, because Python could not load such a library.
-  ln -sf ../../bin/holdfastctl "$out/bin/"
-  ln -sf ../../client/libholdfast.so "$out/client/"
+  for file in "${ORDINARY_FILES[@]}"; do ln -sf "../../$file" "$out/$file"; done
   ln -sfn ../tools "$out/tools"
   rm -rf "$out/reports"
   mkdir "$out/reports"
@@ -41,7 +43,7 @@ sanitize() {
     "" | -*) ;;
     *) say "sanitize takes 'thread', 'address' or neither (both), not '$1'" && return 2 ;;
   esac
-  cmd_build holdfastctl holdfast_c
+  cmd_build "${ORDINARY_TARGETS[@]}"
   setup_etcd3
   for kind in "${kinds[@]}"; do sanitize_with "$kind" "$@" || failed=1; done
   return $failed
