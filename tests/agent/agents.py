@@ -23,6 +23,7 @@ os.environ["GRPC_ENABLE_FORK_SUPPORT"] = "0"  # Child processes only call exec.
 from agent.calls import NOT_SENT, Client, Refusal, fetch, load_api  # noqa: E402
 from agent.stand_ins import CuttableProxy, Relay  # noqa: E402
 from harness.members import Cluster  # noqa: E402
+from harness.scratch import open_log  # noqa: E402
 from harness.seed import SEED  # noqa: E402
 from harness.waiting import PATIENCE, eventually  # noqa: E402
 
@@ -159,8 +160,9 @@ class Agent:
         return self
 
     def _read_log(self, lines) -> None:
-        with lines:
+        with lines, open_log(self.file.stem) as copy:
             for line in lines:
+                copy.write(line)
                 with self._written:
                     self.log += line
                     self._written.notify_all()

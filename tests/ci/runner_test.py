@@ -4,6 +4,7 @@
 import os
 import signal
 import subprocess
+import sys
 import tempfile
 import unittest
 from pathlib import Path
@@ -18,6 +19,25 @@ SCRIPTS = {
     "fails": "echo evidence > $TMPDIR/log && echo FAIL: test_put && exit 1",
     "crashes": "kill -KILL $$",
 }
+PYTHON_CASES = """
+import unittest
+from harness.scratch import scratch_folder
+from harness.server import Server
+
+class Cases(unittest.TestCase):
+    def test_passes(self):
+        (scratch_folder(self) / "data").touch()
+        server = Server()
+        for start in ("first", "second"):
+            server.run(["/bin/sh", "-c", f"echo {start} >&2"])
+            server.exit_code()
+
+    def test_fails(self):
+        self.test_passes()
+        self.fail()
+
+unittest.main()
+"""
 
 
 class Runner(unittest.TestCase):
@@ -68,6 +88,33 @@ class OneTest(unittest.TestCase):
         test.send_signal(signal.SIGTERM)
         test.communicate(timeout=300)  # The pipe stays open while any of the processes lives.
         self.assertEqual((test.returncode, scratch.exists()), (130, False))
+
+    def test_its_files_can_be_found_after_the_script_is_killed(self):
+        test = self.start("echo evidence > $TMPDIR/log; echo $$; exec sleep 600", TEST_ON_DISK="1")
+        pid = int(test.stdout.readline())
+        test.kill()  # This is how ctest ends a test after its timeout.
+        test.wait()
+        os.kill(pid, signal.SIGKILL)
+        self.assertEqual((self.folder / "kept/log").read_text(), "evidence\n")
+
+    def run_python_case(self, name):
+        modules = str(Checkout().root / "tests")
+        test = self.start(f'"{sys.executable}" -B -c "$CASES" Cases.test_passes Cases.{name} 2>&1',
+                          CASES=PYTHON_CASES, PYTHONPATH=modules, TEST_ON_DISK="1")
+        return test.communicate(timeout=300)[0]
+
+    def test_a_failed_python_case_keeps_its_files_and_the_log_of_every_start(self):
+        output = self.run_python_case("test_fails")
+        kept = self.folder / "kept"
+        [data] = kept.glob("*/data")
+        self.assertRegex(output, f"failed test are in .*/{data.parent.name}")
+        self.assertIn(f"are now in {kept}", output)
+        logs = [log.read_text().splitlines()[-1] for log in sorted(kept.glob("logs/*"))]
+        self.assertEqual(logs, ["first", "second"] * 2)
+
+    def test_passed_python_cases_leave_nothing(self):
+        self.assertIn("OK", self.run_python_case("test_passes"))
+        self.assertEqual(list(self.folder.iterdir()), [])
 
     def test_its_data_is_in_memory_unless_it_asks_for_the_disk(self):
         on_disk = self.start("dirname $TMPDIR", TEST_ON_DISK="1").stdout.read()

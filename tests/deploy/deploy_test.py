@@ -11,12 +11,12 @@ import json
 import re
 import subprocess
 import sys
-import tempfile
 import unittest
 
 from deploy import deployed
 from harness.ports import own_host
 from harness.programs import NEW
+from harness.scratch import scratch_folder
 from harness.server import Server, await_all_ready
 
 SOURCE = sys.argv[2]
@@ -55,11 +55,10 @@ class Pod(Server):
 
 class Deployed(unittest.TestCase):
     def start(self, *more: str) -> list[Pod]:
-        folder = tempfile.TemporaryDirectory()
-        self.addCleanup(folder.cleanup)
+        folder = str(scratch_folder(self))
         members = []
         for number in range(len(NAMES)):
-            members.append(Pod(number, folder.name, *more))
+            members.append(Pod(number, folder, *more))
             self.addCleanup(members[-1].kill)
         await_all_ready(members)
         return members

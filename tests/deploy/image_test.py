@@ -5,19 +5,18 @@ image_test.py BUILD_DIR SOURCE_DIR [TEST...]     (built: holdfastd)
 """
 
 import sys
-import tempfile
 import unittest
-from pathlib import Path
 
 from deploy.deployed import image_variables
 from harness.ports import reserved_address
 from harness.programs import NEW
+from harness.scratch import scratch_folder
 from harness.server import Server
 
 
 class Image(unittest.TestCase):
     def setUp(self) -> None:
-        self.folder = Path(self.enterContext(tempfile.TemporaryDirectory()))
+        self.folder = scratch_folder(self)
         self.default, self.other, self.peer = (self.enterContext(reserved_address()) for _ in range(3))
         self.member = Server()
         self.addCleanup(self.member.kill)

@@ -7,13 +7,13 @@ import base64
 import itertools
 import json
 import signal
-import tempfile
 import unittest
 from collections.abc import Iterable
 from pathlib import Path
 
 from harness.ports import reserved_address
 from harness.programs import NEW, version_of
+from harness.scratch import scratch_folder
 from harness.server import Server, await_all_ready
 from harness.waiting import PATIENCE, eventually
 
@@ -113,7 +113,7 @@ class Cluster(unittest.TestCase):
     new_flags: tuple[str, ...] = ()  # Extra flags for the members that run the current build.
 
     def setUp(self) -> None:
-        self.folder = Path(self.enterContext(tempfile.TemporaryDirectory()))
+        self.folder = scratch_folder(self)
         self.members, self.token = [], ""
 
     def address(self) -> str:

@@ -10,6 +10,7 @@ import subprocess
 import threading
 from pathlib import Path
 
+from harness.scratch import open_log
 from harness.waiting import PATIENCE, eventually
 
 
@@ -41,14 +42,18 @@ class Server:
         self.process = subprocess.Popen(command, env=env or {}, cwd=cwd, stdout=stdout,
                                         stderr=stderr, text=True, errors="replace")
         if self.process.stderr:
-            self._reader = threading.Thread(target=self._read_log, args=[self.process.stderr])
+            copy = open_log(Path(command[0]).name)
+            print(*command, file=copy)
+            self._reader = threading.Thread(target=self._read_log, args=[self.process.stderr, copy])
             self._reader.start()
 
-    def _read_log(self, lines) -> None:
+    def _read_log(self, lines, copy) -> None:
         for line in lines:
+            copy.write(line)
             with self._written:
                 self.log += line
                 self._written.notify_all()
+        copy.close()
         with self._written:
             lines.close()
             self._written.notify_all()

@@ -15,11 +15,11 @@ import tempfile
 import textwrap
 import tomllib
 import unittest
-from pathlib import Path
 
 import yaml
 
 from harness.programs import NEW
+from harness.scratch import scratch_folder
 from harness.waiting import PATIENCE, eventually
 from kubernetes.control_plane import KUBERNETES, ApiError, ApiServer, Store, kubeadm
 from kubernetes.nodes import HERE, ZONES, Nodes
@@ -83,7 +83,7 @@ class Values(unittest.TestCase):
 
 class WithApiServer(unittest.TestCase):
     def setUp(self) -> None:
-        self.folder = Path(self.enterContext(tempfile.TemporaryDirectory()))
+        self.folder = scratch_folder(self)
         kubeadm(self.folder, "certs all")
         store = Store(self, self.folder)
         store.start()

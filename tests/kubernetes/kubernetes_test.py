@@ -7,11 +7,10 @@ kubernetes_test.py BUILD_DIR KUBERNETES_BIN_DIR [TEST...]     (built: holdfastd,
 import itertools
 import shutil
 import sys
-import tempfile
 import unittest
 from concurrent.futures import ThreadPoolExecutor
-from pathlib import Path
 
+from harness.scratch import scratch_folder
 from harness.waiting import eventually
 from kubernetes.control_plane import ETCD, ApiError, ApiServer, Store, kubeadm
 
@@ -33,7 +32,7 @@ def config_map(number: int, text: str = "first") -> dict:
 
 class Kubernetes(unittest.TestCase):
     def setUp(self) -> None:
-        self.folder = Path(self.enterContext(tempfile.TemporaryDirectory()))
+        self.folder = scratch_folder(self)
         kubeadm(self.folder, "certs all")
 
     def begin(self, etcd: bool = False) -> None:

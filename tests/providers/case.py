@@ -5,6 +5,7 @@ import unittest
 from pathlib import Path
 
 from providers import sandbox
+from harness.scratch import open_log
 from providers.cluster import Cluster, holdfastd
 from providers.network import NEAR, Network
 
@@ -35,6 +36,8 @@ class ProvidersTest(unittest.TestCase):
     def _keep_logs(self) -> None:
         for path in sorted(self.network.directory.glob("*.log")):
             lines = path.read_text(errors="replace").splitlines(keepends=True)
+            with open_log(f"{self._testMethodName}-{path.stem}") as copy:
+                copy.writelines(lines)
             self._logs += f"--- {path.name}\n" + "".join(lines[-LOG_LINES_SHOWN:])
 
 

@@ -37,7 +37,7 @@ def enter() -> None:
     # The sandbox must not inherit proxy settings or the variables that configure the programs.
     environment = {_INSIDE: "1", "PATH": os.environ["PATH"], "HOME": str(SCRATCH),
                    "LANG": "C.UTF-8"}
-    for name in ("PYTHONPATH", "HOLDFAST_SEED", "ASAN_OPTIONS", "TSAN_OPTIONS"):
+    for name in ("PYTHONPATH", "HOLDFAST_SEED", "TEST_TMPDIR", "ASAN_OPTIONS", "TSAN_OPTIONS"):
         if name in os.environ:
             environment[name] = os.environ[name]
     os.execvpe("unshare", [*_UNSHARE, sys.executable, "-B", "-u", *sys.argv], environment)
@@ -64,6 +64,8 @@ def _set_up() -> None:
     os.environ.pop("HOLDFAST_SEED", None)
     # Process 1 ignores every signal for which it has no handler.
     signal.signal(signal.SIGTERM, lambda number, _: os._exit(128 + number))
+    if kept := os.environ.get("TEST_TMPDIR"):  # The private tmpfs may hide its path.
+        os.environ["TEST_TMPDIR"] = f"/proc/self/fd/{os.open(kept, os.O_RDONLY)}"
     subprocess.run(["mount", "-t", "tmpfs", "scratch", SCRATCH], check=True)
     for name, text in _RESOLVER_FILES.items():
         (SCRATCH / name).write_text(text)

@@ -12,10 +12,10 @@ import re
 import ssl
 import subprocess
 import sys
-import tempfile
 import unittest
 from pathlib import Path
 
+from harness.scratch import scratch_folder
 from harness.server import Server
 from harness.waiting import PATIENCE
 from tls.manual import FUNCTIONS, REVOKE, SET_UP
@@ -40,7 +40,7 @@ def tls_options(name: str) -> str:
 
 class Tls(unittest.TestCase):
     def setUp(self) -> None:
-        self.folder = Path(self.enterContext(tempfile.TemporaryDirectory()))
+        self.folder = scratch_folder(self)
         self.shell(ISSUE)
 
     def shell(self, script: str, succeeds: bool = True) -> str:

@@ -6,11 +6,11 @@ outage_test.py BUILD_DIR [TEST...]     (of the project in this folder)
 
 import subprocess
 import sys
-import tempfile
 import threading
 import unittest
 from pathlib import Path
 
+from harness.scratch import scratch_folder
 from harness.waiting import PATIENCE
 
 BUILD = Path(sys.argv[1]).resolve()
@@ -35,7 +35,7 @@ class Outage(unittest.TestCase):
         self.assertTrue(any(map(matches, service.stdout)), "the service has ended")
 
     def test_the_service_keeps_reading(self):
-        cache = Path(self.enterContext(tempfile.TemporaryDirectory()))
+        cache = scratch_folder(self)
         store = self.start("holdfast-fake-store")
         endpoints = store.stdout.readline().split()[1]
         self.send(store, "put /config/edge/limits 100")
