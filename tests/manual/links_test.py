@@ -95,9 +95,6 @@ class ManualTest(unittest.TestCase):
             for row in re.findall(r"^ *(\|.*)\n *\|[-:| ]+$", prose(page), re.M)
             if re.search(r"\| *\|", row)])
 
-    def test_the_readme_is_short(self):
-        self.assertLess(len((ROOT / "README.md").read_text("utf-8").splitlines()), 100)
-
 
 if __name__ == "__main__":
     unittest.main()

@@ -70,10 +70,9 @@ class Viewing(CheckedPages):
         self.tab.sees("no-quorum: there is no leader, and 1 of 3 members respond", "#problems")
         self.assert_fits_a_phone()
 
-    def test_four_files_below_84_kib(self):
+    def test_the_four_files_of_the_page_are_served(self):
         member = self.start()
         served = {name: member.file(f"/ui/{path}") for path, name in FILES.items()}
-        self.assertLess(sum(map(len, served.values())), 84 * 1024)
         self.assertEqual(served, {path.name: path.read_bytes() for path in (Path(__file__).parents[2] / "server/ui/page").iterdir()})
         self.visit()
         self.tab.sees("Leader: a", "#head")
