@@ -454,7 +454,11 @@ void TcpProxy::Accept(int end) {
 
 int TcpProxy::WhoDialed(int dialing_port, int listen_port) {
   uint64_t inode = InodeByNetlink(dialing_port, listen_port);
-  if (inode == 0) inode = InodeByProc(dialing_port, listen_port);
+  // If the kernel finds the listener, it has socket diagnostics, and the dialer has given up.
+  // Searching /proc for it would delay the next dialers until they give up too.
+  if (inode == 0 && InodeByNetlink(listen_port, 0) == 0) {
+    inode = InodeByProc(dialing_port, listen_port);
+  }
   if (inode == 0) return kStranger;
   absl::MutexLock lock(&mutex_);
   for (const auto& [number, end] : ends_) {
