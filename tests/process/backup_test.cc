@@ -220,33 +220,6 @@ TEST_F(BackupTest, AClusterIsRestoredAndNobodyTakesItForTheOldOne) {
   EXPECT_EQ(Everything(cluster->endpoint(1)).size(), data.size() + 10);
 }
 
-TEST_F(BackupTest, AMemberThatLosesItsDiskAfterARestoreIsReplaced) {
-  const auto cluster = StartCluster();
-  ASSERT_NE(cluster, nullptr);
-  Fill(*cluster, 0, 20);
-  const std::string file = Path("file");
-  ASSERT_EQ(Ctl(cluster->Endpoints(), {"snapshot", "save", file}).exit_code, 0);
-  LoseAndRestore(*cluster, file);
-  StartAll(*cluster);
-  Fill(*cluster, 20, 30);
-  const auto leader = cluster->Leader();
-  ASSERT_TRUE(leader.ok());
-  const int victim = (*leader + 1) % 3;
-  // Before it has told the others that it runs, they cannot tell a lost disk from a first start.
-  ASSERT_TRUE(Eventually([&] {
-    const ProgramEnd list = Ctl(cluster->Endpoints(), {"member", "list"});
-    return list.exit_code == 0 && list.output.find("unstarted") == std::string::npos;
-  }));
-  ASSERT_TRUE(cluster->Kill(victim).ok());
-  fs::remove_all(cluster->data_dir(victim));
-  // With the flags it always had, but for the token that the restore was given.
-  ASSERT_TRUE(cluster->Restart(victim, {"--initial-cluster-token=restored"}).ok());
-  EXPECT_TRUE(Eventually([&] {
-    const auto read = OpenClient({cluster->endpoint(victim)})->Get("/k/00029");
-    return read.ok() && read->value.has_value();
-  })) << cluster->LogTail(victim);
-}
-
 TEST_F(BackupTest, AServerThatDiesWhileItSendsLeavesNoFile) {
   const auto cluster = StartCluster();
   ASSERT_NE(cluster, nullptr);

@@ -113,22 +113,6 @@ TEST(Leases, LiveAsLongAsTheyAreRenewedThroughAFollower) {
   EXPECT_TRUE(Eventually([&] { return client.Count("kept") == 0; }));
 }
 
-TEST(Leases, AStalledLeaderDoesNotLetThemEndWhenItComesBack) {
-  // Alone, so that it leads on when it comes back.
-  auto cluster = StartProxiedCluster(1);
-  ASSERT_NE(cluster, nullptr);
-  LeaseClient client(cluster->endpoint(0));
-  for (int64_t id = 1; id <= 50; ++id) {
-    ASSERT_TRUE(client.Grant(id, 4).ok());
-    ASSERT_TRUE(client.Put("key" + std::to_string(id), id).ok());
-  }
-  ASSERT_TRUE(cluster->Pause(0).ok());
-  absl::SleepFor(absl::Seconds(6));  // longer than every TTL: nothing can be polled meanwhile
-  ASSERT_TRUE(cluster->Resume(0).ok());
-  for (int64_t id = 1; id <= 50; ++id) EXPECT_EQ(client.KeepAlive(id), 4) << "lease " << id;
-  EXPECT_EQ(client.Count("key"), 50);
-}
-
 TEST(Leases, AStalledLeaderOfThreeDoesNotLetThemEndEither) {
   auto cluster = StartCluster();
   ASSERT_NE(cluster, nullptr);

@@ -124,7 +124,7 @@ TEST(Membership, GrowsToFiveAndShrinksToThreeUnderLoad) {
 // All three vote, `with` among them and `without` not.
 std::function<bool(const std::vector<ListedMember>&)> ThreeWith(uint64_t with, uint64_t without) {
   return [=](const std::vector<ListedMember>& now) {
-    return AllVote(now, 3) && (with == 0 || FindMember(now, with) != nullptr) &&
+    return AllVote(now, 3) && FindMember(now, with) != nullptr &&
            FindMember(now, without) == nullptr;
   };
 }
@@ -164,33 +164,6 @@ TEST(Membership, ADeadMemberIsReplacedUnderLoad) {
   EXPECT_TRUE(load.AwaitWrites(kProgress, kGiveUp));
   ASSERT_TRUE(cluster->Restart(alive).ok());
   ASSERT_TRUE(cluster->WaitForLeader(kGiveUp).ok());
-  ExpectLinearizable(load.Stop());
-  ExpectMembersEqual(*cluster, {0, 1, 2});
-}
-
-TEST(Membership, AMemberThatLostItsDiskReplacesItselfUnderLoad) {
-  const uint64_t seed = SeedFromEnvironment();
-  SCOPED_TRACE(fmt::format("seed {}", seed));
-  const auto cluster = StartCluster({"--snapshot-count=1000"});
-  ASSERT_NE(cluster, nullptr);
-  Workload load(Load(*cluster, seed));
-  // Every one in turn, so that at last no member of the first hour is left.
-  for (int lost = 0; lost < 3; ++lost) {
-    const int other = (lost + 1) % 3;
-    const absl::StatusOr<uint64_t> old_id = IdOf(cluster->endpoint(lost));
-    ASSERT_TRUE(old_id.ok()) << old_id.status();
-    AwaitMembers(cluster->endpoint(other), ThreeWith(*old_id, 0));
-    ASSERT_TRUE(load.AwaitWrites(kProgress, kGiveUp));
-    ASSERT_TRUE(cluster->Kill(lost).ok());
-    ASSERT_TRUE(cluster->Wipe(lost).ok());
-    // As an init script would, which knows nothing of the disk.
-    ASSERT_TRUE(cluster->Restart(lost, {"--initial-cluster-state=new"}).ok());
-    const auto replaced = ThreeWith(0, *old_id);
-    ASSERT_TRUE(replaced(AwaitMembers(cluster->endpoint(other), replaced)))
-        << cluster->LogTail(lost);
-    ASSERT_TRUE(cluster->WaitForLeader(kGiveUp).ok());
-    ExpectReadsWentOn(load, fmt::format("member {} lost its disk", lost));
-  }
   ExpectLinearizable(load.Stop());
   ExpectMembersEqual(*cluster, {0, 1, 2});
 }

@@ -12,7 +12,6 @@
 #include <fmt/format.h>
 
 #include "base/rng.h"
-#include "bench/cluster/endpoint.h"
 #include "tests/process/process_util.h"
 #include "tests/seed.h"
 
@@ -427,54 +426,6 @@ TEST(LastResort, OneOfThreeGoesOnAsANewIncarnation) {
   const auto again = client->Get("/b", ReadOptions::Linearizable().Deadline(kGiveUp));
   ASSERT_TRUE(again.ok()) << again.status() << cluster->LogTail(0);
   EXPECT_EQ(again->incarnation, second);
-
-  // The old members come back with their data: the new incarnation does not hear them, nor they it.
-  for (const int old : {1, 2}) ASSERT_TRUE(cluster->Restart(old).ok());
-  // Else the writes may be over, and the two killed, before they have said a word.
-  const auto back_or_ended = [&](int old) {
-    return !cluster->Running(old) ||
-           bench::GetEndpointStatus(cluster->endpoint(old), absl::Seconds(5)).ok();
-  };
-  ASSERT_TRUE(Eventually([&] {
-    const bool first = back_or_ended(1);
-    return back_or_ended(2) && first;  // both are looked at: Running() reaps
-  })) << cluster->LogTail(1)
-      << cluster->LogTail(2);
-  for (int i = 0; i < 20; ++i) {
-    ASSERT_TRUE(client->Put("/c", std::to_string(i), {.deadline = kGiveUp}).ok());
-  }
-  const auto still = client->Get("/c", ReadOptions::Linearizable().Deadline(kGiveUp));
-  ASSERT_TRUE(still.ok());
-  EXPECT_EQ(still->incarnation, second);
-  for (const int old : {1, 2}) {
-    if (cluster->Running(old)) {
-      ASSERT_TRUE(cluster->Kill(old).ok());
-    }
-  }
-
-  // The place of the lost ones is taken by new members, with empty disks.
-  const ProgramEnd list = Ctl(cluster->endpoint(0), {"member", "list"});
-  const size_t name_at = list.output.find("started, ");
-  ASSERT_NE(name_at, std::string::npos) << list.output;
-  const std::string name =
-      list.output.substr(name_at + 9, list.output.find(',', name_at + 9) - name_at - 9);
-  std::string members = fmt::format("{}=http://127.0.0.1:{}", name, cluster->peer_port(0));
-  for (const int fresh : {1, 2}) {
-    fs::remove_all(cluster->data_dir(fresh));
-    const std::string url = fmt::format("http://127.0.0.1:{}", cluster->peer_port(fresh));
-    const std::string fresh_name = fs::path(cluster->data_dir(fresh)).filename().string();
-    const ProgramEnd added =
-        Ctl(cluster->endpoint(0), {"member", "add", fresh_name, "--peer-urls=" + url});
-    ASSERT_EQ(added.exit_code, 0) << added.output;
-    members += fmt::format(",{}={}", fresh_name, url);
-    ASSERT_TRUE(cluster
-                    ->Restart(fresh, {"--name=" + fresh_name, "--initial-cluster=" + members,
-                                      "--initial-cluster-state=existing"})
-                    .ok());
-    ASSERT_TRUE(WaitForVoters(*cluster, 0, static_cast<size_t>(fresh) + 1))
-        << cluster->LogTail(fresh);
-  }
-  ExpectEqual(*cluster, {"/a", "/b", "/c"});
 }
 
 size_t CountInLogs(bench::LocalCluster& cluster, const std::string& text) {

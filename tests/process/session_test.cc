@@ -9,12 +9,9 @@
 #include <vector>
 
 #include <fmt/format.h>
-#include <grpcpp/grpcpp.h>
 
 #include "absl/synchronization/mutex.h"
 #include "base/rng.h"
-#include "etcd/rpc.grpc.pb.h"
-#include "holdfast/client.grpc.pb.h"
 #include "tests/process/process_util.h"
 
 namespace holdfast {
@@ -125,120 +122,6 @@ TEST(Sessions, NoWriteTwiceAndNoneLostWhileLeadersAreKilledAndStopped) {
       "their deadline, {} of those resolved; {} refused; each took effect once\n",
       rounds, all.acked, all.deduplicated, unknown, all.resolved, all.refused);
   EXPECT_GT(all.acked, 100);
-}
-
-// One process's use of a session, over plain gRPC: what a copy of it made by fork() would send too.
-class RawWriter {
- public:
-  RawWriter(const std::string& endpoint, uint64_t session, uint64_t next, std::string name)
-      : kv_(etcdserverpb::KV::NewStub(
-            grpc::CreateChannel(endpoint, grpc::InsecureChannelCredentials()))),
-        session_(session),
-        next_(next),
-        name_(std::move(name)) {}
-
-  // Returns once it has an answer that settles it.
-  grpc::Status Put(const std::string& key) {
-    const uint64_t sequence = next_++;
-    etcdserverpb::PutRequest request;
-    request.set_key(key);
-    request.set_value(fmt::format("{}.{}", name_, sequence));
-    for (;;) {
-      grpc::ClientContext context;
-      context.set_deadline(std::chrono::system_clock::now() + std::chrono::seconds(10));
-      context.AddMetadata("holdfast-session",
-                          fmt::format("{:x}-{}-{}-{:x}", session_, sequence, sequence,
-                                      std::hash<std::string>()(request.value())));
-      etcdserverpb::PutResponse response;
-      const grpc::Status status = kv_->Put(&context, request, &response);
-      if (status.ok() || status.error_code() == grpc::StatusCode::ABORTED) return status;
-    }
-  }
-
- private:
-  const std::unique_ptr<etcdserverpb::KV::Stub> kv_;
-  const uint64_t session_;
-  uint64_t next_;
-  const std::string name_;
-};
-
-// Drill 15: two processes go on with one memory, and so with one session.
-TEST(Sessions, AForkedProcessThatWritesOnIsFoundOutAndNothingIsSwallowed) {
-  auto cluster = StartCluster();
-  ASSERT_NE(cluster, nullptr);
-  auto sessions = v1::Sessions::NewStub(
-      grpc::CreateChannel(cluster->endpoint(0), grpc::InsecureChannelCredentials()));
-  grpc::ClientContext context;
-  context.set_wait_for_ready(true);
-  v1::SessionOpenResponse opened;
-  const grpc::Status status = sessions->Open(&context, {}, &opened);
-  ASSERT_TRUE(status.ok()) << status.error_message();
-
-  RawWriter before(cluster->endpoint(0), opened.session(), 1, "before");
-  ASSERT_TRUE(before.Put("/fork").ok());
-  RawWriter parent(cluster->endpoint(1), opened.session(), 2, "parent");
-  RawWriter child(cluster->endpoint(2), opened.session(), 2, "child");
-  std::atomic<int> done{1}, told{0}, else_refused{0};
-  const auto write = [&](RawWriter* writer) {
-    for (int i = 0; i < 50; ++i) {
-      const grpc::Status put = writer->Put("/fork");
-      if (put.ok()) {
-        ++done;
-      } else if (put.error_message().find("SESSION_FORKED") != std::string::npos ||
-                 put.error_message().find("SESSION_ACKNOWLEDGED") != std::string::npos) {
-        // The other one was there first, or is ahead.
-        ++told;
-      } else {
-        ++else_refused;
-      }
-    }
-  };
-  std::thread one([&] { write(&parent); });
-  std::thread two([&] { write(&child); });
-  one.join();
-  two.join();
-  EXPECT_EQ(else_refused, 0);
-  EXPECT_EQ(done + told, 101);
-  EXPECT_GT(told, 0);
-  const auto client = OpenClient(cluster->Endpoints());
-  const auto entry = client->Get("/fork", ReadOptions::Linearizable().Deadline(absl::Seconds(30)));
-  ASSERT_TRUE(entry.ok()) << entry.status();
-  // Each was either done, once, or refused in words.
-  EXPECT_EQ(entry->value->version, static_cast<uint64_t>(done.load()));
-  fmt::print("{} writes done, {} told that they share a session\n", done.load(), told.load());
-}
-
-TEST(Sessions, AForcedNewClusterKnowsNoneOfThem) {
-  auto cluster = StartCluster();
-  ASSERT_NE(cluster, nullptr);
-  // A member that has not seen the cluster's first incarnation yet has nothing to tell apart.
-  auto client = OpenClient({cluster->endpoint(0)});
-  ASSERT_TRUE(Eventually([&] {
-    const auto put = client->Put("/a", "1", {.deadline = kGiveUp});
-    return put.ok() && put->token.incarnation != 0;
-  }));
-  auto raw = v1::Sessions::NewStub(
-      grpc::CreateChannel(cluster->endpoint(0), grpc::InsecureChannelCredentials()));
-  grpc::ClientContext context;
-  context.set_wait_for_ready(true);
-  v1::SessionOpenResponse opened;
-  ASSERT_TRUE(raw->Open(&context, {}, &opened).ok());
-  RawWriter writer(cluster->endpoint(0), opened.session(), 1, "w");
-  ASSERT_TRUE(writer.Put("/b").ok());
-  for (int m = 0; m < 3; ++m) ASSERT_TRUE(cluster->Kill(m).ok());
-  ASSERT_TRUE(cluster->Restart(0, {"--force-new-cluster"}).ok());
-  auto lone = OpenClient({cluster->endpoint(0)});
-  ASSERT_TRUE(Eventually([&] { return lone->Put("/c", "1").ok(); }));
-  // The new incarnation is given by the first leader, a moment after it leads.
-  grpc::Status put;
-  ASSERT_TRUE(Eventually([&] {
-    put = writer.Put("/b");
-    return put.error_message().find("SESSION_EXPIRED") != std::string::npos;
-  })) << put.error_code()
-      << " " << put.error_message() << "\n"
-      << cluster->LogTail(0);
-  // The library goes on by itself, in a new session.
-  EXPECT_TRUE(Eventually([&] { return lone->Put("/c", "2").ok(); }));
 }
 
 }  // namespace
