@@ -100,11 +100,12 @@ find_program(HOLDFAST_TEST_ETCD etcd PATHS /usr/bin NO_DEFAULT_PATH)
 find_program(HOLDFAST_TEST_ETCDCTL etcdctl PATHS /usr/bin NO_DEFAULT_PATH)
 find_program(HOLDFAST_TEST_ETCD etcd)
 find_program(HOLDFAST_TEST_ETCDCTL etcdctl)
-add_library(holdfast_source_path STATIC outside_programs.cc seed.cc source_path.cc)
+add_library(holdfast_source_path STATIC outside_programs.cc scratch_dir.cc seed.cc source_path.cc)
 target_include_directories(holdfast_source_path PUBLIC ${PROJECT_SOURCE_DIR})
 target_compile_definitions(holdfast_source_path PRIVATE
   HOLDFAST_SOURCE_DIR="${PROJECT_SOURCE_DIR}" HOLDFAST_TEST_PYTHON="${HOLDFAST_TEST_PYTHON}"
   HOLDFAST_TEST_ETCD="${HOLDFAST_TEST_ETCD}" HOLDFAST_TEST_ETCDCTL="${HOLDFAST_TEST_ETCDCTL}")
+target_link_libraries(holdfast_source_path PRIVATE GTest::gtest)
 target_link_libraries(holdfast_test_main PUBLIC holdfast_source_path)
 
 foreach(folder wall_clock history mutants tls secrets base storage replication wire link server client bench process
