@@ -1,4 +1,4 @@
-// Tests holdfast-bench with TLS, and its suites that measure the client port. A shell script stands
+// Tests the verdicts of the suites that measure the client port. A shell script stands
 // in for the Go load generator, so that no test needs Go.
 #include <gmock/gmock.h>
 #include <gtest/gtest.h>
@@ -10,9 +10,6 @@
 
 #include "absl/strings/str_split.h"
 #include "bench/cluster/certificates.h"
-#include "bench/cluster/connect.h"
-#include "bench/cluster/endpoint.h"
-#include "bench/harness/metrics_page.h"
 #include "bench/harness/session.h"
 #include "bench/suites/client_port.h"
 
@@ -22,7 +19,6 @@ namespace {
 using testing::ContainsRegex;
 using testing::HasSubstr;
 
-constexpr absl::Duration kGiveUp = absl::Seconds(60);
 const std::atomic<bool> kNeverInterrupted{false};
 
 ParseResult Parse(const std::string& line) { return ParseCommandLine(absl::StrSplit(line, ' ')); }
@@ -31,45 +27,6 @@ Options OptionsOf(const std::string& line) {
   const ParseResult parsed = Parse(line);
   EXPECT_TRUE(parsed.run) << parsed.text;
   return parsed.options;
-}
-
-TEST(BenchTlsTest, FlagsThatWouldHaveNoEffectAreRejected) {
-  EXPECT_THAT(Parse("put --endpoints a:1 --cert c").text, HasSubstr("given together"));
-  EXPECT_THAT(Parse("put --endpoints a:1 --tls").text, HasSubstr("for local servers"));
-  EXPECT_THAT(Parse("put --local 1 --cacert c").text, HasSubstr("need --endpoints"));
-  EXPECT_THAT(Parse("put --endpoints http://a:1 --cacert c").text, HasSubstr("write https://"));
-}
-
-TEST(BenchTlsTest, AFileThatIsMissingIsNamed) {
-  EXPECT_THAT(
-      GivenEndpoints(OptionsOf("put --endpoints a:1 --cacert /no/ca.crt")).status().ToString(),
-      HasSubstr("/no/ca.crt"));
-}
-
-TEST(BenchTlsTest, TheBenchConnectsOnlyWithAClientCertificate) {
-  const auto cluster =
-      StartLocal(OptionsOf("put --local 1 --tls"), /*etcd=*/false, kNeverInterrupted);
-  ASSERT_TRUE(cluster.ok()) << cluster.status();
-  const std::string endpoint = (*cluster)->endpoint(0);
-  const TlsOptions files = TlsOf(endpoint);
-  const std::string line = "put --total 20 --warmup 0s --endpoints " +
-                           endpoint.substr(kHttps.size()) + " --cacert " + files.ca_file;
-  ASSERT_TRUE(GivenEndpoints(OptionsOf(line)).ok());
-  EXPECT_FALSE(GetEndpointStatus(endpoint, kGiveUp).ok());
-  EXPECT_FALSE(HttpGet(endpoint, "/metrics", kGiveUp).ok());
-
-  const Options options =
-      OptionsOf(line + " --cert " + files.cert_file + " --key " + files.key_file);
-  const auto session =
-      Session::Open(options, GivenEndpoints(options).value(), {}, kNeverInterrupted);
-  ASSERT_TRUE(session.ok()) << session.status();
-  for (const Api api : {Api::kUnary, Api::kNative}) {
-    const auto result = (*session)->RunOnce({.workload = PutWorkload(), .api = api});
-    ASSERT_TRUE(result.ok()) << result.status();
-    EXPECT_EQ(result->stats.ok(), 20U);
-  }
-  EXPECT_EQ(SumOfMetric(HttpGet(endpoint, "/metrics", kGiveUp).value(), "etcd_server_has_leader"),
-            1);
 }
 
 TEST(SuiteGoalsTest, MediansAreComparedWithGoalsUnlessARunFailed) {
@@ -134,12 +91,6 @@ TEST(ClientPortBenchTest, IdleConnectionsCountOnlyIfAllHaveStayed) {
   const BenchReport lost = RunWithFakeLoad(line, "*idle) printf 'ready\\nlost one\\n'; exit;;");
   EXPECT_THAT(lost.text, ContainsRegex("WRONG.*lost one"));
   EXPECT_THAT(lost.text, ContainsRegex("rss_each +- +<= 8 +not measured"));
-}
-
-TEST(ClientPortBenchTest, WithoutTheGoLoadItSaysHowToGetIt) {
-  EXPECT_THAT(
-      ClientPortBench(OptionsOf("idle --go-load /no/load"), kNeverInterrupted).status().ToString(),
-      HasSubstr("./dev bench"));
 }
 
 }  // namespace

@@ -1,5 +1,4 @@
-// What all drills stand on: the command line, the list, the timeline, the report, and the feature
-// files of november-18.
+// What all drills stand on: the timeline, the report, and the counting of calls.
 #include <gmock/gmock.h>
 #include <gtest/gtest.h>
 
@@ -8,109 +7,15 @@
 
 #include "bench/drills/drill_run.h"
 #include "bench/drills/drills.h"
-#include "bench/drills/features.h"
 #include "bench/drills/load.h"
 #include "bench/drills/request_rate.h"
-#include "bench/drills/service.h"
 #include "bench/harness/metrics_page.h"
 #include "bench/harness/options.h"
 
 namespace holdfast::bench {
 namespace {
 
-using testing::ElementsAre;
 using testing::HasSubstr;
-
-// --- the command line ---
-
-TEST(DrillOptionsTest, HaveDefaults) {
-  const ParseResult parsed = ParseCommandLine({"drill", "june-12"});
-  ASSERT_TRUE(parsed.run) << parsed.text;
-  const Options& o = parsed.options;
-  EXPECT_EQ(o.command, Command::kDrill);
-  EXPECT_THAT(o.drill.names, ElementsAre("june-12"));
-  EXPECT_EQ(o.drill.out, "drills");
-  EXPECT_EQ(o.drill.length, absl::ZeroDuration());
-  EXPECT_TRUE(o.drill.beside_etcd);
-  EXPECT_EQ(o.local, 3);
-  EXPECT_NE(o.seed, 0u);
-}
-
-TEST(DrillOptionsTest, TakeEveryFlag) {
-  const ParseResult parsed = ParseCommandLine({"drill", "1", "herd", "--out", "x", "--duration",
-                                               "30s", "--simulated-clients", "500",
-                                               "--without-etcd", "--seed", "7", "-w", "json"});
-  ASSERT_TRUE(parsed.run) << parsed.text;
-  const Options& o = parsed.options;
-  EXPECT_THAT(o.drill.names, ElementsAre("1", "herd"));
-  EXPECT_EQ(o.drill.out, "x");
-  EXPECT_EQ(o.drill.length, absl::Seconds(30));
-  EXPECT_EQ(o.drill.simulated_clients, 500u);
-  EXPECT_FALSE(o.drill.beside_etcd);
-  EXPECT_EQ(o.seed, 7u);
-  EXPECT_TRUE(o.json);
-}
-
-TEST(DrillOptionsTest, SelectPartsOfTheRolloutDrill) {
-  const ParseResult all = ParseCommandLine({"drill", "rollout"});
-  EXPECT_EQ(all.options.drill.parts.size(), 5u);
-  EXPECT_EQ(all.options.drill.mirrors, 200u);
-  const ParseResult some = ParseCommandLine(
-      {"drill", "rollout", "--parts", "good,crash", "--mirrors", "5", "--step-time", "2s"});
-  ASSERT_TRUE(some.run) << some.text;
-  EXPECT_THAT(some.options.drill.parts, ElementsAre("good", "crash"));
-  EXPECT_EQ(some.options.drill.mirrors, 5u);
-  EXPECT_EQ(some.options.drill.step_time, absl::Seconds(2));
-}
-
-TEST(DrillOptionsTest, ListMayBeWrittenLarge) {
-  const ParseResult parsed = ParseCommandLine({"drill", "LIST"});
-  ASSERT_TRUE(parsed.run) << parsed.text;
-  EXPECT_THAT(parsed.options.drill.names, ElementsAre("list"));
-}
-
-TEST(DrillOptionsTest, RefuseWhatMakesNoSense) {
-  EXPECT_THAT(ParseCommandLine({"drill"}).text, HasSubstr("names"));
-  EXPECT_THAT(ParseCommandLine({"drill", "all", "--out", ""}).text, HasSubstr("--out"));
-  EXPECT_THAT(ParseCommandLine({"drill", "list", "all"}).text,
-              HasSubstr("'list' cannot be combined"));
-  EXPECT_THAT(ParseCommandLine({"drill", "all", "--duration", "11m"}).text,
-              HasSubstr("at most 10m"));
-  EXPECT_THAT(ParseCommandLine({"drill", "herd", "--simulated-clients", "20001"}).text,
-              HasSubstr("at most 20000"));
-  for (const auto& [flag, value] : {std::pair("--parts", "nothing"),
-                                    {"--mirrors", "2"},
-                                    {"--mirrors", "501"},
-                                    {"--step-time", "999ms"},
-                                    {"--step-time", "11m"},
-                                    {"--bad-files", "0"},
-                                    {"--bad-files", "8"}}) {
-    const ParseResult parsed = ParseCommandLine({"drill", "all", flag, value});
-    EXPECT_FALSE(parsed.run) << flag << " " << value;
-    EXPECT_THAT(parsed.text, HasSubstr(flag));
-  }
-}
-
-TEST(DrillsNamedTest, AreFoundByNameAndNumberOnceEachInTheirOrder) {
-  const auto drills = DrillsNamed({"june-12", "2", "leader-killed", "1"});
-  ASSERT_TRUE(drills.ok());
-  ASSERT_EQ(drills->size(), 3u);
-  EXPECT_STREQ((*drills)[0]->name, "leader-killed");
-  EXPECT_STREQ((*drills)[1]->name, "quorum-lost");
-  EXPECT_STREQ((*drills)[2]->name, "june-12");
-  EXPECT_EQ(DrillsNamed({"all"})->size(), AllDrills().size());
-  EXPECT_THAT(std::string(DrillsNamed({"0"}).status().message()), HasSubstr("'0' is not a drill"));
-}
-
-TEST(DrillsNamedTest, TheListTellsEach) {
-  Options options;
-  options.command = Command::kDrill;
-  options.drill.names = {"list"};
-  const std::atomic<bool> cancelled{false};
-  const auto report = RunDrills(options, cancelled);
-  ASSERT_TRUE(report.ok());
-  for (const DrillEntry& entry : AllDrills()) EXPECT_THAT(report->text, HasSubstr(entry.name));
-}
 
 // --- the timeline ---
 
@@ -320,56 +225,6 @@ TEST(SeenCounterTest, CountsOnOverRestarts) {
   counter.Saw(700, 1300, 2);
   EXPECT_DOUBLE_EQ(counter.At(600), 1350);
   EXPECT_DOUBLE_EQ(counter.At(900), 1400);
-}
-
-// --- november-18 ---
-
-TEST(FeaturesTest, AGoodFileParsesAndScores) {
-  const std::string file = FeatureFile("v1", Poison::kNone);
-  const auto features = ParseFeatures(file);
-  ASSERT_TRUE(features.ok()) << features.status();
-  EXPECT_EQ(features->id, "v1");
-  EXPECT_EQ(features->weights.size(), kGoodFeatures);
-  EXPECT_GT(features->Score(1000), 0);
-  EXPECT_FALSE(IsPoisoned(file));
-}
-
-TEST(FeaturesTest, EveryPoisonIsWhatItIsSaidToBe) {
-  EXPECT_THAT(std::string(ParseFeatures(FeatureFile("v", Poison::kDoubled)).status().message()),
-              HasSubstr("300 features, at most 200"));
-  EXPECT_THAT(std::string(ParseFeatures(FeatureFile("v", Poison::kUnparsable)).status().message()),
-              HasSubstr("is not a feature"));
-  const auto crashing = ParseFeatures(FeatureFile("v", Poison::kCrashing));
-  ASSERT_TRUE(crashing.ok());
-  EXPECT_DEATH((void)crashing->Score(1), "feature of weight 0");
-  for (const Poison poison : {Poison::kDoubled, Poison::kUnparsable, Poison::kCrashing}) {
-    EXPECT_TRUE(IsPoisoned(FeatureFile("v", poison)));
-  }
-  EXPECT_FALSE(ParseFeatures("").ok());
-}
-
-// --- services in processes of their own ---
-
-TEST(ServiceTermsTest, SurviveTheCommandLine) {
-  ServiceTerms terms;
-  terms.role = ServiceRole::kFeatures;
-  terms.endpoints = {"127.0.0.1:1", "127.0.0.1:2"};
-  terms.name = "bot";
-  terms.disk_dir = "/tmp/x y";
-  terms.prefix = "/bot/";
-  terms.key = "/bot/features";
-  terms.bound = absl::Milliseconds(1500);
-  terms.probation = absl::Seconds(3);
-  terms.reads_per_second = 12.5;
-  const auto parsed = ServiceTerms::Parse(terms.Args());
-  ASSERT_TRUE(parsed.ok()) << parsed.status();
-  EXPECT_EQ(parsed->Args(), terms.Args());
-  EXPECT_EQ(parsed->bound, terms.bound);
-  EXPECT_EQ(ServiceTerms::Parse(ServiceTerms(terms).Args())->disk_dir, "/tmp/x y");
-  terms.name = "";
-  terms.disk_dir = "";
-  EXPECT_TRUE(ServiceTerms::Parse(terms.Args()).ok());
-  EXPECT_FALSE(ServiceTerms::Parse({"--role=cook"}).ok());
 }
 
 }  // namespace

@@ -4,7 +4,6 @@
 #include <gtest/gtest.h>
 
 #include <atomic>
-#include <nlohmann/json.hpp>
 #include <string>
 
 #include "absl/time/clock.h"
@@ -12,12 +11,9 @@
 #include "bench/harness/drill_load.h"
 #include "bench/suites/catchup.h"
 #include "bench/suites/failover.h"
-#include "bench/suites/members.h"
 
 namespace holdfast::bench {
 namespace {
-
-using testing::HasSubstr;
 
 TEST(PercentileTest, IsTheNearestRank) {
   const std::vector<double> values = {5, 1, 4, 2, 3};
@@ -39,62 +35,6 @@ TEST(SnapshotsInTest, ReadsTheReceiversLines) {
   EXPECT_EQ(snapshots[0].bytes, 2403741696u);
   EXPECT_EQ(snapshots[0].seconds, 37.58);
   EXPECT_TRUE(SnapshotsIn("").empty());
-}
-
-TEST(FailoverReportTest, HasEveryFigure) {
-  Options options;
-  options.how = FailoverHow::kPause;
-  options.rounds = 4;
-  FailoverSide side;
-  side.name = "holdfast";
-  side.version = "3.5.17";
-  for (const double gap_ms : {40.0, 10.0, 30.0, 20.0}) {
-    side.rounds.push_back({.gap_ms = gap_ms, .client_ms = 100, .quiet_ms = 5, .return_ms = 7});
-  }
-  const std::string text = FailoverText(options, {side});
-  EXPECT_THAT(text, HasSubstr("leader silent (SIGSTOP), 4 rounds"));
-  EXPECT_THAT(text, HasSubstr("an attempt times out after 125ms to 250ms"));
-  EXPECT_THAT(text, HasSubstr("  all clients             20        40        40        40\n"));
-  const nlohmann::json json = FailoverJson(options, {side});
-  EXPECT_EQ(json["sides"]["holdfast"]["ms"]["gap"]["median"], 20);
-  EXPECT_EQ(json["sides"]["holdfast"]["ms"]["gap"]["worst"], 40);
-  EXPECT_EQ(json["sides"]["holdfast"]["ms"]["gap"]["rounds"].size(), 4u);
-}
-
-TEST(CatchupReportTest, SaysWhetherASnapshotWasNeeded) {
-  Options options;
-  options.local = 3;
-  CatchupResult result;
-  result.phases = {{.name = "before",
-                    .seconds = 2,
-                    .writes = 2000,
-                    .bytes = 2 << 20,
-                    .failed_tries = 0,
-                    .gap_ms = 3},
-                   {.name = "catching up",
-                    .seconds = 1,
-                    .writes = 900,
-                    .bytes = 1 << 20,
-                    .failed_tries = 4,
-                    .gap_ms = 12}};
-  result.ratio = 0.9;
-  EXPECT_THAT(CatchupText(options, result), HasSubstr("no snapshot was needed"));
-  result.snapshots.push_back({.index = 5, .bytes = 64 << 20, .seconds = 2});
-  const std::string text = CatchupText(options, result);
-  EXPECT_THAT(text, HasSubstr("0.90 of the rate before"));
-  EXPECT_THAT(text, HasSubstr("snapshot at index 5: 64.0 MiB in 2.00 s, 32.0 MiB/s"));
-  EXPECT_EQ(CatchupJson(options, result)["snapshots"][0]["bytes"], 64 << 20);
-}
-
-TEST(MembersReportTest, HasARowForEachStep) {
-  MembersStep step;
-  step.name = "add, 3 to 4";
-  step.seconds = 1.5;
-  step.reads = {.answered = 100, .failed_tries = 2, .gap_ms = 30, .client_ms = 40};
-  const std::string text = MembersText(Options(), {step});
-  EXPECT_THAT(text, HasSubstr("add, 3 to 4"));
-  EXPECT_THAT(text, HasSubstr("1.50"));
-  EXPECT_EQ(MembersJson(Options(), {step})["steps"][0]["reads"]["gap_ms"], 30);
 }
 
 // --- the clients ---

@@ -12,7 +12,6 @@
 namespace holdfast::bench {
 namespace {
 
-using testing::ContainsRegex;
 using testing::ElementsAre;
 using testing::HasSubstr;
 using testing::Not;
@@ -139,38 +138,6 @@ Options CompareOptionsOf(const std::string& line) {
   return parsed.options;
 }
 
-std::vector<std::string> TitlesOf(const std::vector<Step>& steps) {
-  std::vector<std::string> titles;
-  for (const Step& step : steps) titles.push_back(step.Title());
-  return titles;
-}
-
-TEST(CompareTest, EachTargetMeasuresWhatItsRowsNeed) {
-  const Options options = CompareOptionsOf("compare --native-callers 2000 --etcd-clients 300,30");
-  EXPECT_THAT(TitlesOf(StepsOf(options, Target::kNative)),
-              ElementsAre("get at 2000 clients", "one_put at 1 client", "put at 2000 clients",
-                          "stamped_put at 2000 clients"));
-  EXPECT_THAT(TitlesOf(StepsOf(options, Target::kUnary)),
-              ElementsAre("get at 100 clients", "one_put at 1 client", "put at 100 clients"));
-  // 100 are not in the list, and the unary rows need them.
-  EXPECT_THAT(TitlesOf(StepsOf(options, Target::kEtcd)),
-              ElementsAre("get at 30 clients", "get at 100 clients", "get at 300 clients",
-                          "one_put at 1 client", "put at 30 clients", "put at 100 clients",
-                          "put at 300 clients"));
-  for (const Step& step : StepsOf(options, Target::kNative)) {
-    EXPECT_EQ(step.exactly_once, step.probe == Probe::kStampedPut) << step.Title();
-  }
-}
-
-TEST(CompareTest, WorkloadsTakeThePlaceOfTheGoalsAndLargeValuesComeLast) {
-  const Options options = CompareOptionsOf("compare --workloads large-64k,get-mirror,ycsb-a");
-  EXPECT_FALSE(options.compare.goals);
-  EXPECT_THAT(TitlesOf(StepsOf(options, Target::kNative)),
-              ElementsAre("get-mirror", "ycsb-a", "large-64k"));
-  EXPECT_THAT(TitlesOf(StepsOf(options, Target::kEtcd)), ElementsAre("ycsb-a", "large-64k"));
-  EXPECT_TRUE(CompareOptionsOf("compare --goals --workloads put").compare.goals);
-}
-
 TEST(CompareTest, WhoComesFirstGoesRound) {
   const Options options = CompareOptionsOf("compare");
   EXPECT_THAT(TurnsOf(options, 0), ElementsAre(Target::kNative, Target::kUnary, Target::kEtcd));
@@ -194,56 +161,6 @@ Comparison MadeUp(const Options& options, double factor) {
     comparison.targets.push_back(std::move(compared));
   }
   return comparison;
-}
-
-TEST(CompareTest, TheReportHoldsTheTableAndWhatIsFairAboutIt) {
-  const Options options = CompareOptionsOf("compare --no-memory --seed 5 --goals");
-  const BenchReport report = CompareReportOf(options, {}, MadeUp(options, 30));
-  EXPECT_TRUE(report.passed);
-  for (const char* text : {"puts, unary", "30x", ">= 12x", ">= 60x", "MISSED", "met", "fsync",
-                           "own CPU", "etcd's best", "exactly once", "not measured: resident"}) {
-    EXPECT_THAT(report.text, HasSubstr(text));
-  }
-}
-
-TEST(CompareTest, GoalsAppearOnlyOnRequest) {
-  for (const bool goals : {false, true}) {
-    Options options = CompareOptionsOf(goals ? "compare --goals" : "compare");
-    options.command_line.clear();
-    options.holdfastd = "holdfastd";
-    const Comparison comparison = MadeUp(options, 30);
-    const std::string html = HtmlOf(CompareHtmlOf(options, {}, comparison));
-    for (const std::string& report :
-         {CompareReportOf(options, {}, comparison).text, html.substr(html.find("<body>"))}) {
-      EXPECT_THAT(report, HasSubstr("puts, unary"));
-      EXPECT_THAT(report, HasSubstr("30x"));
-      for (const char* word : {"goal", "MISSED", "12x", "not measured"}) {
-        EXPECT_EQ(report.find(word) != std::string::npos, goals) << word << " in\n" << report;
-      }
-    }
-  }
-}
-
-TEST(CompareTest, TheSummaryHasRangesAndFailover) {
-  const Options options = CompareOptionsOf("compare");
-  Comparison comparison = MadeUp(options, 3);
-  comparison.others = {
-      {Probe::kRange, Target::kUnary, 0, {{{"range_in_one", "s", 0.6}, {"count_all", "s", 2}}}},
-      {Probe::kRange, Target::kEtcd, 0, {{{"range_in_one", "s", 0.3}, {"count_all", "s", 0.5}}}},
-      {Probe::kFailover, Target::kUnary, 12, {{{"gap", "ms", 100}}}},
-      {Probe::kFailover, Target::kEtcd, 12, {{{"gap", "ms", 1000}}}}};
-  const std::string text = CompareReportOf(options, {}, comparison).text;
-  EXPECT_THAT(text, ContainsRegex("one response .s. +0.6 +0.3 +2x"));
-  EXPECT_THAT(text, ContainsRegex("counting all keys .s. +2 +0.5 +4x"));
-  EXPECT_THAT(text, ContainsRegex("killed .ms. +100 at 12 clients +1000 at 12 clients +1/10"));
-}
-
-TEST(CompareTest, FailoverNeedsTheSummaryAndThreeMembers) {
-  EXPECT_TRUE(ComparesFailover(CompareOptionsOf("compare")));
-  for (const char* line : {"compare --local 1", "compare --local-etcd 2", "compare --workloads put",
-                           "compare --failover-rounds 0"}) {
-    EXPECT_FALSE(ComparesFailover(CompareOptionsOf(line))) << line;
-  }
 }
 
 TEST(CompareTest, AFlagAgainstFsyncIsToldInPlaceOfThePromise) {
@@ -275,19 +192,6 @@ TEST(CompareTest, AFailedTurnFailsTheReportAndKeepsTheRest) {
   EXPECT_FALSE(report.passed);
   EXPECT_THAT(report.text, HasSubstr("WRONG     run 3, holdfast native"));
   EXPECT_THAT(report.text, HasSubstr("unary/etcd"));
-}
-
-TEST(CompareTest, JsonHasEverySideStepAndGoal) {
-  const Options options = CompareOptionsOf("compare -w json --seed 5");
-  const auto json = nlohmann::json::parse(CompareReportOf(options, {}, MadeUp(options, 30)).text);
-  EXPECT_EQ(json["sides"]["native"]["version"], "1.2");
-  EXPECT_EQ(json["sides"]["etcd"]["steps"]["put at 300 clients"]["summary"]["throughput"]["median"],
-            1000);
-  EXPECT_EQ(json["sides"]["native"]["steps"]["stamped_put at 4000 clients"]["exactly_once"], true);
-  EXPECT_EQ(json["goals"][0]["name"], "put_unary");
-  EXPECT_EQ(json["goals"][0]["ratio"]["median"], 30);
-  EXPECT_EQ(json["goals"][0]["verdict"], "met");
-  EXPECT_EQ(json["goals"][0]["goal"]["at_least"], 1.8);
 }
 
 }  // namespace

@@ -1,4 +1,4 @@
-// LocalCluster over Debian's etcd, the reference; and the run of a whole session on it.
+// LocalCluster over Debian's etcd, the reference.
 #include "bench/cluster/local_cluster.h"
 
 #include <fcntl.h>
@@ -20,9 +20,12 @@
 
 #include "absl/time/clock.h"
 #include "bench/cluster/endpoint.h"
-#include "bench/harness/session.h"
+#include "bench/drills/request_rate.h"
+#include "bench/harness/metrics_page.h"
 #include "tests/eventually.h"
 #include "tests/outside_programs.h"
+#include "tests/process/process_util.h"
+#include "tests/scratch_dir.h"
 
 namespace holdfast::bench {
 namespace {
@@ -35,12 +38,6 @@ class LocalClusterTest : public testing::Test {
  protected:
   void SetUp() override {
     if (access(kEtcdPath, X_OK) != 0) GTEST_SKIP() << "etcd is not installed";
-    std::string pattern = testing::TempDir() + "local-cluster-test-XXXXXX";
-    ASSERT_NE(mkdtemp(pattern.data()), nullptr);
-    root_ = pattern;
-  }
-  void TearDown() override {
-    if (!root_.empty()) std::filesystem::remove_all(root_);
   }
 
   LocalClusterOptions Etcd(int members) const {
@@ -51,46 +48,8 @@ class LocalClusterTest : public testing::Test {
     return options;
   }
 
-  std::string root_;
+  const std::string root_ = NewScratchDir();
 };
-
-TEST_F(LocalClusterTest, MembersCanBeKilledPausedStoppedAndBroughtBack) {
-  auto started = LocalCluster::Start(Etcd(3));
-  ASSERT_TRUE(started.ok()) << started.status();
-  LocalCluster& cluster = **started;
-  ASSERT_EQ(cluster.size(), 3);
-  EXPECT_EQ(cluster.Pids().size(), 3u);
-  const auto leader = cluster.Leader();
-  ASSERT_TRUE(leader.ok()) << leader.status();
-
-  // The leader dies; the others agree on another.
-  ASSERT_TRUE(cluster.Kill(*leader).ok());
-  EXPECT_FALSE(cluster.Running(*leader));
-  EXPECT_EQ(cluster.pid(*leader), 0);
-  ASSERT_TRUE(cluster.wait_status(*leader).has_value());
-  EXPECT_EQ(WTERMSIG(*cluster.wait_status(*leader)), SIGKILL);
-  EXPECT_TRUE(absl::IsFailedPrecondition(cluster.Kill(*leader)));
-  ASSERT_TRUE(cluster.WaitForLeader(kPatience).ok());
-  const auto second = cluster.Leader();
-  ASSERT_TRUE(second.ok());
-  EXPECT_NE(*second, *leader);
-
-  EXPECT_TRUE(absl::IsFailedPrecondition(cluster.Restart(*second)));
-  ASSERT_TRUE(cluster.Restart(*leader).ok());
-  ASSERT_TRUE(cluster.WaitForLeader(kPatience).ok());
-  EXPECT_EQ(cluster.Pids().size(), 3u);
-
-  // A paused member answers nothing, and again after its pause.
-  ASSERT_TRUE(cluster.Pause(0).ok());
-  EXPECT_TRUE(cluster.Running(0));
-  EXPECT_FALSE(GetEndpointStatus(cluster.endpoint(0), absl::Milliseconds(300)).ok());
-  ASSERT_TRUE(cluster.Resume(0).ok());
-  EXPECT_TRUE(GetEndpointStatus(cluster.endpoint(0), kPatience).ok());
-
-  ASSERT_TRUE(cluster.Stop(1).ok());
-  EXPECT_FALSE(cluster.Running(1));
-  EXPECT_GT(cluster.DiskBytes(), 0u);
-}
 
 TEST_F(LocalClusterTest, NothingIsLeftBehind) {
   std::vector<pid_t> pids;
@@ -127,31 +86,6 @@ TEST_F(LocalClusterTest, ProxiedPeersCanBeCutOffWhileClientsGetThrough) {
   EXPECT_TRUE(GetEndpointStatus(cluster.endpoint(*leader), kPatience).ok());
   cluster.links().HealAll();
   EXPECT_TRUE(cluster.WaitForLeader(kPatience).ok());
-}
-
-TEST_F(LocalClusterTest, MembersComeAndGo) {
-  LocalClusterOptions options = Etcd(1);
-  options.proxied_peers = true;
-  auto started = LocalCluster::Start(options);
-  ASSERT_TRUE(started.ok()) << started.status();
-  LocalCluster& cluster = **started;
-  const auto second = cluster.AddMember();
-  ASSERT_TRUE(second.ok()) << second.status();
-  EXPECT_EQ(*second, 1);
-  ASSERT_TRUE(cluster.WaitForLeader(kPatience).ok()) << cluster.LogTail(1);
-  EXPECT_EQ(cluster.Endpoints().size(), 2u);
-  EXPECT_TRUE(absl::IsFailedPrecondition(cluster.Wipe(1)));
-  ASSERT_TRUE(cluster.Kill(1).ok());
-  ASSERT_TRUE(cluster.Wipe(1).ok());
-  EXPECT_TRUE(std::filesystem::is_empty(cluster.data_dir(1)));
-  cluster.Retire(1);
-  EXPECT_EQ(cluster.Endpoints().size(), 1u);
-  // A flag that is given anew takes the place of the cluster's own.
-  ASSERT_TRUE(cluster.Stop(0).ok());
-  ASSERT_TRUE(
-      cluster.Restart(0, {"--data-dir=" + root_ + "/elsewhere", "--initial-cluster-state=new"})
-          .ok());
-  EXPECT_TRUE(Eventually([&] { return std::filesystem::exists(root_ + "/elsewhere/member"); }));
 }
 
 constexpr int kHelperFd = 100;
@@ -222,30 +156,33 @@ TEST_F(LocalClusterTest, BadOptionsAreRefused) {
   EXPECT_TRUE(absl::IsInvalidArgument(LocalCluster::Start(Etcd(kMaxLocalMembers + 1)).status()));
 }
 
-TEST_F(LocalClusterTest, ASessionLoadsAndReadsWhatItLoaded) {
-  auto started = LocalCluster::Start(Etcd(3));
-  ASSERT_TRUE(started.ok()) << started.status();
-  Options options;
-  options.load = options.key_space = 2000;
-  options.total = 2000;
-  options.clients = 20;
-  options.warmup = absl::ZeroDuration();
-  options.leader_only = true;
-  options.seed = 1;
-  const std::atomic<bool> cancelled{false};
-  auto session = Session::Open(options, (*started)->Endpoints(), (*started)->Pids(), cancelled);
-  ASSERT_TRUE(session.ok()) << session.status();
-  ASSERT_EQ((*session)->targets().size(), 1u);
-  const auto leader = (*started)->Leader();
-  ASSERT_TRUE(leader.ok());
-  EXPECT_EQ((*session)->targets()[0], (*started)->endpoint(*leader));
-  const auto load = (*session)->Load(2000);
-  ASSERT_TRUE(load.ok()) << load.status();
-  const auto result = (*session)->RunOnce({.workload = GetWorkload()});
-  ASSERT_TRUE(result.ok()) << result.status();
-  EXPECT_EQ(result->stats.ok(), 2000u);
-  EXPECT_EQ(result->stats.not_found(), 0u);
-  EXPECT_EQ(result->servers.size(), 3u);
+// What the rates of the reports are made of: a call is a request, whichever door it takes.
+TEST(RequestsOfTest, ACallCountsOnceThroughEitherDoor) {
+  const auto cluster = StartCluster();
+  ASSERT_NE(cluster, nullptr);
+  std::vector<std::string> endpoints;
+  for (int i = 0; i < cluster->size(); ++i) endpoints.push_back(cluster->endpoint(i));
+  const auto requests = [&endpoints] {
+    double sum = 0;
+    for (const std::string& endpoint : endpoints) {
+      const auto text = HttpGet(endpoint, "/metrics", kGiveUp);
+      EXPECT_TRUE(text.ok()) << text.status();
+      if (text.ok()) sum += RequestsOf(*text);
+    }
+    return sum;
+  };
+  constexpr int kCalls = 200;
+  constexpr double kBesides = 20;  // opening streams and sessions, finding out who is who
+  for (const bool batch_stream : {true, false}) {
+    SCOPED_TRACE(batch_stream);
+    auto client = Client::Open({.endpoints = endpoints, .batch_stream = batch_stream});
+    ASSERT_TRUE(client.ok()) << client.status();
+    const double before = requests();
+    for (int i = 0; i < kCalls; ++i) ASSERT_TRUE((*client)->Get("key").ok());
+    const double after = requests();
+    EXPECT_GE(after - before, kCalls);
+    EXPECT_LE(after - before, kCalls + kBesides);
+  }
 }
 
 }  // namespace

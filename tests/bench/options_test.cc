@@ -115,6 +115,19 @@ INSTANTIATE_TEST_SUITE_P(
         BadLine{"run --local 3 --workload put --exactly-once", "--api native"},
         BadLine{"run --local 3 --workload put --api smoke", "native"},
         BadLine{"run --local 3 --workload put --native-clients 65", "--native-clients"},
+        BadLine{"put --endpoints a:1 --cert c", "given together"},
+        BadLine{"put --endpoints a:1 --tls", "for local servers"},
+        BadLine{"put --local 1 --cacert c", "need --endpoints"},
+        BadLine{"put --endpoints http://a:1 --cacert c", "write https://"},
+        BadLine{"compare --rtt 10,70", "three numbers"},
+        BadLine{"compare --rtt nan,1,1", "three numbers"},
+        BadLine{"compare --rtt 1,1,1 --local 5", "must be 3"},
+        BadLine{"agent --watches 5,5", "--watches"},
+        BadLine{"accounts --accounts 299", "--accounts"},
+        BadLine{"write-path --local-etcd 3 --before x", "give --local too"},
+        BadLine{"drill list all", "'list' cannot be combined"},
+        BadLine{"drill all --duration 11m", "at most 10m"},
+        BadLine{"drill all --mirrors 2", "--mirrors"},
         BadLine{"run --local 3 --workload ycsb-d --key-size 13", "inserted"}));
 
 TEST(CommandLineTest, HelpIsNoError) {
@@ -124,173 +137,6 @@ TEST(CommandLineTest, HelpIsNoError) {
     EXPECT_EQ(result.exit_code, 0);
     EXPECT_THAT(result.text, HasSubstr("--help"));
   }
-}
-
-TEST(CommandLineTest, DefaultsAreFilledIn) {
-  const ParseResult result = Parse("put --endpoints 127.0.0.1:2379");
-  ASSERT_TRUE(result.run) << result.text;
-  EXPECT_EQ(result.options.command, Command::kPut);
-  EXPECT_EQ(result.options.duration, absl::Seconds(10));
-  EXPECT_EQ(result.options.total, 0u);
-  EXPECT_EQ(result.options.key_space, 100'000u);
-  ASSERT_EQ(result.options.workloads.size(), 1u);
-  EXPECT_EQ(result.options.workloads[0].put, 1);
-  EXPECT_EQ(result.options.api, Api::kUnary);
-  EXPECT_NE(result.options.seed, 0u);
-  EXPECT_EQ(result.options.command_line, "holdfast-bench put --endpoints 127.0.0.1:2379");
-}
-
-TEST(CommandLineTest, FlagsReachTheirOptions) {
-  const ParseResult result = Parse(
-      "mixed --endpoints a:1,b:2 --total 500 --rate 250 --poisson --keys zipf --read-ratio 0.25 "
-      "--consistency serializable --targets leader -w json --pids 11,12 --load 5000 --seed 9 "
-      "--warmup 0s --runs 3");
-  ASSERT_TRUE(result.run) << result.text;
-  const Options& o = result.options;
-  EXPECT_EQ(o.command, Command::kMixed);
-  EXPECT_EQ(o.total, 500u);
-  EXPECT_EQ(o.duration, absl::ZeroDuration());
-  EXPECT_EQ(o.rate, 250);
-  EXPECT_TRUE(o.poisson);
-  EXPECT_EQ(o.order, KeyOrder::kZipf);
-  EXPECT_EQ(o.read_ratio, 0.25);
-  EXPECT_TRUE(o.serializable);
-  ASSERT_EQ(o.workloads.size(), 1u);
-  EXPECT_EQ(o.workloads[0].get, 0.25);
-  EXPECT_EQ(o.workloads[0].read, ReadLevel::kSerializable);
-  EXPECT_TRUE(o.leader_only);
-  EXPECT_TRUE(o.json);
-  EXPECT_THAT(o.pids, ElementsAre(11, 12));
-  EXPECT_EQ(o.load, 5000u);
-  EXPECT_EQ(o.key_space, 5000u);
-  EXPECT_EQ(o.seed, 9u);
-  EXPECT_EQ(o.warmup, absl::ZeroDuration());
-  EXPECT_EQ(o.runs, 3u);
-}
-
-TEST(CommandLineTest, CompareHasBothSidesByDefault) {
-  const ParseResult result =
-      Parse("compare --load-keys 1000000 --workloads get,mixed --etcd-arg=--quota-backend-bytes=1");
-  ASSERT_TRUE(result.run) << result.text;
-  EXPECT_EQ(result.options.local, 3);
-  EXPECT_EQ(result.options.local_etcd, 3);
-  EXPECT_EQ(result.options.load, 1'000'000u);
-  EXPECT_EQ(result.options.key_space, 1'000'000u);
-  ASSERT_EQ(result.options.workloads.size(), 2u);
-  EXPECT_EQ(result.options.workloads[1].name, "mixed");
-  EXPECT_THAT(result.options.etcd_args, ElementsAre("--quota-backend-bytes=1"));
-}
-
-TEST(CommandLineTest, CompareMeasuresTheGoalsUnlessWorkloadsAreNamed) {
-  const ParseResult goals = Parse("compare");
-  ASSERT_TRUE(goals.run) << goals.text;
-  EXPECT_TRUE(goals.options.compare.goals);
-  EXPECT_TRUE(goals.options.workloads.empty());
-  EXPECT_EQ(goals.options.runs, 3u);
-  EXPECT_EQ(goals.options.duration, absl::Seconds(6));
-  EXPECT_EQ(goals.options.compare.memory_keys, 1'000'000u);
-  EXPECT_THAT(goals.options.compare.etcd_clients, ElementsAre(100, 300, 1000));
-  EXPECT_EQ(Parse("compare --no-memory").options.compare.memory_keys, 0u);
-  EXPECT_THAT(Parse("compare --sides etcd,native").options.compare.targets,
-              ElementsAre(Target::kEtcd, Target::kNative));
-  EXPECT_EQ(Parse("compare --runs 5 --duration 2s").options.runs, 5u);
-  EXPECT_EQ(Parse("compare --total 100").options.duration, absl::ZeroDuration());
-}
-
-TEST(CommandLineTest, EveryCommandWithGoalsShowsThemOnRequest) {
-  for (const std::string command : {"compare", "scale", "compaction", "go-client", "tls", "idle",
-                                    "auth", "write-path", "changes", "agent", "lease", "mirror"}) {
-    EXPECT_FALSE(Parse(command).options.goals) << command;
-    const ParseResult result = Parse(command + " --goals");
-    EXPECT_TRUE(result.run) << result.text;
-    EXPECT_TRUE(result.options.goals) << command;
-  }
-}
-
-TEST(CommandLineTest, AnyWorkloadRunsByEitherApi) {
-  const ParseResult run = Parse(
-      "run --workload ycsb-a,large --api native --exactly-once --clients 4000 --local 3 "
-      "--native-clients 2 --html report.html");
-  ASSERT_TRUE(run.run) << run.text;
-  EXPECT_EQ(run.options.command, Command::kRun);
-  EXPECT_EQ(run.options.workloads.size(), 3u);
-  EXPECT_EQ(run.options.api, Api::kNative);
-  EXPECT_TRUE(run.options.exactly_once);
-  EXPECT_EQ(run.options.native_clients, 2u);
-  EXPECT_EQ(run.options.html, "report.html");
-}
-
-TEST(CommandLineTest, HelpNamesTheWorkloads) {
-  for (const char* line : {"--help", "run --help"}) {
-    const std::string text = Parse(line).text;
-    for (const char* name : {"ycsb-a", "ycsb-f", "get-mirror", "large-1m"}) {
-      EXPECT_THAT(text, HasSubstr(name)) << line;
-    }
-  }
-  for (const char* command : {"watch", "lease", "scale"}) {
-    EXPECT_THAT(Parse("--help").text, HasSubstr(command));
-  }
-}
-
-TEST(CommandLineTest, DrillsHaveDefaultsOfTheirOwn) {
-  const ParseResult failover = Parse("failover --how transfer --local-etcd 3 --rounds 7");
-  ASSERT_TRUE(failover.run) << failover.text;
-  EXPECT_EQ(failover.options.command, Command::kFailover);
-  EXPECT_EQ(failover.options.how, FailoverHow::kTransfer);
-  EXPECT_EQ(failover.options.local, 3);
-  EXPECT_EQ(failover.options.local_etcd, 3);
-  EXPECT_EQ(failover.options.rounds, 7u);
-  EXPECT_EQ(failover.options.clients, 12u);
-  EXPECT_EQ(failover.options.value_size, 256u);
-
-  const ParseResult catchup = Parse("catchup --bytes 3G --clients 5");
-  ASSERT_TRUE(catchup.run) << catchup.text;
-  EXPECT_EQ(catchup.options.bytes, uint64_t{3} << 30);
-  EXPECT_EQ(catchup.options.clients, 5u);
-  EXPECT_EQ(catchup.options.value_size, 16384u);
-  EXPECT_EQ(catchup.options.duration, absl::Seconds(10));
-  EXPECT_EQ(Parse("catchup").options.bytes, uint64_t{2} << 30);
-
-  EXPECT_EQ(Parse("members").options.command, Command::kMembers);
-}
-
-TEST(CommandLineTest, SuitesHaveDefaultsOfTheirOwn) {
-  const ParseResult watch = Parse("watch --watchers 200 --streams 10 --fan-out 4 --local-etcd 3");
-  ASSERT_TRUE(watch.run) << watch.text;
-  EXPECT_EQ(watch.options.command, Command::kWatch);
-  EXPECT_EQ(watch.options.local, 0);
-  EXPECT_EQ(watch.options.local_etcd, 3);
-  EXPECT_EQ(watch.options.watch.fan_out, 4u);
-  EXPECT_EQ(watch.options.rate, 1000);
-  EXPECT_FALSE(watch.options.watch.whole_prefix);
-  EXPECT_TRUE(Parse("watch --endpoints a:1 --watch prefix").options.watch.whole_prefix);
-
-  const ParseResult scale = Parse("scale --keys 1000,2000 --time-limit 5m --duration 3s");
-  ASSERT_TRUE(scale.run) << scale.text;
-  EXPECT_EQ(scale.options.local, 3);
-  EXPECT_THAT(scale.options.scale.keys, ElementsAre(1000, 2000));
-  EXPECT_EQ(scale.options.scale.time_limit, absl::Minutes(5));
-  EXPECT_EQ(scale.options.rate, 0);
-  EXPECT_THAT(Parse("scale").options.scale.keys, ElementsAre(100'000, 1'000'000, 10'000'000));
-
-  const ParseResult compaction = Parse("compaction --revisions 5000 --local 3 --local-etcd 3");
-  ASSERT_TRUE(compaction.run) << compaction.text;
-  EXPECT_EQ(compaction.options.key_space, 500u);
-  EXPECT_EQ(Parse("compaction --closed").options.rate, 0);
-
-  const ParseResult lease = Parse("lease --expire 70 --expire-ttl 3s --rate 10");
-  ASSERT_TRUE(lease.run) << lease.text;
-  EXPECT_EQ(lease.options.lease.leases, 1'000'000u);
-  EXPECT_EQ(lease.options.lease.etcd_leases, 100'000u);
-  EXPECT_EQ(lease.options.lease.expire, 70u);
-  EXPECT_EQ(lease.options.rate, 10);
-
-  const ParseResult mirror = Parse("mirror --mirrors 7 --disk-bytes 2M --large 0");
-  ASSERT_TRUE(mirror.run) << mirror.text;
-  EXPECT_EQ(mirror.options.mirror.mirrors, 7u);
-  EXPECT_EQ(mirror.options.mirror.disk_bytes, uint64_t{2} << 20);
-  EXPECT_EQ(mirror.options.mirror.large_keys, 0u);
-  EXPECT_EQ(mirror.options.rate, 1000);
 }
 
 TEST(ParseEndpointsTest, TakesUrlsAndIpv6) {

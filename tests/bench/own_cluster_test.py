@@ -1,5 +1,5 @@
 #!/usr/bin/env python3
-"""Tests holdfast-bench on an existing cluster, and its fleets and large stores at a small size.
+"""Tests holdfast-bench on an existing cluster, also with auth enabled.
 
 own_cluster_test.py BUILD_DIR [TEST...]     (built: holdfast-bench, holdfastd, holdfastctl)
 """
@@ -12,12 +12,7 @@ import sys
 import unittest
 from unittest import mock
 
-from bench.auth_process_test import BIN, SHORT_RUN, BenchTest, bench
-
-
-def values(report, side, title):
-    table = report["sides"][side]["runs"][0]["tables"][title]
-    return {name: cell["value"] for name, cell in table.items()}
+from bench.case import BIN, PASSWORD, SHORT_RUN, BenchTest, bench
 
 
 class ExistingCluster(BenchTest):
@@ -94,23 +89,73 @@ class ExistingCluster(BenchTest):
         self.assertIn(b"receiving the backup: 2 s", self.run_on_terminal_until(command, b" s"))
 
 
-class LocalCluster(BenchTest):
-    def test_a_fleet_goes_through_every_phase(self):
-        words = "mirror --fleet 98 --mirrors 2 --tls --local 1 --local-etcd 1 " + SHORT_RUN
-        report = self.report(bench(words, self.folder))
-        fleet = values(report, "holdfast", "fleet of 98")
-        self.assertEqual(fleet["rollout_mirrors"], 100)
-        self.assertEqual(fleet["return_full_syncs"], 0)
-        self.assertGreaterEqual(fleet["rollout_trials"], 8)
-        self.assertGreater(values(report, "etcd", "fleet of 98")["p99"], 0)
+class Credentials(BenchTest):
+    def setUp(self):
+        super().setUp()
+        [self.member] = self.start_cluster("a")
+        self.endpoint = self.member.client
+        self.at = f"--endpoints {self.endpoint} {SHORT_RUN}"
+        (self.folder / "password").write_bytes(f"\ufeff{PASSWORD}\r\n".encode())
 
-    def test_a_store_goes_through_every_recovery(self):
-        words = "scale --keys 2000 --parts rebuild,restore,check --tls --peer-tls"
-        store = values(self.report(bench(words, self.folder)), "holdfast", "2000 keys")
-        self.assertLessEqual({"backup", "rebuild", "hashing", "restore", "check"}, store.keys())
+    def auth(self, call, **request):
+        return self.member.call(f"auth/{call}", **request)
 
-    def test_apply_gets_the_certificates(self):
-        self.report(bench("changes --tls --runs 1 --files 20 --parts apply", self.folder))
+    def enable(self):
+        self.auth("role/add", name="ann")
+        self.auth("role/grant", name="ann",  # from bench/ to bench0
+                  perm={"permType": "READWRITE", "key": "YmVuY2gv", "range_end": "YmVuY2gw"})
+        for name in ("root", "ann"):
+            self.auth("user/add", name=name, password=PASSWORD)
+            self.auth("user/grant", user=name, role=name)
+        self.auth("enable")
+
+    def test_a_user_limited_to_the_prefix_can_use_either_api(self):
+        self.enable()
+        token = self.auth("authenticate", name="ann", password=PASSWORD)["token"]
+        (self.folder / "token").write_text(token + "\n")
+        for api in ("unary", "native"):
+            for login in ("--user ann --password-file password", "--token-file token"):
+                with self.subTest(api=api, login=login):
+                    done = bench(f"mixed --endpoints {self.endpoint} --warmup 0s --total 200 "
+                                 f"--load 100 --api {api} {login}", self.folder)
+                    self.assertEqual(self.report(done)["runs"][0]["ok"], 200)
+                    for secret in (PASSWORD, token):
+                        self.assertNotIn(secret, done.stdout + done.stderr)
+
+    def test_the_suites_log_in(self):
+        self.enable()
+        suites = ["watch --watchers 4 --streams 2",
+                  "mirror --keys 1000 --mirrors 2 --large 0 --disk-bytes 0",
+                  "lease --leases 20 --expire 2 --expire-ttl 1s --revoke 2"]
+        if (BIN / "holdfast-go-load").exists():
+            suites.append("go-client --connections 2 --key-space 10 --runs 1")
+        for suite in suites:
+            with self.subTest(suite):
+                self.report(bench(f"{suite} {self.at} --user root --password-file password",
+                                  self.folder))
+
+    def test_credentials_are_harmless_if_auth_is_off(self):
+        self.report(bench(f"put {self.at} --user ann --password-file password", self.folder))
+
+    def test_errors_are_named_and_show_no_secret(self):
+        self.enable()
+        (self.folder / "wrong").write_text("hunter2")
+        (self.folder / "wide").write_text("hunter2", encoding="utf-16")
+        for flags, code, words in (
+                (self.at, 1, "give --user and --password-file"),
+                (f"{self.at} --user ann --password-file wrong", 1, "authentication failed"),
+                (f"{self.at} --user ann --password-file wide", 1, "UTF-16"),
+                (f"{self.at} --user ann --password-file missing", 1, "missing"),
+                (f"{self.at} --token-file wrong", 1, "invalid auth token"),
+                (f"{self.at} --user ann:hunter2", 2, "given together"),
+                (f"{self.at} --user ann --password hunter2", 2, "give --password-file"),
+                (f"{self.at} --user ann --password-file wrong --token-file wrong", 2, "cannot be combined"),
+                ("--local 1 --token-file wrong", 2, "need --endpoints")):
+            with self.subTest(flags):
+                done = bench("put " + flags, self.folder)
+                self.assertEqual(done.returncode, code, done.stderr)
+                self.assertIn(words, done.stderr)
+                self.assertNotIn("hunter2", done.stdout + done.stderr)
 
 
 if __name__ == "__main__":

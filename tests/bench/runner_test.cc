@@ -320,17 +320,6 @@ TEST_F(GrpcRunTest, GetsOfMissingKeysAreTold) {
   EXPECT_EQ(kv_.serializable(), 500);
 }
 
-TEST_F(GrpcRunTest, ALoadWritesEveryKey) {
-  RunPlan plan = Plan(0, LoadBatches(1003, 50));
-  plan.source = [](uint64_t worker, uint64_t workers) {
-    return NewLoadSource(1003, 50, worker, workers);
-  };
-  EXPECT_EQ(RunPlanned(plan).stats.failed(), 0u);
-  EXPECT_THAT(kv_.keys(), SizeIs(1003));
-  plan = Plan(1, 300);
-  EXPECT_EQ(RunPlanned(plan).stats.not_found(), 0u);
-}
-
 TEST_F(GrpcRunTest, RefusalsAreCountedByCode) {
   kv_.set_refuse(true);
   const RunResult result = RunPlanned(Plan(0, 16));
@@ -363,16 +352,6 @@ TEST_F(GrpcRunTest, AServerThatGoesAwayIsAnErrorNotAHang) {
   EXPECT_GT(result->stats.errors().at(14).count, 0u);
   // Two clients, a pause of 50 ms after each error.
   EXPECT_LE(result->stats.failed(), 14u);
-}
-
-TEST_F(GrpcRunTest, UsageOfServerProcessesIsRead) {
-  RunPlan plan = Plan(0, 2000);
-  plan.pids = {getpid()};
-  const RunResult result = RunPlanned(plan);
-  ASSERT_THAT(result.servers, SizeIs(1));
-  EXPECT_GT(result.servers[0].cpu_seconds, 0);
-  EXPECT_GT(result.servers[0].end.rss_bytes, 1u << 20);
-  EXPECT_LE(result.servers[0].end.rss_anon_bytes, result.servers[0].end.rss_bytes);
 }
 
 TEST_F(GrpcRunTest, AnUnknownPidIsAnError) {

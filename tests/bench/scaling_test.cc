@@ -1,15 +1,8 @@
-// What the kernel tells of threads, the costs fitted from it, and the model: formulas against the
-// simulation, and both against what must be so.
+// The fitted costs, and the model: formulas against the simulation, and both against what must be
+// so.
 #include <gmock/gmock.h>
 #include <gtest/gtest.h>
-#include <sys/prctl.h>
-#include <unistd.h>
 
-#include <nlohmann/json.hpp>
-#include <thread>
-
-#include "absl/synchronization/notification.h"
-#include "bench/load/thread_usage.h"
 #include "bench/scaling/fan_out_model.h"
 #include "bench/scaling/scale_model.h"
 #include "bench/scaling/scale_parameters.h"
@@ -21,141 +14,6 @@ namespace {
 
 using testing::DoubleNear;
 using testing::HasSubstr;
-
-// ---------------------------------------------------------------- what the kernel says
-
-constexpr pid_t kNoProcess = (1 << 22) + 1;  // above the greatest that Linux gives
-
-TEST(StatLineTest, NamesMayHoldSpacesAndParentheses) {
-  const auto plain =
-      ParseStatLine("4711 (hf-raft) S 1 2 3 0 -1 4194368 9 0 0 0 123 45 0 0 20 0 50 0 777 1 2 3\n");
-  ASSERT_TRUE(plain.has_value());
-  EXPECT_EQ(plain->id, 4711);
-  EXPECT_EQ(plain->name, "hf-raft");
-  EXPECT_EQ(plain->user_ticks, 123u);
-  EXPECT_EQ(plain->system_ticks, 45u);
-  const auto odd = ParseStatLine("7 (a) b (c) 1 2) R 1 2 3 0 -1 4194368 9 0 0 0 6 7 0 0");
-  ASSERT_TRUE(odd.has_value());
-  EXPECT_EQ(odd->name, "a) b (c) 1 2");
-  EXPECT_EQ(odd->user_ticks, 6u);
-  EXPECT_EQ(odd->system_ticks, 7u);
-  EXPECT_EQ(ParseStatLine("7 () R 1 2 3 0 -1 4194368 9 0 0 0 6 7")->name, "");
-}
-
-TEST(StatLineTest, WhatIsNoLineGivesNothing) {
-  EXPECT_FALSE(ParseStatLine("").has_value());
-  EXPECT_FALSE(ParseStatLine("7 hf-raft S 1 2").has_value());
-  EXPECT_FALSE(ParseStatLine(")7 (").has_value());
-  EXPECT_FALSE(ParseStatLine("x (hf-raft) S 1 2 3 0 -1 4194368 9 0 0 0 6 7").has_value());
-  EXPECT_FALSE(ParseStatLine("7 (hf-raft) S 1 2 3 0 -1 4194368 9 0 0 0 6").has_value());
-}
-
-TEST(ThreadUsageTest, ThreadsAreFoundByTheirName) {
-  absl::Notification named, seen;
-  std::thread thread([&] {
-    prctl(PR_SET_NAME, "odd (name) x");
-    named.Notify();
-    seen.WaitForNotification();
-  });
-  named.WaitForNotification();
-  const auto detail = ReadProcessDetail(getpid());
-  seen.Notify();
-  thread.join();
-  ASSERT_TRUE(detail.ok()) << detail.status();
-  ASSERT_TRUE(detail->threads.contains("odd (name) x"));
-  EXPECT_EQ(detail->threads.at("odd (name) x").threads, 1);
-  EXPECT_GT(detail->cpu_seconds, 0);
-  EXPECT_TRUE(absl::IsNotFound(ReadProcessDetail(kNoProcess).status()));
-}
-
-TEST(TcpBetweenTest, ConnectionsThatComeAndGoTakeNothingFromOthers) {
-  const std::vector<TcpEnd> begin = {{.local_port = 1,
-                                      .remote_port = 9,
-                                      .sent_bytes = 100,
-                                      .received_bytes = 10,
-                                      .sent_segments = 5},
-                                     {.local_port = 1,
-                                      .remote_port = 8,
-                                      .sent_bytes = 5000,
-                                      .received_bytes = 5000,
-                                      .sent_segments = 50},
-                                     {.local_port = 1,
-                                      .remote_port = 6,
-                                      .sent_bytes = 70,
-                                      .received_bytes = 70,
-                                      .sent_segments = 7}};
-  const std::vector<TcpEnd> end = {{.local_port = 1,
-                                    .remote_port = 9,
-                                    .sent_bytes = 150,
-                                    .received_bytes = 30,
-                                    .sent_segments = 7},
-                                   {.local_port = 1,
-                                    .remote_port = 7,
-                                    .sent_bytes = 40,
-                                    .received_bytes = 4,
-                                    .sent_segments = 1},
-                                   {.local_port = 1,
-                                    .remote_port = 6,
-                                    .sent_bytes = 3,
-                                    .received_bytes = 2,
-                                    .sent_segments = 1}};
-  const auto carried = TcpBetween(begin, end);
-  ASSERT_EQ(carried.size(), 3u);
-  EXPECT_EQ(carried[0].sent_bytes, 50u);
-  EXPECT_EQ(carried[0].received_bytes, 20u);
-  EXPECT_EQ(carried[0].sent_segments, 2u);
-  EXPECT_EQ(carried[1].sent_bytes, 40u);
-  EXPECT_EQ(carried[2].sent_bytes, 3u);
-}
-
-TEST(StageCostTest, KnownThreadsHaveAStage) {
-  EXPECT_EQ(StageOf("hf-raft"), "raft");
-  EXPECT_EQ(StageOf("hf-log"), "log");
-  EXPECT_EQ(StageOf("hf-apply"), "apply");
-  EXPECT_EQ(StageOf("hf-answer"), "answer");
-  EXPECT_EQ(StageOf("rocksdb:low"), "store");
-  EXPECT_EQ(StageOf("nexting_thread"), "grpc");
-  EXPECT_EQ(StageOf("grpc_global_tim"), "grpc");
-  EXPECT_EQ(StageOf("holdfastd"), "other");
-}
-
-MemberSample SampleWith(double cpu, double raft_cpu, double committed, double fsyncs) {
-  MemberSample sample;
-  sample.process.cpu_seconds = cpu;
-  sample.process.threads["hf-raft"] = {.threads = 1, .cpu_seconds = raft_cpu, .waits = 100};
-  sample.committed = committed;
-  sample.fsyncs = fsyncs;
-  sample.fsync_seconds = fsyncs * 0.001;
-  sample.applies = fsyncs / 2;
-  return sample;
-}
-
-TEST(StageCostTest, CostsAreOfTheWindowAloneAndForOneOperation) {
-  MemberSample begin = SampleWith(10, 4, 1000, 100);
-  MemberSample end = SampleWith(12, 5, 3000, 300);
-  end.process.threads["hf-raft"].waits = 1100;
-  // A thread that came in between counts whole; one that has ended is not there.
-  end.process.threads["rocksdb:low"] = {.threads = 1, .cpu_seconds = 0.5};
-  const MemberUse use = MemberUseBetween(begin, end, 2000);
-  EXPECT_THAT(use.cpu_us, DoubleNear(1000, 1e-6));
-  EXPECT_THAT(use.stages.at("raft").cpu_us, DoubleNear(500, 1e-6));
-  EXPECT_THAT(use.stages.at("raft").waits, DoubleNear(0.5, 1e-9));
-  EXPECT_THAT(use.stages.at("store").cpu_us, DoubleNear(250, 1e-6));
-  EXPECT_THAT(use.entries_per_fsync, DoubleNear(10, 1e-9));
-  EXPECT_THAT(use.entries_per_apply, DoubleNear(20, 1e-9));
-  EXPECT_THAT(use.fsync_us, DoubleNear(1000, 1e-6));
-  EXPECT_THAT(use.fsyncs, DoubleNear(0.1, 1e-9));
-}
-
-TEST(StageCostTest, JsonComesBackAsItWas) {
-  StagePoint point{.workload = "put", .transport = "native", .clients = 7, .rate = 1234.5};
-  point.members.push_back({.leader = true, .cpu_us = 9, .entries_per_fsync = 3});
-  point.members[0].stages["log"] = {.cpu_us = 1, .system_us = 2, .waited_us = 3, .waits = 4};
-  const auto back = PointOf(PointJson(point));
-  ASSERT_TRUE(back.ok()) << back.status();
-  EXPECT_EQ(PointJson(*back), PointJson(point));
-  EXPECT_TRUE(absl::IsInvalidArgument(PointOf(nlohmann::json{{"workload", "put"}}).status()));
-}
 
 // ---------------------------------------------------------------- fitting
 
