@@ -38,8 +38,9 @@ TEST(Crc32c, LeavesTheUpperHalvesOfVectorRegistersUnused) {
   unsigned eax = 0;
   unsigned other = 0;
   if (!__builtin_cpu_supports("avx") ||
-      __get_cpuid_count(13, 1, &eax, &other, &other, &other) == 0 || (eax & kHasStateInUse) == 0)
-    return;  // This CPU cannot tell.
+      __get_cpuid_count(13, 1, &eax, &other, &other, &other) == 0 || (eax & kHasStateInUse) == 0) {
+    GTEST_SKIP() << "this CPU does not report which registers are in use";
+  }
   Crc32c(std::string(4096, 'x'));
   asm volatile("xgetbv" : "=a"(eax), "=d"(other) : "c"(1));
   EXPECT_EQ(eax & kUpperHalves, 0U);

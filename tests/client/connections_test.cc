@@ -196,34 +196,5 @@ TEST(Connections, AChannelThatWasDialedForACallIsDroppedWhenItFails) {
   }
 }
 
-// By hand: how often a client connects in an outage, with calls and without.
-//   HOLDFAST_OUTAGE_S=300 client_test --gtest_also_run_disabled_tests --gtest_filter='*Outage*'
-TEST(Connections, DISABLED_OutageMeasured) {
-  const char* text = std::getenv("HOLDFAST_OUTAGE_S");
-  const int seconds = text == nullptr ? 120 : std::atoi(text);
-  const char* calls_text = std::getenv("HOLDFAST_CALLS_PER_S");
-  const int calls = calls_text == nullptr ? 0 : std::atoi(calls_text);
-  CountingSocket a, b, c;
-  Client::Options options{.endpoints = {a.endpoint(), b.endpoint(), c.endpoint()}};
-  options.exactly_once = false;
-  auto client = *Client::Open(std::move(options));
-  (void)client->Get("k", ReadOptions().Deadline(absl::Seconds(1)));
-  const auto start = std::chrono::steady_clock::now();
-  int last = 0;
-  for (int second = 1; second <= seconds; ++second) {
-    for (int i = 0; i < calls; ++i) {
-      client->Get("k", ReadOptions().Deadline(absl::Seconds(2)), [](auto) {});
-      std::this_thread::sleep_until(start + std::chrono::milliseconds(1000) * (second - 1) +
-                                    std::chrono::milliseconds(1000 * i / calls));
-    }
-    std::this_thread::sleep_until(start + std::chrono::seconds(second));
-    if (second % 10 != 0) continue;
-    const int now = a.connects() + b.connects() + c.connects();
-    printf("%4d s: %3d connects in the last 10 s, %d in all\n", second, now - last, now);
-    fflush(stdout);
-    last = now;
-  }
-}
-
 }  // namespace
 }  // namespace holdfast::internal

@@ -11,6 +11,7 @@
 #include "base/strings.h"
 #include "client/disk/last_good.h"
 #include "tests/client/cache_fixture.h"
+#include "tests/scratch_dir.h"
 
 namespace holdfast::internal {
 namespace {
@@ -40,7 +41,7 @@ class OverrideTest : public testing::Test {
 
   void Remove() { ASSERT_EQ(unlink(path_.c_str()), 0); }
 
-  test::TempDir dir_;
+  ScratchDir dir_;
   const std::string path_ = OverridePath(dir_.path(), kPrefix);
   OverrideFile file_{path_, kPrefix};
 };
@@ -164,7 +165,7 @@ TEST_F(OverrideTest, ABadOneIsToldOnceAndWhatWasInForceStays) {
   EXPECT_FALSE((**polled).present) << "what was in force goes with the file";
 }
 
-TEST_F(OverrideTest, OfStrangersOrForAllToWriteIsNotUsed) {
+TEST_F(OverrideTest, IsNotUsedIfEveryoneCanWriteIt) {
   WriteOld("{}", 100);
   ASSERT_EQ(chmod(path_.c_str(), 0666), 0);
   auto polled = Poll();
@@ -172,9 +173,14 @@ TEST_F(OverrideTest, OfStrangersOrForAllToWriteIsNotUsed) {
   EXPECT_THAT(std::string(base::Message(polled.status())), HasSubstr("chmod o-w"));
   ASSERT_EQ(chmod(path_.c_str(), 0664), 0);
   EXPECT_TRUE(Poll()->has_value()) << "a changed mode is seen";
-  if (geteuid() != 0) return;
+}
+
+TEST_F(OverrideTest, IsNotUsedIfAnotherUserOwnsIt) {
+  if (geteuid() != 0) GTEST_SKIP() << "changing the owner of a file needs root";
+  WriteOld("{}", 100);
+  ASSERT_TRUE(Poll()->has_value());
   ASSERT_EQ(chown(path_.c_str(), 1234, 1234), 0);
-  polled = Poll();
+  const auto polled = Poll();
   EXPECT_TRUE(absl::IsFailedPrecondition(polled.status()));
   EXPECT_THAT(std::string(base::Message(polled.status())), HasSubstr("user 1234"));
 }

@@ -1,4 +1,6 @@
 // Two of three gone: the last one goes on answering, each answer with an age that holds.
+#include <filesystem>
+
 #include "tests/process/process_util.h"
 
 namespace holdfast {
@@ -15,6 +17,9 @@ TEST(QuorumLoss, SurvivorServesAgingReadsAlsoAfterItsOwnRestart) {
   auto lone = OpenClient({cluster->endpoint(survivor)});
   // The survivor has the write before the others go.
   ASSERT_TRUE(lone->Get("/config/a", ReadOptions::Linearizable().Deadline(kGiveUp)).ok());
+  // It saves its freshness proof about once a second, and needs that file after its restart.
+  const std::string saved_proof = cluster->data_dir(survivor) + "/freshness";
+  ASSERT_TRUE(Eventually([&] { return std::filesystem::exists(saved_proof); }));
 
   const absl::Time lost = absl::Now();
   for (int m = 0; m < 3; ++m) {
@@ -55,9 +60,8 @@ TEST(QuorumLoss, SurvivorServesAgingReadsAlsoAfterItsOwnRestart) {
   ASSERT_TRUE(alone->value.has_value());
   EXPECT_EQ(alone->value->value, "1");
   // Freshness F4: the same boot, so the age goes on where it was; it is never younger.
-  if (alone->fresh.proof() == Proof::kProven) {
-    EXPECT_GE(alone->fresh.MaxAge(), later->fresh.MaxAge() - absl::Seconds(2));
-  }
+  EXPECT_EQ(alone->fresh.proof(), Proof::kProven);
+  EXPECT_GE(alone->fresh.MaxAge(), later->fresh.MaxAge() - absl::Seconds(2));
 }
 
 }  // namespace
