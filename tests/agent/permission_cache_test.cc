@@ -9,6 +9,7 @@
 
 #include "agent/store/permission_file.h"
 #include "base/runtime.h"
+#include "tests/scratch_dir.h"
 #include "wire/etcd/etcd_errors.h"
 
 namespace holdfast::agent {
@@ -20,12 +21,7 @@ class PermissionCacheTest : public testing::Test {
     const int64_t ns = absl::ToInt64Nanoseconds(absl::Seconds(seconds));
     return {ns, ns, ns};
   }
-  static std::string NewDirectory() {
-    std::string path = testing::TempDir() + "rightsXXXXXX";
-    return mkdtemp(path.data());
-  }
   PermissionCacheTest() { file_.Rewrite(cache_); }
-  ~PermissionCacheTest() override { std::filesystem::remove_all(dir_); }
 
   // Returns the result from a member whose data is `age` seconds old.
   static AuthResult ResultWithPermissions(int now, int age, uint64_t version, bool may_read) {
@@ -51,7 +47,7 @@ class PermissionCacheTest : public testing::Test {
   }
 
   using enum absl::StatusCode;
-  const std::string dir_ = NewDirectory();
+  const std::string dir_ = NewScratchDir();
   PermissionFile file_{base::Runtime::System(), dir_};
   PermissionCache cache_{std::bind_front(&PermissionFile::Append, &file_)};
 };

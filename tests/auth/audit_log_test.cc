@@ -7,6 +7,7 @@
 #include <filesystem>
 #include <fstream>
 
+#include "tests/scratch_dir.h"
 #include "tests/server/kv/kv_test_util.h"
 
 namespace holdfast::server::testing {
@@ -37,7 +38,7 @@ class AuditLogTest : public ::testing::Test {
     std::signal(SIGXFSZ, handler);
   }
 
-  TempDir dir_;
+  ScratchDir dir_;
   const std::string path_ = dir_ / "audit";
   std::unique_ptr<AuditLog> log_ = AuditLog::Open(base::Runtime::System(), path_, "a").value();
 };

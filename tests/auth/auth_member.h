@@ -19,7 +19,8 @@
 #include "server/mirror/mirror_service.h"
 #include "server/peers/peers.h"
 #include "server/watch/watch_service.h"
-#include "tests/server/kv/kv_fake_node.h"
+#include "tests/scratch_dir.h"
+#include "tests/server/fake_node.h"
 #include "tests/server/kv/kv_test_util.h"
 #include "tests/wire/test_server.h"
 
@@ -101,7 +102,7 @@ class AuthMember : public ::testing::Test {
   // Does all pending work of the watch hub, which has no threads in this fixture.
   void DispatchWatches();
 
-  TempDir dir_;
+  ScratchDir dir_;
   std::unique_ptr<RequestPipeline> pipeline_;
   std::unique_ptr<KvStateMachine> machine_;
   LaggingNode node_;

@@ -7,6 +7,7 @@
 #include "base/runtime.h"
 #include "server/kv/session_clock.h"
 #include "tests/auth/auth_member.h"
+#include "tests/scratch_dir.h"
 #include "wire/grpc/local_call.h"
 
 namespace holdfast::server::testing {
@@ -322,7 +323,7 @@ TEST_F(WithoutQuorum, TheDenyFileWorksWithAnyLineEndsAndWhitespace) {
   LoseQuorum(absl::Hours(1));
   const auto watch = Open(ann_, "Watch.Watch", "create_request { key: 'a' }");
   EXPECT_EQ(watch->Read(), "OK created: true");
-  const TempDir dir;
+  const ScratchDir dir;
   DenyFile file(dir.path());
   const auto ann_after = [&](const std::string& bytes) {
     std::ofstream(dir / "deny-users") << bytes;

@@ -9,6 +9,7 @@
 
 #include "server/rights/auth_change.h"
 #include "server/rights/auth_records.h"
+#include "tests/scratch_dir.h"
 #include "tests/seed.h"
 #include "tests/server/kv/kv_test_util.h"
 #include "wire/etcd/etcd_errors.h"
@@ -248,7 +249,7 @@ TEST(AuthTables, StoredRecordsMatchMemoryAndCopiesDoNotChange) {
     ASSERT_EQ(ContentOf(copy), before);
     ASSERT_TRUE(status.ok() || ContentOf(directory.tables) == before) << status;
   }
-  const TempDir dir;
+  const ScratchDir dir;
   const auto store = OpenStore(dir / "db");
   const auto writer = store->NewWriter();
   for (const auto& [key, value] : directory.records) writer->PutMeta(key, value);

@@ -12,6 +12,7 @@
 #include <fmt/format.h>
 
 #include "base/file.h"
+#include "tests/scratch_dir.h"
 
 namespace holdfast::base {
 namespace {
@@ -24,13 +25,6 @@ bool IsOpen(int fd) { return fcntl(fd, F_GETFD) != -1; }
 
 class FileTest : public ::testing::Test {
  protected:
-  void SetUp() override {
-    ASSERT_NE(mkdtemp(dir_.data()), nullptr);
-    path_ = dir_ + "/file";
-    temporary_ = dir_ + "/file.new";
-  }
-  void TearDown() override { std::filesystem::remove_all(dir_); }
-
   static OwnedFd Open(const std::string& path) { return OwnedFd(open(path.c_str(), O_RDONLY)); }
   absl::StatusOr<std::string> Read(size_t bytes_max = 100) const {
     return ReadAll(Open(path_).get(), path_, bytes_max, Failure);
@@ -39,9 +33,9 @@ class FileTest : public ::testing::Test {
     return ReplaceDurably(path_, temporary_, bytes, Failure);
   }
 
-  std::string dir_ = ::testing::TempDir() + "holdfast-file-XXXXXX";
-  std::string path_;
-  std::string temporary_;
+  const std::string dir_ = NewScratchDir();
+  std::string path_ = dir_ + "/file";
+  std::string temporary_ = dir_ + "/file.new";
 };
 
 TEST_F(FileTest, OwnedFdClosesOnAssignmentAndDestruction) {

@@ -10,6 +10,8 @@
 #include <iterator>
 #include <string>
 
+#include "tests/scratch_dir.h"
+
 namespace holdfast::key_files {
 namespace {
 
@@ -37,8 +39,7 @@ TEST(KeyFiles, AKeyCannotBeBothAFileAndADirectory) {
 }
 
 TEST(KeyFiles, ValuesAreWrittenByteForByte) {
-  std::string directory = testing::TempDir() + "key_files_XXXXXX";
-  ASSERT_NE(mkdtemp(directory.data()), nullptr);
+  const std::string directory = NewScratchDir();
   const std::string value = "\xEF\xBB\xBF\r\n\0"s;
   EXPECT_TRUE(
       WriteKeyFiles(directory, "/a/", {{"/a/b/c/d", value}, {"/a/b/e", ""}}, {S_IRUSR | S_IWUSR})
@@ -48,7 +49,6 @@ TEST(KeyFiles, ValuesAreWrittenByteForByte) {
   EXPECT_EQ(std::filesystem::status(directory + "/b/c").permissions(),
             std::filesystem::perms::owner_all);
   EXPECT_EQ(std::filesystem::file_size(directory + "/b/e"), 0);
-  std::filesystem::remove_all(directory);
 }
 
 }  // namespace

@@ -11,6 +11,7 @@
 
 #include "base/rng.h"
 #include "client/versions/version_store.h"
+#include "tests/seed.h"
 
 namespace holdfast::internal {
 namespace {
@@ -101,9 +102,7 @@ class ApprovalModel {
 // Even with a small log, an approval of everything up to a revision is exact if the log still has
 // that revision.
 TEST(ApprovalTrackerTest, ApprovedChangesMatchACompleteListOfEvents) {
-  const char* text = std::getenv("HOLDFAST_SEEDS");
-  const uint64_t seeds = text == nullptr ? 40 : std::strtoull(text, nullptr, 10);
-  for (uint64_t seed = 1; seed <= seeds; ++seed) {
+  for (const uint64_t seed : TestSeeds(40)) {
     SCOPED_TRACE("seed " + std::to_string(seed));
     base::Rng rng(seed);
     const size_t log_bytes = seed % 2 == 0 ? kSmallLog : kChangeLogBytesMax;

@@ -16,6 +16,7 @@
 
 #include "client/config/config_json.h"
 #include "holdfast/testing/fake_store.h"
+#include "tests/scratch_dir.h"
 
 namespace holdfast::test {
 namespace {
@@ -62,15 +63,7 @@ class Heard {
 
 class CApi : public ::testing::Test {
  protected:
-  CApi() {
-    std::string name = ::testing::TempDir() + "/holdfast_c_api.XXXXXX";
-    EXPECT_NE(mkdtemp(name.data()), nullptr);
-    dir_ = name;
-  }
-  ~CApi() override {
-    hf_close(client_);
-    std::filesystem::remove_all(dir_);
-  }
+  ~CApi() override { hf_close(client_); }
 
   std::string Config(const std::string& prefix_fields = R"("policy": "fail-static")") const {
     std::string endpoints;
@@ -108,7 +101,7 @@ class CApi : public ::testing::Test {
   }
 
   FakeStore store_;
-  std::string dir_;
+  const std::string dir_ = NewScratchDir();
   hf_client* client_ = nullptr;
 };
 

@@ -23,28 +23,18 @@
 #include "base/check.h"
 #include "base/clock.h"
 #include "client/disk/last_good.h"
+#include "tests/scratch_dir.h"
 
 namespace holdfast::test {
 
 namespace fs = std::filesystem;
 
-class TempDir {
- public:
-  // In memory where that is possible: what is tested is the order of steps, not a disk.
-  TempDir() {
-    std::string name = (fs::exists("/dev/shm") ? "/dev/shm" : testing::TempDir()) +
-                       std::string("/holdfast-cache-XXXXXX");
-    CHECK(mkdtemp(name.data()) != nullptr);
-    path_ = name;
-  }
-  ~TempDir() { fs::remove_all(path_); }
-  TempDir(const TempDir&) = delete;
-  TempDir& operator=(const TempDir&) = delete;
-  const std::string& path() const { return path_; }
-
- private:
-  std::string path_;
-};
+// The tests check the order of steps and not a disk, so they keep their files in memory if they
+// can.
+inline std::string MemoryDirectory() {
+  const std::string usual = testing::TempDir();
+  return usual.starts_with("/dev/shm/") || !fs::exists("/dev/shm") ? usual : "/dev/shm";
+}
 
 inline std::string ReadFile(const std::string& path) {
   std::ifstream in(path, std::ios::binary);
@@ -165,7 +155,7 @@ class CacheTest : public testing::Test {
     return claim.extra + base::Elapsed(claim.at, machine_.clock->Sample());
   }
 
-  TempDir dir_;
+  ScratchDir dir_{MemoryDirectory()};
   Machine machine_;
 };
 

@@ -16,21 +16,16 @@
 #include <gtest/gtest.h>
 
 #include "bench/cluster/local_cluster.h"
+#include "tests/scratch_dir.h"
 
 namespace holdfast::test {
 
 class CtlShell {
  public:
-  // `endpoint` is the cluster's address, as in HOLDFAST_ENDPOINTS. Only one shell may exist at a
-  // time in a process, because all use the same directory.
-  explicit CtlShell(std::string endpoint)
-      : endpoint_(std::move(endpoint)),
-        dir_(testing::TempDir() + fmt::format("holdfast-ctl-{}", getpid())) {
-    std::filesystem::remove_all(dir_);
-    std::filesystem::create_directories(dir_);
+  // `endpoint` is the cluster's address, as in HOLDFAST_ENDPOINTS.
+  explicit CtlShell(std::string endpoint) : endpoint_(std::move(endpoint)), dir_(NewScratchDir()) {
     std::filesystem::create_symlink("/dev/full", dir_ / "full");
   }
-  ~CtlShell() { std::filesystem::remove_all(dir_); }
   CtlShell(const CtlShell&) = delete;
   CtlShell& operator=(const CtlShell&) = delete;
 

@@ -22,6 +22,7 @@
 #include "base/check.h"
 #include "base/rng.h"
 #include "tests/client/cache_fixture.h"
+#include "tests/seed.h"
 
 namespace holdfast::internal {
 namespace {
@@ -66,11 +67,6 @@ class Helpers {
   int lifetime_pipe_[2];
   int ready_pipe_[2];
 };
-
-uint64_t SeedOfRun() {
-  const char* seed = std::getenv("HOLDFAST_SEED");
-  return seed == nullptr ? 1 : std::strtoull(seed, nullptr, 10);
-}
 
 class DescriptorTest : public CacheTest {};
 
@@ -117,7 +113,7 @@ TEST_F(DescriptorTest, ACrashIsDetectedThoughAHelperSurvives) {
 TEST_F(DescriptorTest, NoChildKeepsALockThatWasTakenDuringItsFork) {
   constexpr int kForks = 100;
   constexpr int kFilesPerFork = 6;
-  const uint64_t seed = SeedOfRun();
+  const uint64_t seed = TestSeed();
   SCOPED_TRACE(testing::Message() << "HOLDFAST_SEED=" << seed);
   const Helpers helpers;
   const auto open_file = [&](int file) {

@@ -36,6 +36,7 @@
 #include "holdfast/client.h"
 #include "holdfast/holdfast.h"
 #include "holdfast/testing/fake_store.h"
+#include "tests/scratch_dir.h"
 
 namespace holdfast {
 namespace {
@@ -313,12 +314,7 @@ const std::map<std::string, void (*)(const ServiceSetup&)> services = {
 
 class ForkTest : public ::testing::Test {
  protected:
-  ForkTest() {
-    std::string dir = ::testing::TempDir() + "forkXXXXXX";
-    dir_ = mkdtemp(dir.data());
-    store_.Put("/c/k", "0");
-  }
-  ~ForkTest() override { std::filesystem::remove_all(dir_); }
+  ForkTest() { store_.Put("/c/k", "0"); }
 
   // Runs `service` in a new process, and returns the lines that it printed.
   std::vector<std::string> Run(const std::string& service) {
@@ -336,7 +332,7 @@ class ForkTest : public ::testing::Test {
   }
 
   testing::FakeStore store_;
-  std::string dir_;
+  const std::string dir_ = NewScratchDir();
 };
 
 TEST_F(ForkTest, AChildCannotOpenAClientIfOneWasOpenAtTheFork) {

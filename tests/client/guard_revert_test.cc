@@ -12,6 +12,7 @@
 #include "client/mirror/snapshot_history.h"
 #include "client/versions/version_store.h"
 #include "tests/client/guarded_fixture.h"
+#include "tests/seed.h"
 
 namespace holdfast::test {
 namespace {
@@ -159,9 +160,7 @@ TEST_F(GuardRevertTest, AcceptedDataIsABaselineAtOnce) {
 // The prefix has more keys than a summary can list, so it is recognized by a sample. This must work
 // for any seed.
 TEST(SnapshotHistoryTest, ALargeSnapshotIsRecognizedByASample) {
-  const char* text = std::getenv("HOLDFAST_SEEDS");
-  const uint64_t seeds = text == nullptr ? 20 : std::strtoull(text, nullptr, 10);
-  for (uint64_t seed = 1; seed <= seeds; ++seed) {
+  for (const uint64_t seed : TestSeeds(20)) {
     SCOPED_TRACE("seed " + std::to_string(seed));
     base::Rng rng(seed);
     internal::VersionStore store;

@@ -24,6 +24,7 @@
 #include "client/mirror/mirror_impl.h"
 #include "client/status/cache_listing.h"
 #include "tests/client/cache_fixture.h"
+#include "tests/seed.h"
 
 namespace holdfast::internal {
 namespace {
@@ -42,11 +43,6 @@ using testing::SizeIs;
 
 const Records kOld = {{"/config/a", "1"}, {"/config/b", std::string("\0\xff", 2)}};
 const Records kNew = {{"/config/a", "2"}, {"/config/c", ""}};
-
-uint64_t SeedOfRun() {
-  const char* seed = std::getenv("HOLDFAST_SEED");
-  return seed == nullptr ? 1 : std::strtoull(seed, nullptr, 10);
-}
 
 Suspect Put(const std::string& key, const std::string& value) {
   return {key, protocol::DigestOfContent(key, value)};
@@ -226,7 +222,7 @@ TEST_F(LastGoodTest, NoCutOffFileIsEverRead) {
 TEST_F(LastGoodTest, NoRandomDamageIsEverRead) {
   WriteTwo();
   const std::string sound = ReadFile(Newest());
-  const uint64_t seed = SeedOfRun();
+  const uint64_t seed = TestSeed();
   SCOPED_TRACE(testing::Message() << "HOLDFAST_SEED=" << seed);
   base::Rng rng(seed);
   for (int i = 0; i < 5000; ++i) {
@@ -453,7 +449,7 @@ TEST_F(KillTest, AtAnyTimeNothingAcknowledgedIsLost) {
       mmap(nullptr, sizeof(Shared), PROT_READ | PROT_WRITE, MAP_SHARED | MAP_ANONYMOUS, -1, 0);
   ASSERT_NE(memory, MAP_FAILED);
   auto* shared = new (memory) Shared;
-  const uint64_t seed = SeedOfRun();
+  const uint64_t seed = TestSeed();
   SCOPED_TRACE(testing::Message() << "HOLDFAST_SEED=" << seed);
   base::Rng rng(seed);
   const auto records_of = [](uint64_t revision) {
@@ -1039,7 +1035,7 @@ TEST_F(TrialTest, ADamagedTrialIsTheOneBeforeOrNone) {
   });
   const std::string path = dir_.path() + "/" + FilesWith(dir_.path(), ".trial").at(0);
   const std::string sound = ReadFile(path);
-  base::Rng rng(SeedOfRun());
+  base::Rng rng(TestSeed());
   const size_t slot = sound.find(std::string("\0\0\0\0\0\0\0\2", 8), 1 << 20) - 8;
   for (size_t bit = 0; bit < 8 * 60; ++bit) {
     std::string flipped = sound;

@@ -18,6 +18,7 @@
 #include "holdfast/client.h"
 #include "holdfast/testing/fake_clock.h"
 #include "holdfast/testing/fake_store.h"
+#include "tests/scratch_dir.h"
 
 namespace holdfast {
 namespace {
@@ -70,7 +71,6 @@ class StateRecorder : public Observer {
 class LoginTest : public ::testing::Test {
  protected:
   LoginTest() {
-    CHECK(mkdtemp(dir_.data()) != nullptr);
     options_.disk_dir = dir_ + "/cache";
     store_.Put({{"/a/k", "1"}, {"/b/k", "1"}});
     store_.SetUser("ann", "s3cret");
@@ -78,10 +78,7 @@ class LoginTest : public ::testing::Test {
     store_.Permit("ann", "/w/", kReadWrite);
     store_.EnableAuth();
   }
-  ~LoginTest() override {
-    client_.reset();
-    std::filesystem::remove_all(dir_);
-  }
+  ~LoginTest() override { client_.reset(); }
 
   void Open() {
     client_.reset();
@@ -113,7 +110,7 @@ class LoginTest : public ::testing::Test {
     return store_.calls("Range", 0) > 0 ? 0 : store_.calls("Range", 1) > 0 ? 1 : 2;
   }
 
-  std::string dir_ = ::testing::TempDir() + "loginXXXXXX";
+  const std::string dir_ = NewScratchDir();
   testing::FakeClock clock_;
   FakeStore store_{{.members = 3, .clock = clock_.clock()}};
   ClientOptions options_{.endpoints = store_.endpoints(),

@@ -16,6 +16,7 @@
 #include "holdfast/client.h"
 #include "holdfast/testing/fake_clock.h"
 #include "holdfast/testing/fake_store.h"
+#include "tests/scratch_dir.h"
 
 namespace holdfast {
 namespace {
@@ -60,14 +61,8 @@ class Recorder : public Observer {
 
 class MirrorClientTest : public ::testing::Test {
  protected:
-  MirrorClientTest() : store_({.clock = clock_.clock()}), recorder_(std::make_shared<Recorder>()) {
-    std::string dir = ::testing::TempDir() + "mirrorXXXXXX";
-    dir_ = mkdtemp(dir.data());
-  }
-  ~MirrorClientTest() override {
-    client_.reset();
-    std::filesystem::remove_all(dir_);
-  }
+  MirrorClientTest() : store_({.clock = clock_.clock()}), recorder_(std::make_shared<Recorder>()) {}
+  ~MirrorClientTest() override { client_.reset(); }
 
   absl::Status Open(Policy policy, std::string prefix = "/c/") {
     client_.reset();
@@ -108,7 +103,7 @@ class MirrorClientTest : public ::testing::Test {
   FakeClock clock_;
   FakeStore store_;
   std::shared_ptr<Recorder> recorder_;
-  std::string dir_;
+  const std::string dir_ = NewScratchDir();
   std::unique_ptr<Client> client_;
 };
 

@@ -15,6 +15,7 @@
 #include "base/rng.h"
 #include "client/mirror/mirror_set.h"
 #include "tests/client/mirror_world.h"
+#include "tests/seed.h"
 
 namespace holdfast::test {
 namespace {
@@ -418,8 +419,7 @@ class World {
 };
 
 TEST(MirrorModel, NeverLiesAboutTheAgeNorAboutTheData) {
-  const char* text = std::getenv("HOLDFAST_SEEDS");
-  const int seeds = text == nullptr ? 500 : std::max(500, std::atoi(text));
+  const int seeds = std::max(500, static_cast<int>(TestSeedCount(0)));
   int checks = 0, proven = 0;
   for (int seed = 1; seed <= seeds && !::testing::Test::HasFailure(); ++seed) {
     SCOPED_TRACE("seed " + std::to_string(seed));

@@ -22,6 +22,7 @@
 
 #include "client/mirror/mirror_set.h"
 #include "tests/client/mirror_world.h"
+#include "tests/scratch_dir.h"
 
 namespace holdfast::test {
 
@@ -39,14 +40,10 @@ class MirrorSetTest : public testing::Test {
   }
   ~MirrorSetTest() override {
     if (set_ != nullptr) Close();
-    if (!dir_.empty()) std::filesystem::remove_all(dir_);
   }
 
   // Gives the mirrors that are opened afterwards a disk cache in a temporary directory.
-  void EnableDiskCache() {
-    dir_ = testing::TempDir() + "mirrorsetXXXXXX";
-    ASSERT_NE(mkdtemp(dir_.data()), nullptr);
-  }
+  void EnableDiskCache() { dir_ = NewScratchDir(); }
 
   // Creates and opens the mirrors. The result is stored in `opened_`. `endpoints` is the number of
   // members that the client knows.

@@ -17,6 +17,7 @@
 #include "client/disk/override_file.h"
 #include "holdfast/client.h"
 #include "holdfast/testing/fake_store.h"
+#include "tests/scratch_dir.h"
 
 namespace holdfast {
 namespace {
@@ -69,12 +70,6 @@ int Service(int argc, char** argv) {
 
 class ProbationTest : public ::testing::Test {
  protected:
-  ProbationTest() {
-    std::string dir = ::testing::TempDir() + "probationXXXXXX";
-    dir_ = mkdtemp(dir.data());
-  }
-  ~ProbationTest() override { std::filesystem::remove_all(dir_); }
-
   // The lines that the service printed.
   std::vector<std::string> Run(const std::string& probation, const std::string& wanted,
                                const std::string& end) {
@@ -93,7 +88,7 @@ class ProbationTest : public ::testing::Test {
 
   using Lines = std::vector<std::string>;
   testing::FakeStore store_;
-  std::string dir_;
+  const std::string dir_ = NewScratchDir();
 };
 
 TEST_F(ProbationTest, WhatCrashedAProcessIsNotServedByTheNext) {

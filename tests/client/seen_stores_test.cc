@@ -13,16 +13,14 @@
 #include "absl/time/clock.h"
 #include "protocol/store_family.h"
 #include "protocol/store_order.h"
+#include "tests/scratch_dir.h"
 
 namespace holdfast::internal {
 namespace {
 
 class SeenStoresTest : public testing::Test {
  protected:
-  void SetUp() override { ASSERT_NE(mkdtemp(dir_.data()), nullptr); }
-  void TearDown() override { std::filesystem::remove_all(dir_); }
-
-  std::string dir_ = testing::TempDir() + "storesXXXXXX";
+  const std::string dir_ = NewScratchDir();
   const protocol::StoreId first_ = {7, 0x1234'5678'9abc'def0};
   const protocol::StoreId forced_ = protocol::SuccessorOf(first_, 7, 1000, 1);
   const protocol::StoreId forced_twice_ = protocol::SuccessorOf(forced_, 7, 2000, 2);

@@ -13,6 +13,7 @@
 #include "holdfast/client.h"
 #include "holdfast/testing/fake_clock.h"
 #include "holdfast/testing/fake_store.h"
+#include "tests/scratch_dir.h"
 
 namespace holdfast::test {
 namespace {
@@ -61,16 +62,10 @@ class EdgeService {
 class ServiceExample : public ::testing::Test {
  protected:
   ServiceExample() {
-    std::string name = ::testing::TempDir() + "/holdfast_service.XXXXXX";
-    EXPECT_NE(mkdtemp(name.data()), nullptr);
-    dir_ = name;
     store_.Put(kLimits, "100");
     store_.Put("/auth/ann", "yes");
   }
-  ~ServiceExample() override {
-    service_.reset();
-    std::filesystem::remove_all(dir_);
-  }
+  ~ServiceExample() override { service_.reset(); }
   void Start() {
     service_.reset();
     service_ = std::make_unique<EdgeService>(
@@ -87,7 +82,7 @@ class ServiceExample : public ::testing::Test {
 
   FakeClock clock_;
   FakeStore store_{{.clock = clock_.clock()}};
-  std::string dir_;
+  const std::string dir_ = NewScratchDir();
   std::unique_ptr<EdgeService> service_;
 };
 

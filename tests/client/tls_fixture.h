@@ -2,23 +2,19 @@
 // temporary directory, and `tls_` names those three files.
 #pragma once
 
-#include <unistd.h>
-
-#include <filesystem>
 #include <string>
 
 #include <gtest/gtest.h>
 
 #include "bench/cluster/certificates.h"
 #include "holdfast/options.h"
+#include "tests/scratch_dir.h"
 
 namespace holdfast::test {
 
 class WithTlsFiles : public ::testing::Test {
  protected:
-  ~WithTlsFiles() override { std::filesystem::remove_all(dir_); }
-
-  const std::string dir_ = ::testing::TempDir() + "holdfast-client-tls-" + std::to_string(getpid());
+  const std::string dir_ = NewScratchDir();
   const Authority ca_{dir_};
   // A certificate that a test issues under the name "client" overwrites these files.
   const Credentials own_ = ca_.Client("client");

@@ -5,6 +5,7 @@
 #include "holdfast/client.h"
 #include "tests/client/ctl_shell.h"
 #include "tests/client/tls_fixture.h"
+#include "tests/test_cluster.h"
 
 namespace holdfast::test {
 namespace {
@@ -18,10 +19,10 @@ constexpr absl::Duration kPatience = absl::Seconds(60);
 class PlainAndTlsCluster {
  public:
   explicit PlainAndTlsCluster(const Authority& ca, int members = 1)
-      : cluster_(bench::LocalCluster::Start({.binary = bench::BinaryBesideOwn("holdfastd"),
-                                             .members = members,
-                                             .root = {},
-                                             .extra_args = {}})
+      : cluster_(StartTestCluster({.binary = bench::BinaryBesideOwn("holdfastd"),
+                                   .members = members,
+                                   .root = {},
+                                   .extra_args = {}})
                      .value()) {
     const Credentials server = ca.Issue("server", {.hosts = {"127.0.0.2"}});
     for (int i = 0; i < members; ++i) {

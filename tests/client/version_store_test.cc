@@ -19,16 +19,12 @@
 #include "base/rng.h"
 #include "client/mirror/published.h"
 #include "client/versions/pins.h"
+#include "tests/seed.h"
 
 namespace holdfast::internal {
 namespace {
 
 using Model = std::map<std::string, Entry>;
-
-uint64_t BaseSeed() {
-  const char* text = std::getenv("HOLDFAST_SEED");
-  return text == nullptr ? 1 : std::strtoull(text, nullptr, 10);
-}
 
 EntryView ViewOf(const Entry& entry) {
   return {entry.key,          entry.value,   entry.create_revision,
@@ -204,7 +200,7 @@ struct Kept {
 
 class VersionStoreModel : public testing::TestWithParam<uint64_t> {
  protected:
-  uint64_t seed_ = GetParam() + BaseSeed() * 1000;
+  uint64_t seed_ = GetParam() + TestSeed() * 1000;
   base::Rng rng_{seed_};
   VersionStore store_;
   Model model_;

@@ -6,7 +6,7 @@ add_library(holdfast_compat STATIC
 target_include_directories(holdfast_compat PUBLIC ${CMAKE_CURRENT_SOURCE_DIR})
 holdfast_as_test(holdfast_compat
   holdfast_warnings holdfast_local_cluster nlohmann_json::nlohmann_json OpenSSL::Crypto
-  Threads::Threads)
+  holdfast_source_path Threads::Threads)
 
 add_executable(holdfast-compat main.cc)
 holdfast_as_test(holdfast-compat holdfast_compat holdfast_source_path CLI11::CLI11)

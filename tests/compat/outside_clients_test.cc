@@ -19,6 +19,7 @@
 #include "program.h"
 #include "tests/outside_programs.h"
 #include "tests/source_path.h"
+#include "tests/test_cluster.h"
 
 namespace holdfast::compat {
 namespace {
@@ -70,7 +71,7 @@ class OutsideClientsTest : public testing::TestWithParam<bool> {
     options.members = 1;
     options.tls = tls();
     options.extra_args = {"--bcrypt-cost=4"};
-    auto cluster = bench::LocalCluster::Start(options);
+    auto cluster = StartTestCluster(options);
     ASSERT_TRUE(cluster.ok()) << cluster.status();
     cluster_ = *std::move(cluster);
     url_ = (tls() ? "" : "http://") + cluster_->endpoint(0);

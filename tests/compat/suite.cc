@@ -16,6 +16,7 @@
 
 #include "absl/strings/str_join.h"
 #include "session.h"
+#include "tests/scratch_dir.h"
 
 namespace holdfast::compat {
 namespace {
@@ -24,23 +25,17 @@ namespace fs = std::filesystem;
 
 using Outcomes = std::vector<Outcome>;  // of a case, by step
 
-class ScratchDirectory {
- public:
-  ScratchDirectory() {
-    std::string pattern = (fs::temp_directory_path() / "holdfast-compat-XXXXXX").string();
-    if (mkdtemp(pattern.data()) != nullptr) path_ = pattern;
-  }
-  ~ScratchDirectory() {
+// Copies the members' logs to the directory that tests/ci/run_test.sh keeps after a failure.
+void KeepLogs(const bench::LocalCluster& cluster, std::string_view side) {
+  const char* const kept = std::getenv("TEST_TMPDIR");
+  for (int i = 0; kept != nullptr && i < cluster.size(); ++i) {
+    const fs::path log = cluster.log_file(i);
+    const std::string name = fmt::format("{}-{}-{}", side, log.parent_path().filename().string(),
+                                         log.filename().string());
     std::error_code ignored;
-    fs::remove_all(path_, ignored);
+    fs::copy_file(log, fs::path(kept) / name, ignored);
   }
-  ScratchDirectory(const ScratchDirectory&) = delete;
-  ScratchDirectory& operator=(const ScratchDirectory&) = delete;
-  const std::string& path() const { return path_; }
-
- private:
-  std::string path_;
-};
+}
 
 // One server's answers to all cases of a group.
 std::vector<Outcomes> RunSide(Group group, const SuiteOptions& options, bool ours) {
@@ -58,7 +53,7 @@ std::vector<Outcomes> RunSide(Group group, const SuiteOptions& options, bool our
       all.emplace_back(one.steps.size(), Outcome{"BROKEN: " + why, true});
       continue;
     }
-    const ScratchDirectory scratch;
+    const ScratchDir scratch;
     Session session(**target, one, int(i), scratch.path());
     Outcomes outcomes;
     for (const Step& step : one.steps) {
@@ -66,6 +61,7 @@ std::vector<Outcomes> RunSide(Group group, const SuiteOptions& options, bool our
     }
     all.push_back(std::move(outcomes));
   }
+  if (target.ok()) KeepLogs((*target)->cluster(), ours ? "holdfast" : "etcd");
   return all;
 }
 

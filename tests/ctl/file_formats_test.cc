@@ -17,6 +17,7 @@
 #include "client/ctl/files/directory_tree.h"
 #include "client/ctl/files/formats.h"
 #include "client/ctl/files/source_tree.h"
+#include "tests/scratch_dir.h"
 
 namespace holdfast::ctl {
 namespace {
@@ -308,13 +309,11 @@ TEST(FileFormats, AnExportIsWrittenAsPeopleWouldWriteIt) {
 class DirectoryTree : public ::testing::Test {
  protected:
   DirectoryTree() {
-    EXPECT_NE(mkdtemp(root_.data()), nullptr);
     tree_ = root_ + "/tree";
     std::filesystem::create_directories(tree_ + "/.git");
     std::ofstream(tree_ + "/.git/config") << "token";
     std::ofstream(root_ + "/outside") << "secret";
   }
-  ~DirectoryTree() override { std::filesystem::remove_all(root_); }
 
   void Link(const std::string& name, const std::string& target) const {
     std::filesystem::remove(tree_ + "/" + name);
@@ -322,7 +321,7 @@ class DirectoryTree : public ::testing::Test {
   }
   FileValues Read() const { return ReadDirectoryTree(tree_).value(); }
 
-  std::string root_ = ::testing::TempDir() + "directory_tree_XXXXXX";
+  const std::string root_ = NewScratchDir();
   std::string tree_;
 };
 

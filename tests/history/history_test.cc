@@ -208,14 +208,9 @@ std::string ToText(const std::vector<Op>& ops) {
   return text;
 }
 
-uint64_t Times(uint64_t otherwise) {
-  const char* text = std::getenv("HOLDFAST_SEEDS");
-  return text != nullptr ? std::strtoull(text, nullptr, 10) : otherwise;
-}
-
 TEST(History, AgreesWithTheSearchOverAllOrders) {
   const uint64_t first_seed = TestSeed();
-  const uint64_t count = Times(30'000);
+  const uint64_t count = TestSeedCount(30'000);
   uint64_t legal = 0, illegal = 0, placed = 0;
   for (uint64_t n = 0; n < count; ++n) {
     const uint64_t seed = first_seed + n;

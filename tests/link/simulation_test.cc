@@ -9,6 +9,7 @@
 #include <random>
 
 #include "tests/link/peer_connection_fixture.h"
+#include "tests/seed.h"
 
 namespace holdfast::server {
 namespace {
@@ -216,12 +217,8 @@ class PeerConnectionSimulation : public PeerConnectionFixture,
                                  public testing::WithParamInterface<std::string> {};
 
 TEST_P(PeerConnectionSimulation, EveryCallEndsOnceAndDeliversWhatWasWritten) {
-  const char* const one = std::getenv("HOLDFAST_SEED");
-  const char* const many = std::getenv("HOLDFAST_SEEDS");
-  const uint64_t first = one != nullptr ? std::stoull(one) : 1;
-  const uint64_t count = many != nullptr ? std::stoull(many) : one != nullptr ? 1 : 100;
-  fmt::print("{} seeds from HOLDFAST_SEED={}\n", count, first);
-  for (uint64_t seed = first; seed - first < count && !HasFailure(); ++seed) {
+  for (const uint64_t seed : TestSeeds(100)) {
+    if (HasFailure()) break;
     SCOPED_TRACE(fmt::format("HOLDFAST_SEED={}", seed));
     std::array<std::weak_ptr<PeerConnection>, 2> connections;
     {

@@ -19,6 +19,8 @@
 #include "tests/outside_programs.h"
 #include "tests/process/member_calls.h"
 #include "tests/process/process_util.h"
+#include "tests/scratch_dir.h"
+#include "tests/test_cluster.h"
 
 namespace holdfast {
 namespace {
@@ -34,14 +36,9 @@ constexpr int64_t kBump = 1'000'000'000;
 
 class BackupTest : public testing::Test {
  protected:
-  BackupTest() : dir_(testing::TempDir() + fmt::format("holdfast-backup-{}", getpid())) {
-    fs::remove_all(dir_);
-    fs::create_directories(dir_);
-  }
-  ~BackupTest() override { fs::remove_all(dir_); }
   std::string Path(const std::string& name) const { return dir_ + "/" + name; }
 
-  const std::string dir_;
+  const std::string dir_ = NewScratchDir();
 };
 
 ProgramEnd Ctl(const std::vector<std::string>& endpoints, std::vector<std::string> args) {
@@ -416,8 +413,7 @@ TEST_F(BackupTest, ALiveEtcdIsMovedOverWithNothingLostOrDoubled) {
   bench::LocalClusterOptions options;
   options.binary = kEtcdPath;
   options.members = 1;
-  options.root = testing::TempDir();
-  const auto etcd = LocalCluster::Start(options);
+  const auto etcd = StartTestCluster(options);
   ASSERT_TRUE(etcd.ok()) << etcd.status();
   const auto cluster = StartCluster();
   ASSERT_NE(cluster, nullptr);

@@ -7,6 +7,7 @@
 #include "tests/client/ctl_shell.h"
 #include "tests/eventually.h"
 #include "tests/process/process_util.h"
+#include "tests/test_cluster.h"
 
 namespace holdfast {
 namespace {
@@ -19,9 +20,8 @@ class CtlFilesTest : public testing::Test {
   void SetUp() override {
     bench::LocalClusterOptions options;
     options.binary = bench::BinaryBesideOwn("holdfastd");
-    options.root = testing::TempDir();
     options.members = 1;
-    auto cluster = bench::LocalCluster::Start(options);
+    auto cluster = StartTestCluster(options);
     ASSERT_TRUE(cluster.ok()) << cluster.status();
     cluster_ = *std::move(cluster);
     shell_ = std::make_unique<test::CtlShell>(cluster_->endpoint(0));

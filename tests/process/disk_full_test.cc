@@ -4,6 +4,7 @@
 
 #include "base/rng.h"
 #include "tests/process/process_util.h"
+#include "tests/test_cluster.h"
 
 namespace holdfast {
 namespace {
@@ -18,7 +19,7 @@ TEST(DiskFull, StopsTheMemberAndLosesNothing) {
   options.members = 1;
   // This is about what happens when it does run full: without the guard that comes before.
   options.extra_args = {"--disk-reserve-bytes=-1"};
-  auto cluster = bench::LocalCluster::Start(options);
+  auto cluster = StartTestCluster(options);
   ASSERT_TRUE(cluster.ok()) << cluster.status();
   // Its log lies on that disk too, and needs room for its last words.
   ASSERT_EQ(RunToEnd({"/usr/bin/fallocate", "--keep-size", "--length=1M", (*cluster)->log_file(0)})

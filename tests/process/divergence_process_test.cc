@@ -14,6 +14,7 @@
 #include "tests/process/maint_calls.h"
 #include "tests/process/member_calls.h"
 #include "tests/process/process_util.h"
+#include "tests/test_cluster.h"
 
 namespace holdfast {
 namespace {
@@ -221,9 +222,8 @@ TEST(DivergenceProcess, ALeaderThatDiffersHandsOverAndIsRepaired) {
 TEST(DivergenceProcess, OfTwoThatDifferNobodyServesUntilAPersonDecides) {
   bench::LocalClusterOptions options;
   options.binary = bench::BinaryBesideOwn("holdfastd");
-  options.root = testing::TempDir();
   options.members = 2;
-  auto cluster = bench::LocalCluster::Start(options);
+  auto cluster = StartTestCluster(options);
   ASSERT_TRUE(cluster.ok()) << cluster.status();
   const int leader = *(*cluster)->Leader();
   const int victim = 1 - leader;

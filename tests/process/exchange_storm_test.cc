@@ -17,6 +17,7 @@
 #include "tests/history/history.h"
 #include "tests/process/process_util.h"
 #include "tests/process/workload.h"
+#include "tests/seed.h"
 #include "tests/server/kv/exchange_caller.h"
 
 namespace holdfast {
@@ -200,7 +201,7 @@ class Caller {
 };
 
 TEST(ExchangeStorm, LeadersAreKilledUnderBatchesAtEveryMember) {
-  const uint64_t seed = SeedFromEnvironment();
+  const uint64_t seed = TestSeed();
   SCOPED_TRACE(fmt::format("seed {}", seed));
   base::Rng rng(seed);
   auto cluster = StartCluster();

@@ -10,6 +10,7 @@
 #include "absl/synchronization/mutex.h"
 #include "base/rng.h"
 #include "tests/process/process_util.h"
+#include "tests/seed.h"
 
 namespace holdfast {
 namespace {
@@ -159,7 +160,7 @@ size_t Oracle::claims() const {
 }
 
 TEST(FreshnessOracle, NoAgeIsTooSmallUnderPausesAndKills) {
-  const uint64_t seed = SeedFromEnvironment();
+  const uint64_t seed = TestSeed();
   SCOPED_TRACE(fmt::format("seed {}", seed));
   base::Rng rng(seed);
   auto cluster = StartCluster();
@@ -187,7 +188,7 @@ TEST(FreshnessOracle, NoAgeIsTooSmallUnderPausesAndKills) {
 // that is too small shows. So the oracle also proves its own strength: were the ages half or a
 // quarter of what they are, it would have to find that.
 TEST(FreshnessOracle, AMemberCutOffFromItsPeersAgesWhileItsClientsGetThrough) {
-  const uint64_t seed = SeedFromEnvironment();
+  const uint64_t seed = TestSeed();
   SCOPED_TRACE(fmt::format("seed {}", seed));
   base::Rng rng(seed);
   auto cluster = StartProxiedCluster(3);

@@ -12,7 +12,9 @@
 #include "etcd/rpc.grpc.pb.h"
 #include "tests/process/process_util.h"
 #include "tests/process/strace_log.h"
+#include "tests/seed.h"
 #include "tests/server/kv/exchange_caller.h"
+#include "tests/test_cluster.h"
 
 namespace holdfast {
 namespace {
@@ -74,8 +76,7 @@ class FsyncBeforeAck : public ::testing::TestWithParam<int> {
     bench::LocalClusterOptions options;
     options.members = GetParam();
     options.binary = bench::BinaryBesideOwn("holdfastd");
-    options.root = ::testing::TempDir();
-    auto cluster = bench::LocalCluster::Start(options);
+    auto cluster = StartTestCluster(options);
     ASSERT_TRUE(cluster.ok()) << cluster.status();
     cluster_ = *std::move(cluster);
     for (int m = 0; m < GetParam(); ++m) {
@@ -123,7 +124,7 @@ class FsyncBeforeAck : public ::testing::TestWithParam<int> {
     }
   }
 
-  base::Rng rng_{SeedFromEnvironment()};
+  base::Rng rng_{TestSeed()};
   std::unique_ptr<bench::LocalCluster> cluster_;
   std::vector<std::shared_ptr<grpc::Channel>> channels_;
 };

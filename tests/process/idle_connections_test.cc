@@ -8,6 +8,7 @@
 #include <fstream>
 
 #include "tests/process/process_util.h"
+#include "tests/test_cluster.h"
 
 namespace holdfast {
 namespace {
@@ -61,8 +62,7 @@ TEST(IdleConnections, IdleClientsDoNotEndTheCluster) {
 
   bench::LocalClusterOptions options;
   options.binary = WithFewDescriptors();
-  options.root = testing::TempDir();
-  auto started = bench::LocalCluster::Start(options);
+  auto started = StartTestCluster(options);
   ASSERT_TRUE(started.ok()) << started.status();
   bench::LocalCluster& cluster = **started;
   auto client = OpenClient(cluster.Endpoints());

@@ -15,6 +15,7 @@
 #include "etcd/rpc.grpc.pb.h"
 #include "tests/process/process_util.h"
 #include "tests/process/workload.h"
+#include "tests/seed.h"
 
 namespace holdfast {
 namespace {
@@ -210,7 +211,7 @@ void RunStorm(bench::LocalCluster& cluster, std::vector<std::vector<Fault>> roun
 }
 
 TEST(Linearizability, ThreeMembersUnderEveryFault) {
-  const uint64_t seed = SeedFromEnvironment();
+  const uint64_t seed = TestSeed();
   SCOPED_TRACE(fmt::format("seed {}", seed));
   // Flushes and log truncation come often, so that faults hit them.
   // With a reserve, a member would pause before a write to its full disk fails.
@@ -227,7 +228,7 @@ TEST(Linearizability, ThreeMembersUnderEveryFault) {
 }
 
 TEST(Linearizability, FiveMembersUnderTwoFaultsAtOnce) {
-  const uint64_t seed = SeedFromEnvironment();
+  const uint64_t seed = TestSeed();
   SCOPED_TRACE(fmt::format("seed {}", seed));
   const auto cluster = StartProxiedCluster(5, {"--snapshot-count=1000"});
   ASSERT_NE(cluster, nullptr);

@@ -11,6 +11,8 @@
 #include "base/rng.h"
 #include "tests/process/maint_calls.h"
 #include "tests/process/process_util.h"
+#include "tests/seed.h"
+#include "tests/test_cluster.h"
 
 namespace holdfast {
 namespace {
@@ -75,15 +77,14 @@ void Verify(MemberApi& api, const Truth& truth, int64_t compact_from, int64_t co
 }
 
 TEST(MaintenanceKill, DuringCompactionAndBackup) {
-  const uint64_t seed = SeedFromEnvironment();
+  const uint64_t seed = TestSeed();
   SCOPED_TRACE(fmt::format("HOLDFAST_SEED={}", seed));
   base::Rng rng(seed);
   bench::LocalClusterOptions options;
   options.binary = bench::BinaryBesideOwn("holdfastd");
-  options.root = testing::TempDir();
   options.members = 1;
   options.extra_args = {"--auto-compaction-retention=0"};
-  auto cluster = bench::LocalCluster::Start(options);
+  auto cluster = StartTestCluster(options);
   ASSERT_TRUE(cluster.ok()) << cluster.status();
   Truth truth;
   int64_t acked = 0;

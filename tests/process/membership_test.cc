@@ -11,6 +11,7 @@
 #include "tests/process/member_calls.h"
 #include "tests/process/process_util.h"
 #include "tests/process/workload.h"
+#include "tests/seed.h"
 
 namespace holdfast {
 namespace {
@@ -68,7 +69,7 @@ void ExpectMembersEqual(bench::LocalCluster& cluster, const std::vector<int>& me
 }
 
 TEST(Membership, GrowsToFiveAndShrinksToThreeUnderLoad) {
-  const uint64_t seed = SeedFromEnvironment();
+  const uint64_t seed = TestSeed();
   SCOPED_TRACE(fmt::format("seed {}", seed));
   // The log is truncated often, so that a new member may need a snapshot.
   const auto cluster = StartCluster({"--snapshot-count=1000"});
@@ -130,7 +131,7 @@ std::function<bool(const std::vector<ListedMember>&)> ThreeWith(uint64_t with, u
 }
 
 TEST(Membership, ADeadMemberIsReplacedUnderLoad) {
-  const uint64_t seed = SeedFromEnvironment();
+  const uint64_t seed = TestSeed();
   SCOPED_TRACE(fmt::format("seed {}", seed));
   const auto cluster = StartCluster({"--snapshot-count=1000", "--repair=manual"});
   ASSERT_NE(cluster, nullptr);
@@ -169,7 +170,7 @@ TEST(Membership, ADeadMemberIsReplacedUnderLoad) {
 }
 
 TEST(Membership, LeadershipMovesUnderLoad) {
-  const uint64_t seed = SeedFromEnvironment();
+  const uint64_t seed = TestSeed();
   SCOPED_TRACE(fmt::format("seed {}", seed));
   base::Rng rng(seed);
   const auto cluster = StartCluster();

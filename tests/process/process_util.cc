@@ -10,11 +10,13 @@
 #include <sys/wait.h>
 #include <unistd.h>
 
+#include <filesystem>
 #include <utility>
 
 #include "absl/time/clock.h"
 #include "bench/cluster/monotonic.h"
-#include "tests/seed.h"
+#include "tests/scratch_dir.h"
+#include "tests/test_cluster.h"
 
 namespace holdfast {
 namespace {
@@ -22,9 +24,8 @@ namespace {
 std::unique_ptr<bench::LocalCluster> Start(bench::LocalClusterOptions options,
                                            const std::vector<std::string>& extra_args) {
   options.binary = bench::BinaryBesideOwn("holdfastd");
-  options.root = testing::TempDir();
   options.extra_args = extra_args;
-  auto cluster = bench::LocalCluster::Start(options);
+  auto cluster = StartTestCluster(options);
   EXPECT_TRUE(cluster.ok()) << cluster.status();
   return cluster.ok() ? *std::move(cluster) : nullptr;
 }
@@ -76,11 +77,16 @@ int FromEnvironment(const char* name, int otherwise) {
   return text == nullptr ? otherwise : std::atoi(text);
 }
 
-uint64_t SeedFromEnvironment() { return TestSeed(); }
-
 SmallDisk::SmallDisk(std::string dir) : dir_(std::move(dir)) { mkdir(dir_.c_str(), 0700); }
 
 SmallDisk::~SmallDisk() {
+  if (mounted_ && testing::Test::HasFailure()) {
+    const std::filesystem::path kept = NewScratchDir();
+    for (const auto& file : std::filesystem::recursive_directory_iterator(dir_)) {
+      if (file.path().filename() != "m0.log") continue;
+      std::filesystem::copy_file(file, kept / file.path().filename());
+    }
+  }
   if (mounted_) umount2(dir_.c_str(), MNT_DETACH);
   rmdir(dir_.c_str());
 }

@@ -30,14 +30,12 @@ std::vector<Entry> DumpAt(bench::LocalCluster& cluster, int member, uint64_t rev
 
 // An integer of the environment, for longer runs by hand.
 int FromEnvironment(const char* name, int otherwise);
-// HOLDFAST_SEED, or 1 if that is not set.
-uint64_t SeedFromEnvironment();
 
 // A tmpfs of a given size on an existing or new directory; needs the right to mount.
 class SmallDisk {
  public:
   explicit SmallDisk(std::string dir);
-  ~SmallDisk();  // unmounts, also what is in use
+  ~SmallDisk();  // unmounts, also what is in use; a failed case keeps its one member's log
   SmallDisk(const SmallDisk&) = delete;
   SmallDisk& operator=(const SmallDisk&) = delete;
   bool Mount(int mib);

@@ -13,6 +13,7 @@
 #include "absl/synchronization/mutex.h"
 #include "base/rng.h"
 #include "tests/process/process_util.h"
+#include "tests/seed.h"
 
 namespace holdfast {
 namespace {
@@ -63,7 +64,7 @@ void ResolveAll(Client& client, Told& told) {
 
 TEST(Sessions, NoWriteTwiceAndNoneLostWhileLeadersAreKilledAndStopped) {
   const int rounds = FromEnvironment("HOLDFAST_KILLS", 8);
-  const uint64_t seed = SeedFromEnvironment();
+  const uint64_t seed = TestSeed();
   SCOPED_TRACE(fmt::format("seed {}", seed));
   base::Rng rng(seed);
   // Log truncation comes often, so that members come back by a snapshot that carries the sessions.

@@ -5,6 +5,7 @@
 
 #include "tests/process/maint_calls.h"
 #include "tests/process/process_util.h"
+#include "tests/test_cluster.h"
 
 namespace holdfast {
 namespace {
@@ -30,7 +31,7 @@ TEST(Space, TheReserveKeepsAMemberAliveOnAFullDisk) {
   options.root = dir;
   options.members = 1;
   options.extra_args = {"--disk-reserve-bytes=209715200", "--log-bytes=16777216"};
-  auto cluster = bench::LocalCluster::Start(options);
+  auto cluster = StartTestCluster(options);
   ASSERT_TRUE(cluster.ok()) << cluster.status();
   MemberApi api((*cluster)->endpoint(0));
   // Bytes that no compression makes smaller would be better; tmpfs counts the log anyway.

@@ -15,6 +15,7 @@
 #include "base/rng.h"
 #include "etcd/rpc.grpc.pb.h"
 #include "tests/process/process_util.h"
+#include "tests/seed.h"
 
 namespace holdfast {
 namespace {
@@ -141,7 +142,7 @@ etcdserverpb::TxnRequest SomeWrite(base::Rng& rng, int number) {
 
 TEST(WatchProcess, ResumedThroughKillsNothingIsMissingAndNothingTwice) {
   const int kills = FromEnvironment("HOLDFAST_KILLS", 9);
-  const uint64_t seed = SeedFromEnvironment();
+  const uint64_t seed = TestSeed();
   SCOPED_TRACE(fmt::format("HOLDFAST_SEED={}", seed));
   base::Rng rng(seed);
   auto cluster = StartCluster({"--snapshot-count=500"});

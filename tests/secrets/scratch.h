@@ -1,27 +1,17 @@
-// A temporary directory for a test's files. The destructor deletes it with its contents.
+// A scratch directory whose files a test reads and writes by name.
 #pragma once
 
-#include <gtest/gtest.h>
-
-#include <cstdlib>
-#include <filesystem>
 #include <string>
 
 #include "base/check.h"
 #include "bench/cluster/certificates.h"
+#include "tests/scratch_dir.h"
 
 namespace holdfast::test {
 
 class Scratch {
  public:
-  Scratch() { CHECK(mkdtemp(path_.data()) != nullptr); }
-  Scratch(const Scratch&) = delete;
-  ~Scratch() {
-    std::error_code ignored;
-    std::filesystem::remove_all(path_, ignored);
-  }
-
-  std::string Path(const std::string& name) const { return path_ + "/" + name; }
+  std::string Path(const std::string& name) const { return dir_ / name; }
   std::string Read(const std::string& name) const { return ContentOf(Path(name)); }
   // Creates or replaces the file `name`, and returns its path.
   std::string Write(const std::string& name, const std::string& content) const {
@@ -30,7 +20,7 @@ class Scratch {
   }
 
  private:
-  std::string path_ = testing::TempDir() + "holdfast-secrets-XXXXXX";
+  ScratchDir dir_;
 };
 
 }  // namespace holdfast::test

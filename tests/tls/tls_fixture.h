@@ -11,6 +11,7 @@
 
 #include "base/check.h"
 #include "bench/cluster/certificates.h"
+#include "tests/scratch_dir.h"
 #include "wire/tls/openssl_objects.h"
 #include "wire/tls/tls_context.h"
 
@@ -39,11 +40,6 @@ struct Handshake {
 
 class TlsFixture : public testing::Test {
  protected:
-  ~TlsFixture() override {
-    std::error_code ignored;
-    std::filesystem::remove_all(dir_, ignored);
-  }
-
   // Runs a handshake between a server with `context` and the client that `caller` describes.
   Handshake RunHandshake(const TlsContext& context, const TlsTestClient& caller = {}) const {
     Handshake handshake{ClientOf(caller),
@@ -65,17 +61,11 @@ class TlsFixture : public testing::Test {
     return handshake;
   }
 
-  const std::string dir_ = NewTempDir();
+  const std::string dir_ = NewScratchDir();
   const test::Authority ca_{dir_};
   const test::Credentials server_ = ca_.Server();
 
  private:
-  static std::string NewTempDir() {
-    std::string path = testing::TempDir() + "holdfast-tls-XXXXXX";
-    CHECK(mkdtemp(path.data()) != nullptr);
-    return path;
-  }
-
   openssl::Owned<SSL> ClientOf(const TlsTestClient& caller) const {
     const openssl::Owned<SSL_CTX> context(SSL_CTX_new(TLS_client_method()));
     const std::string& trusted_ca_file =

@@ -12,6 +12,7 @@
 #include "etcd/rpc.grpc.pb.h"
 #include "tests/grpc_deadline.h"
 #include "tests/process/process_util.h"
+#include "tests/scratch_dir.h"
 #include "wire/steady_time.h"
 
 namespace holdfast {
@@ -58,9 +59,7 @@ INSTANTIATE_TEST_SUITE_P(SetBackAndForward, WallClock, ::testing::Values(kHour, 
 // A clock that is ahead when the member goes to sleep has the same effect as one that is set back
 // afterwards: waits on the wall clock end an hour late.
 TEST_P(WallClock, AnIdleMembersLeasesExpireDespiteAJump) {
-  const std::string dir = ::testing::TempDir() + "/wall-clock-" + std::to_string(getpid());
-  std::filesystem::create_directories(dir);
-  const MemberWallClock clock(dir);
+  const MemberWallClock clock(NewScratchDir());
   auto cluster = StartProxiedCluster(1);
   ASSERT_NE(cluster, nullptr);
   const auto channel =
@@ -96,7 +95,6 @@ TEST_P(WallClock, AnIdleMembersLeasesExpireDespiteAJump) {
   EXPECT_EQ(watch_response.events(0).type(), mvccpb::Event::DELETE);
   watching.TryCancel();
   stream->Finish();
-  std::filesystem::remove_all(dir);
 }
 
 }  // namespace

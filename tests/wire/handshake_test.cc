@@ -15,6 +15,7 @@
 
 #include "bench/cluster/certificates.h"
 #include "tests/eventually.h"
+#include "tests/scratch_dir.h"
 #include "tests/wire/frames.h"
 #include "tests/wire/stepped_port.h"
 #include "wire/tls/tls_context.h"
@@ -97,9 +98,7 @@ class Handshakes : public testing::Test {
     tls_ = TlsContext::Open(options).value();
     number_ = port_.Listen({.max_undecided = 8, .max_handshakes = 4}, tls_);
   }
-  ~Handshakes() override { std::filesystem::remove_all(dir_); }
-
-  const std::string dir_ = testing::TempDir() + "holdfast-handshakes-" + std::to_string(getpid());
+  const std::string dir_ = NewScratchDir();
   const test::Authority ca_{dir_};
   const test::Credentials alice_ = ca_.Client("alice");
   std::shared_ptr<TlsContext> tls_;

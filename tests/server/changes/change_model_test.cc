@@ -15,6 +15,7 @@
 
 #include "base/rng.h"
 #include "server/apply/marker_keys.h"
+#include "tests/seed.h"
 #include "tests/server/changes/change_world.h"
 
 namespace holdfast::server {
@@ -310,8 +311,7 @@ void RunChangeModel(uint64_t seed) {
 }
 
 TEST(ChangeModel, RandomChanges) {
-  if (const char* seed = std::getenv("HOLDFAST_SEED")) return RunChangeModel(std::stoull(seed));
-  for (uint64_t seed = 1; seed <= 12; ++seed) RunChangeModel(seed);
+  for (const uint64_t seed : TestSeeds(12)) RunChangeModel(seed);
 }
 
 }  // namespace

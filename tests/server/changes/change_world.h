@@ -14,6 +14,7 @@
 #include "server/apply/staging_records.h"
 #include "server/changes/change_plan.h"
 #include "server/rights/auth_tables.h"
+#include "tests/scratch_dir.h"
 #include "tests/server/kv/kv_test_util.h"
 
 namespace holdfast::server::testing {
@@ -80,7 +81,7 @@ class ChangeWorld {
   CallerPermissions permissions() const;
   PlanContext PlanContextOf(const CallerPermissions& caller_permissions) const;
 
-  TempDir dir_;
+  ScratchDir dir_;
   std::unique_ptr<storage::MvccStore> store_;
   std::unique_ptr<storage::MvccStore::Writer> writer_;
   AuthTables tables_;

@@ -7,6 +7,7 @@
 
 #include "server/changes/revision_lookup.h"
 #include "storage/mvcc/mvcc_notes.h"
+#include "tests/scratch_dir.h"
 #include "tests/server/changes/change_world.h"
 
 namespace holdfast::server {
@@ -25,7 +26,7 @@ void WriteWithMetadata(storage::MvccStore::Writer& writer, const std::string& me
 }
 
 TEST(StoredMetadata, EachRevisionOfABatchFindsItsOwnAlsoAfterARestart) {
-  const testing::TempDir dir;
+  const ScratchDir dir;
   {
     const auto store = testing::OpenStore(dir / "db");
     const auto writer = store->NewWriter();
@@ -51,7 +52,7 @@ TEST(StoredMetadata, ConsecutiveEqualEntriesAreStoredOnce) {
 }
 
 TEST(StoredMetadata, CompactionFreesAllButThatOfTheOldestRevision) {
-  const testing::TempDir dir;
+  const ScratchDir dir;
   const auto store = testing::OpenStore(dir / "db");
   const auto writer = store->NewWriter();
   base::Rng rng(1);

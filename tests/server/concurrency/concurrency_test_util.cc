@@ -2,6 +2,8 @@
 
 #include <unistd.h>
 
+#include "tests/test_cluster.h"
+
 namespace holdfast::server::testing {
 
 namespace {
@@ -27,7 +29,9 @@ std::unique_ptr<bench::LocalCluster> StartOne(const std::string& binary) {
   bench::LocalClusterOptions options;
   options.binary = binary;
   options.members = 1;
-  auto started = bench::LocalCluster::Start(options);
+  static const ScratchDir root;  // Several cases share a cluster.
+  options.root = root.path();
+  auto started = StartTestCluster(options);
   CHECK_MSG(started.ok(), started.status().ToString());
   return *std::move(started);
 }

@@ -29,7 +29,6 @@ using testing::DoorAnswer;
 using testing::DoorCase;
 using testing::DoorKind;
 using testing::DoorMember;
-using testing::FakeNode;
 using ::testing::HasSubstr;
 using testing::Parse;
 using testing::Text;

@@ -29,7 +29,6 @@ using testing::DoorKind;
 using testing::DoorMember;
 using ::testing::Eq;
 using testing::ExchangeCaller;
-using testing::FakeNode;
 using ::testing::HasSubstr;
 using testing::Parse;
 using testing::Text;

@@ -17,6 +17,8 @@
 #include "server/apply/kv_codec.h"
 #include "server/apply/kv_validate.h"
 #include "server/apply/lease_record.h"
+#include "tests/scratch_dir.h"
+#include "tests/seed.h"
 
 namespace holdfast::server {
 namespace {
@@ -226,7 +228,7 @@ void ExpectSameLeases(const storage::MvccStore& store, const testing::Model& mod
 
 void RunSeed(uint64_t seed, int commands) {
   SCOPED_TRACE(fmt::format("HOLDFAST_SEED={}", seed));
-  testing::TempDir dir;
+  ScratchDir dir;
   const auto store = testing::OpenTinyStore(dir / "db");
   const auto silent_store = testing::OpenStore(dir / "silent");
   const auto writer = store->NewWriter();
@@ -274,8 +276,7 @@ void RunSeed(uint64_t seed, int commands) {
 }
 
 TEST(KvApplyModel, RandomCommands) {
-  if (const char* seed = std::getenv("HOLDFAST_SEED")) return RunSeed(std::stoull(seed), 400);
-  for (uint64_t seed = 1; seed <= 12; ++seed) RunSeed(seed, 400);
+  for (const uint64_t seed : TestSeeds(12)) RunSeed(seed, 400);
 }
 
 }  // namespace

@@ -8,6 +8,7 @@
 #include "base/strings.h"
 #include "kv_test_util.h"
 #include "server/apply/kv_validate.h"
+#include "tests/scratch_dir.h"
 #include "wire/etcd/etcd_errors.h"
 
 namespace holdfast::server {
@@ -30,7 +31,7 @@ class KvApply : public ::testing::Test {
   }
   int64_t revision() const { return store_->applied().revision; }
 
-  testing::TempDir dir_;
+  ScratchDir dir_;
   std::unique_ptr<storage::MvccStore> store_ = testing::OpenStore(dir_ / "db");
   std::unique_ptr<storage::MvccStore::Writer> writer_ = store_->NewWriter();
 };

@@ -13,17 +13,16 @@
 #include "absl/synchronization/mutex.h"
 #include "absl/synchronization/notification.h"
 #include "base/rng.h"
-#include "kv_fake_node.h"
 #include "kv_test_util.h"
 #include "server/request/request_pipeline.h"
 #include "tests/base/fake_clock_runtime.h"
+#include "tests/server/fake_node.h"
 #include "wire/etcd/etcd_errors.h"
 
 namespace holdfast::server {
 namespace {
 
 using command::v1::Command;
-using testing::FakeNode;
 using Mode = FakeNode::Mode;
 
 // What the slots of one batch were told. CHECKs that each is told once, and one call at a time.

@@ -15,16 +15,15 @@
 #include "absl/synchronization/notification.h"
 #include "base/burst.h"
 #include "base/rng.h"
-#include "kv_fake_node.h"
 #include "kv_test_util.h"
 #include "tests/base/fake_clock_runtime.h"
+#include "tests/server/fake_node.h"
 #include "wire/etcd/etcd_errors.h"
 
 namespace holdfast::server {
 namespace {
 
 using command::v1::Command;
-using testing::FakeNode;
 using testing::Parse;
 using Mode = FakeNode::Mode;
 

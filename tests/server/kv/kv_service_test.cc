@@ -12,10 +12,10 @@
 #include <gtest/gtest.h>
 
 #include "etcd/rpc.grpc.pb.h"
-#include "kv_fake_node.h"
 #include "kv_test_member.h"
 #include "kv_test_util.h"
 #include "server/apply/state_machine.h"
+#include "tests/server/fake_node.h"
 #include "tests/storage/mvcc/copy_directory.h"
 #include "wire/etcd/call_terms.h"
 #include "wire/etcd/etcd_errors.h"
@@ -33,7 +33,6 @@ using etcdserverpb::RangeRequest;
 using etcdserverpb::RangeResponse;
 using etcdserverpb::TxnRequest;
 using etcdserverpb::TxnResponse;
-using testing::FakeNode;
 using ::testing::HasSubstr;
 using testing::Parse;
 using testing::Text;

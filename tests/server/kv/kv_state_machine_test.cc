@@ -12,6 +12,7 @@
 
 #include "kv_test_util.h"
 #include "server/apply/db_directory.h"
+#include "tests/scratch_dir.h"
 #include "tests/storage/mvcc/copy_directory.h"
 
 namespace holdfast::server {
@@ -76,7 +77,7 @@ void Write(const std::string& path, const std::string& text) { std::ofstream(pat
 // A checkpoint of another member of the cluster, holding `keys`; returns its mark.
 LogMark MakeCheckpoint(const std::string& to, const std::vector<std::string>& keys,
                        uint64_t cluster = kCluster) {
-  testing::TempDir other;
+  ScratchDir other;
   const auto machine = Open(other / "sm", cluster);
   for (const std::string& key : keys) Put(*machine, key);
   const auto checkpoint = machine->TakeCheckpoint();
@@ -86,7 +87,7 @@ LogMark MakeCheckpoint(const std::string& to, const std::vector<std::string>& ke
 }
 
 TEST(KvStateMachine, AppliesABatchInOneStepAndSkipsWhatIsNoCommand) {
-  testing::TempDir dir;
+  ScratchDir dir;
   const auto machine = Open(dir / "sm");
   EXPECT_EQ(machine->applied(), Index(0));
   EXPECT_EQ(machine->installed_mark(), std::nullopt);
@@ -106,7 +107,7 @@ TEST(KvStateMachine, NothingIsAppliedTwiceOrLeftOut) {
   // A forked child shares our directory; one that starts anew would leave its own behind. It dies
   // before it meets any lock that a thread of the store may hold.
   ::testing::FLAGS_gtest_death_test_style = "fast";
-  testing::TempDir dir;
+  ScratchDir dir;
   const auto machine = Open(dir / "sm");
   Put(*machine, "a");
   EXPECT_DEATH((void)machine->Apply({Entry(1, "put { key: 'a' }")}), "CHECK failed");
@@ -114,7 +115,7 @@ TEST(KvStateMachine, NothingIsAppliedTwiceOrLeftOut) {
 }
 
 TEST(KvStateMachine, AnEntryThatCanNotBeReadStopsTheNodeAndIsNamed) {
-  testing::TempDir dir;
+  ScratchDir dir;
   const auto machine = Open(dir / "sm");
   Put(*machine, "a");
   auto entry = std::make_shared<storage::Entry>();
@@ -131,7 +132,7 @@ TEST(KvStateMachine, AnEntryThatCanNotBeReadStopsTheNodeAndIsNamed) {
 }
 
 TEST(KvStateMachine, WhatWasFlushedIsThereAfterARestart) {
-  testing::TempDir dir;
+  ScratchDir dir;
   {
     const auto machine = Open(dir / "sm");
     Put(*machine, "a");
@@ -160,7 +161,7 @@ TEST(KvStateMachine, WhatWasFlushedIsThereAfterARestart) {
 }
 
 TEST(KvStateMachine, RefusesTheDirectoryOfAnotherCluster) {
-  testing::TempDir dir;
+  ScratchDir dir;
   Open(dir / "sm").reset();  // not even one entry
   const absl::Status status = TryOpen(dir / "sm", kCluster + 1).status();
   EXPECT_TRUE(absl::IsFailedPrecondition(status));
@@ -169,7 +170,7 @@ TEST(KvStateMachine, RefusesTheDirectoryOfAnotherCluster) {
 }
 
 TEST(KvStateMachine, ACheckpointCarriesEverythingToAnotherMember) {
-  testing::TempDir dir;
+  ScratchDir dir;
   const auto source = Open(dir / "source");
   Put(*source, "from-source");
   ASSERT_TRUE(source
@@ -208,7 +209,7 @@ TEST(KvStateMachine, ACheckpointCarriesEverythingToAnotherMember) {
 }
 
 TEST(KvStateMachine, AReaderKeepsTheOldStoreAcrossAnInstall) {
-  testing::TempDir dir;
+  ScratchDir dir;
   const auto machine = Open(dir / "sm");
   Put(*machine, "old");
   auto store = machine->store();
@@ -224,7 +225,7 @@ TEST(KvStateMachine, AReaderKeepsTheOldStoreAcrossAnInstall) {
 }
 
 TEST(KvStateMachine, InstallsOneAfterTheOther) {
-  testing::TempDir dir;
+  ScratchDir dir;
   const auto machine = Open(dir / "sm");
   ASSERT_TRUE(machine->InstallCheckpoint(dir / "a", MakeCheckpoint(dir / "a", {"a"})).ok());
   const LogMark second = MakeCheckpoint(dir / "b", {"a", "b", "c"});
@@ -235,7 +236,7 @@ TEST(KvStateMachine, InstallsOneAfterTheOther) {
 }
 
 TEST(KvStateMachine, Format3IsOnTheDiskAtOnceAndTravelsWithACheckpoint) {
-  testing::TempDir dir;
+  ScratchDir dir;
   const auto machine = Open(dir / "sm");
   EXPECT_FALSE(machine->has_segments());
   ASSERT_TRUE(machine->Apply({Entry(1, "use_segments {}")}).ok());
@@ -250,7 +251,7 @@ TEST(KvStateMachine, Format3IsOnTheDiskAtOnceAndTravelsWithACheckpoint) {
 }
 
 TEST(KvStateMachine, ACheckpointThatFailsLeavesNothing) {
-  testing::TempDir dir;
+  ScratchDir dir;
   const auto machine = Open(dir / "sm");
   ASSERT_TRUE(machine->Apply({Entry(1, "use_segments {}")}).ok());
   Put(*machine, "a");
@@ -260,7 +261,7 @@ TEST(KvStateMachine, ACheckpointThatFailsLeavesNothing) {
 }
 
 TEST(KvStateMachine, ABadCheckpointChangesNothing) {
-  testing::TempDir dir;
+  ScratchDir dir;
   const auto machine = Open(dir / "sm");
   Put(*machine, "old");
   const LogMark foreign = MakeCheckpoint(dir / "foreign", {"x"}, kCluster + 1);
@@ -305,7 +306,7 @@ class KvStateMachineCrash : public ::testing::Test {
     EXPECT_EQ(Names(sm_), before) << "a refusal must not touch anything";
   }
 
-  testing::TempDir dir_;
+  ScratchDir dir_;
   const std::string sm_ = dir_ / "sm";
 };
 

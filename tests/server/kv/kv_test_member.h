@@ -7,12 +7,13 @@
 #include <grpcpp/grpcpp.h>
 
 #include "etcd/rpc.grpc.pb.h"
-#include "kv_fake_node.h"
 #include "kv_test_util.h"
 #include "server/apply/state_machine.h"
 #include "server/kv/kv_service.h"
 #include "server/request/request_pipeline.h"
 #include "tests/base/fake_clock_runtime.h"
+#include "tests/scratch_dir.h"
+#include "tests/server/fake_node.h"
 #include "tests/wire/test_server.h"
 
 namespace holdfast::server::testing {
@@ -48,7 +49,7 @@ struct TestMember {
     server_->Shutdown();
   }
 
-  TempDir dir_;
+  ScratchDir dir_;
   base::FakeClockRuntime clock_;
   std::unique_ptr<RequestPipeline> pipeline_;
   std::unique_ptr<KvStateMachine> machine_;

@@ -17,24 +17,6 @@
 
 namespace holdfast::server::testing {
 
-// A fresh directory below testing::TempDir(), removed at the end.
-class TempDir {
- public:
-  TempDir() {
-    path_ = fmt::format("{}holdfast-kv-{:016x}", ::testing::TempDir(), base::RandomSeed());
-    std::filesystem::create_directories(path_);
-  }
-  ~TempDir() { std::filesystem::remove_all(path_); }
-  TempDir(const TempDir&) = delete;
-  TempDir& operator=(const TempDir&) = delete;
-
-  const std::string& path() const { return path_; }
-  std::string operator/(const std::string& name) const { return path_ + "/" + name; }
-
- private:
-  std::string path_;
-};
-
 // A message from protobuf's text format.
 template <class T>
 T Parse(const std::string& text) {

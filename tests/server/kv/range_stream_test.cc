@@ -16,6 +16,7 @@
 #include "kv_test_util.h"
 #include "server/apply/txn_execution.h"
 #include "server/request/answer_budget.h"
+#include "tests/scratch_dir.h"
 #include "wire/etcd/call_terms.h"
 
 namespace holdfast::server {
@@ -240,7 +241,7 @@ class OnWriter : public KvReader {
 };
 
 TEST(DeleteLimit, MoreThanOneWriteHoldsIsRefusedBeforeAnythingIsDeleted) {
-  testing::TempDir dir;
+  ScratchDir dir;
   const auto store = testing::OpenStore(dir / "db");
   const auto writer = store->NewWriter();
   for (int i = 0; i < 10; ++i) {

@@ -19,6 +19,8 @@
 #include "server/apply/apply_session.h"
 #include "server/apply/session_table.h"
 #include "server/apply/state_machine.h"
+#include "tests/scratch_dir.h"
+#include "tests/seed.h"
 #include "wire/etcd/etcd_errors.h"
 
 namespace holdfast::server {
@@ -78,7 +80,7 @@ class Store {
   bool want_answer_ = true;
   AlarmSet alarms_;
   std::vector<CheckResult> checks_;
-  testing::TempDir dir_;
+  ScratchDir dir_;
   decltype(&testing::OpenStore) open_ = testing::OpenStore;
   std::unique_ptr<storage::MvccStore> store_ = open_(dir_ / "db");
   std::unique_ptr<storage::MvccStore::Writer> writer_ = store_->NewWriter();
@@ -647,12 +649,11 @@ class World {
 class SessionModel : public ::testing::TestWithParam<uint64_t> {};
 
 TEST_P(SessionModel, EveryWriteTakesEffectOnceAndTwoMembersAgree) {
-  const char* const seed = std::getenv("HOLDFAST_SEED");
-  World world(seed != nullptr ? std::strtoull(seed, nullptr, 10) : GetParam());
+  World world(TestSeed() + GetParam());
   world.Run();
 }
 
-INSTANTIATE_TEST_SUITE_P(Seeds, SessionModel, ::testing::Range<uint64_t>(1, 31));
+INSTANTIATE_TEST_SUITE_P(Seeds, SessionModel, ::testing::Range<uint64_t>(0, 30));
 
 }  // namespace
 }  // namespace holdfast::server

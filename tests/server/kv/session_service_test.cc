@@ -11,17 +11,17 @@
 #include <thread>
 
 #include "holdfast/client.grpc.pb.h"
-#include "kv_fake_node.h"
 #include "kv_test_util.h"
 #include "server/apply/session_table.h"
 #include "server/kv/session_clock.h"
 #include "tests/base/fake_clock_runtime.h"
+#include "tests/scratch_dir.h"
+#include "tests/server/fake_node.h"
 #include "tests/wire/test_server.h"
 
 namespace holdfast::server {
 namespace {
 
-using testing::FakeNode;
 using ::testing::HasSubstr;
 
 class SessionServiceTest : public ::testing::Test {
@@ -73,7 +73,7 @@ class SessionServiceTest : public ::testing::Test {
     return record;
   }
 
-  testing::TempDir dir_;
+  ScratchDir dir_;
   base::FakeClockRuntime clock_;
   std::unique_ptr<RequestPipeline> pipeline_;
   std::unique_ptr<KvStateMachine> machine_;

@@ -158,7 +158,7 @@ TEST_F(StampedCalls, ThatAreMalformedAreRefusedBeforeTheLog) {
 }
 
 TEST_F(StampedCalls, OfWhichNobodyHeardTheAnswerAreAnsweredToWhoeverAsksAgain) {
-  node_->set_proposals(testing::FakeNode::Mode::kHold);
+  node_->set_proposals(FakeNode::Mode::kHold);
   grpc::ClientContext gone;
   gone.AddMetadata("holdfast-session", "ab-1-1-7");
   gone.set_deadline(std::chrono::system_clock::now() + std::chrono::milliseconds(100));
@@ -166,7 +166,7 @@ TEST_F(StampedCalls, OfWhichNobodyHeardTheAnswerAreAnsweredToWhoeverAsksAgain) {
   EXPECT_FALSE(
       stub_->Put(&gone, Parse<etcdserverpb::PutRequest>("key: 'a' value: '1'"), &response).ok());
   node_->ReleaseHeld();
-  node_->set_proposals(testing::FakeNode::Mode::kApply);
+  node_->set_proposals(FakeNode::Mode::kApply);
   const Answer again = Put("key: 'a' value: '1'", {"ab-1-1-7"});
   ASSERT_TRUE(again.status.ok());
   EXPECT_EQ(again.deduplicated, "1");

@@ -9,6 +9,7 @@
 #include "server/apply/apply_command.h"
 #include "server/apply/lease_record.h"
 #include "server/apply/state_machine.h"
+#include "tests/scratch_dir.h"
 #include "tests/server/kv/kv_test_util.h"
 #include "wire/etcd/etcd_errors.h"
 
@@ -79,7 +80,7 @@ class LeaseApply : public ::testing::Test {
     return record.remaining_ms;
   }
 
-  testing::TempDir dir_;
+  ScratchDir dir_;
   std::unique_ptr<storage::MvccStore> store_ = testing::OpenStore(dir_ / "db");
   std::unique_ptr<storage::MvccStore::Writer> writer_ = store_->NewWriter();
   Index index_;

@@ -17,7 +17,8 @@
 #include "server/peers/peer_calls.h"
 #include "server/peers/peers.h"
 #include "tests/grpc_deadline.h"
-#include "tests/server/kv/kv_fake_node.h"
+#include "tests/scratch_dir.h"
+#include "tests/server/fake_node.h"
 #include "tests/server/kv/kv_test_util.h"
 #include "tests/server/peers/test_port.h"
 #include "tests/wire/test_server.h"
@@ -28,7 +29,6 @@ namespace {
 using etcdserverpb::LeaseKeepAliveRequest;
 using etcdserverpb::LeaseKeepAliveResponse;
 using ::testing::ElementsAre;
-using testing::FakeNode;
 using ::testing::IsEmpty;
 
 class LeaseServiceTest : public ::testing::Test {
@@ -97,7 +97,7 @@ class LeaseServiceTest : public ::testing::Test {
     node_->ApplyForeign(command.SerializeAsString());
   }
 
-  testing::TempDir dir_;
+  ScratchDir dir_;
   std::unique_ptr<Lessor> lessor_;
   std::unique_ptr<Peers> others_;
   std::unique_ptr<RequestPipeline> pipeline_;

@@ -15,6 +15,7 @@
 
 #include "base/rng.h"
 #include "lessor_world.h"
+#include "tests/seed.h"
 
 namespace holdfast::server {
 namespace {
@@ -428,13 +429,9 @@ void RunWorld(testing::LessorWorld::Options options, testing::LessorWorld::Count
 
 testing::LessorWorld::Counts RunWorlds(testing::LessorWorld::Options options, uint64_t worlds) {
   testing::LessorWorld::Counts sum;
-  uint64_t first = 1;
-  if (const char* seed = std::getenv("HOLDFAST_SEED")) {
-    first = std::stoull(seed);
-    worlds = 1;
-  }
-  for (uint64_t i = 0; i < worlds && !::testing::Test::HasFailure(); ++i) {
-    options.seed = first + i;
+  for (const uint64_t seed : TestSeeds(worlds)) {
+    if (::testing::Test::HasFailure()) break;
+    options.seed = seed;
     RunWorld(options, &sum);
   }
   std::printf(

@@ -16,7 +16,7 @@ using command::v1::Check;
 using storage::MustCommit;
 using storage::MustPut;
 using storage::MvccStore;
-using storage::ScratchDir;
+using storage::StoreDir;
 
 class Member {
  public:
@@ -54,7 +54,7 @@ class Member {
     }
   }
 
-  ScratchDir dir_;
+  StoreDir dir_;
   std::unique_ptr<MvccStore> store_;
   std::unique_ptr<MvccStore::Writer> writer_;
 };

@@ -8,6 +8,7 @@
 #include <string>
 
 #include "base/rng.h"
+#include "tests/seed.h"
 #include "tests/storage/mvcc/mvcc_test_util.h"
 
 namespace holdfast::server {
@@ -73,7 +74,7 @@ TEST(HistoryBytes, OfFilesIsCloseToWhatWasWritten) {
   constexpr int64_t kRevisions = 20'000;
   constexpr size_t kValueBytes = 500;
   base::Rng rng(TestSeed());
-  const storage::ScratchDir dir;
+  const storage::StoreDir dir;
   storage::MvccStore::Options options = storage::StoreOptions(dir.store(), 64 * kMib);
   // No fold runs before the flush. While one runs in the background, its bytes count twice.
   options.layer_bytes = 128 * kMib;

@@ -122,7 +122,7 @@ TEST(SpaceGuard, AFollowerAppliesItsQuotaOnlyOnceItHasCaughtUp) {
   guard.Stop();  // The test does the looking.
   guard.LookNow();
   EXPECT_TRUE(admission.CheckSpace().ok());
-  node.claim_ = raft::Claim{.at = base::RealClock::Get()->Sample(), .index = Index()};
+  node.set_claim(raft::Claim{.at = base::RealClock::Get()->Sample(), .index = Index()});
   guard.LookNow();
   EXPECT_EQ(admission.CheckSpace(), ErrNoSpace());
 }

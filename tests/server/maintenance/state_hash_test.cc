@@ -18,7 +18,7 @@ using storage::MustDelete;
 using storage::MustOpen;
 using storage::MustPut;
 using storage::MvccStore;
-using storage::ScratchDir;
+using storage::StoreDir;
 
 constexpr auto kGoOn = [] { return false; };
 
@@ -45,7 +45,7 @@ class Store {
   }
   uint32_t StateHash() const { return *HashState(*store_->NewView(), kGoOn); }
 
-  ScratchDir dir_;
+  StoreDir dir_;
   std::unique_ptr<MvccStore> store_;
   std::unique_ptr<MvccStore::Writer> writer_;
   uint64_t index_ = 0;

@@ -358,7 +358,7 @@ TEST_F(MirrorServiceTest, WorksWithoutALeaderButNotWithoutDataOfTheCluster) {
   Apply("cluster_birth { incarnation: 77 }");
   Put("/c/a", "1");
   node_->set_leader(NodeId(), Term(4), absl::Seconds(100));
-  node_->set_reads(testing::FakeNode::Mode::kRefuse);
+  node_->set_reads(FakeNode::Mode::kRefuse);
   EXPECT_EQ(Load(With("/c/", 0)).records.size(), 1u);
   EXPECT_EQ(Load(With("/c/", 2)).head.kind(), LoadHead::RESUME);
 }

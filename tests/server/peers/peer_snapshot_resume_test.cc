@@ -89,7 +89,7 @@ TEST_F(SnapshotResume, GoesOnFromEveryChunkWhateverEndedTheCall) {
       ASSERT_EQ(sender.Have(), BytesOf(chunks, from)) << "cut at " << cut;
       for (size_t i = from; i < n; ++i) ASSERT_TRUE(sender.Write(chunks[i]));
       ASSERT_TRUE(sender.Finish().ok());
-      const FakeNode::Snapshot received = two_.node().TakeSnapshot();
+      const PeerRecorder::Snapshot received = two_.node().TakeSnapshot();
       EXPECT_EQ(Contents(received.dir), SomeFiles()) << "cut at " << cut;
       std::filesystem::remove_all(received.dir);
       EXPECT_TRUE(Everything().empty());
@@ -294,7 +294,7 @@ TEST(SnapshotSenderRetries, ConnectionsCutAllTheWayCostLittle) {
     }
   }
   ASSERT_TRUE(outcome.Wait().ok());
-  const FakeNode::Snapshot received = two.node().TakeSnapshot();
+  const PeerRecorder::Snapshot received = two.node().TakeSnapshot();
   EXPECT_EQ(Contents(received.dir), files);
   std::filesystem::remove_all(received.dir);
   // Again went only what was on the way at each cut: buffers of sockets, proxy and gRPC.

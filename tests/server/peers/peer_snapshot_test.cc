@@ -40,7 +40,7 @@ TEST_F(PeerSnapshot, ArrivesByteForByteAndIsAnsweredOnceInstalled) {
   for (auto [from, to] : {std::pair{&one_, &two_}, std::pair{&two_, &one_}}) {
     Outcome outcome = Send(*from, to->id(), checkpoint.dir());
     ASSERT_TRUE(to->node().WaitSnapshot());
-    FakeNode::Snapshot received = to->node().TakeSnapshot();
+    PeerRecorder::Snapshot received = to->node().TakeSnapshot();
     EXPECT_EQ(received.from.value, from->id());
     EXPECT_EQ(received.term, Term(7));
     EXPECT_EQ(received.mark.index, Index(500));
@@ -196,7 +196,7 @@ TEST_F(PeerSnapshot, StopOfEitherEndWhileTheNodeInstalls) {
   Introduce();
   Outcome outcome = Send(one_, 2, checkpoint.dir());
   ASSERT_TRUE(two_.node().WaitSnapshot());
-  FakeNode::Snapshot received = two_.node().TakeSnapshot();
+  PeerRecorder::Snapshot received = two_.node().TakeSnapshot();
   two_.transport().Stop();
   std::move(received.done)(absl::OkStatus());  // nobody waits any more: must be harmless
 

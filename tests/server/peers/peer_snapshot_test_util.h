@@ -54,7 +54,7 @@ class Outcome {
   std::shared_ptr<State> state_ = std::make_shared<State>();
 };
 
-// In term 7, where a FakeNode leads.
+// In term 7, where a PeerRecorder leads.
 Outcome Send(TestMember& from, uint64_t to, const std::string& dir, uint64_t index = 500);
 
 // Of member 1 for member 2.

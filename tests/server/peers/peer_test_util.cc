@@ -37,9 +37,9 @@ raft::Message Append(uint64_t from, uint64_t to, uint64_t prev_index, size_t pay
   return message;
 }
 
-// --- FakeNode ---
+// --- PeerRecorder ---
 
-bool FakeNode::WaitUntil(const std::function<bool()>& condition) {
+bool PeerRecorder::WaitUntil(const std::function<bool()>& condition) {
   absl::MutexLock lock(&mutex_);
   return mutex_.AwaitWithTimeout(
       absl::Condition(
@@ -47,48 +47,48 @@ bool FakeNode::WaitUntil(const std::function<bool()>& condition) {
       kDeadline);
 }
 
-bool FakeNode::WaitConnected(uint64_t peer, int times) {
+bool PeerRecorder::WaitConnected(uint64_t peer, int times) {
   return WaitUntil([this, peer, times] { return peers_[peer].connected >= times; });
 }
 
-bool FakeNode::WaitLost(uint64_t peer, int times) {
+bool PeerRecorder::WaitLost(uint64_t peer, int times) {
   return WaitUntil([this, peer, times] { return peers_[peer].lost >= times; });
 }
 
-bool FakeNode::WaitReceived(uint64_t peer, size_t messages) {
+bool PeerRecorder::WaitReceived(uint64_t peer, size_t messages) {
   return WaitUntil([this, peer, messages] { return peers_[peer].rounds.size() >= messages; });
 }
 
-bool FakeNode::WaitSnapshot() {
+bool PeerRecorder::WaitSnapshot() {
   return WaitUntil([this] { return !snapshots_.empty(); });
 }
 
-int FakeNode::connected(uint64_t peer) {
+int PeerRecorder::connected(uint64_t peer) {
   absl::MutexLock lock(&mutex_);
   return peers_[peer].connected;
 }
 
-int FakeNode::lost(uint64_t peer) {
+int PeerRecorder::lost(uint64_t peer) {
   absl::MutexLock lock(&mutex_);
   return peers_[peer].lost;
 }
 
-std::vector<uint64_t> FakeNode::rounds(uint64_t peer) {
+std::vector<uint64_t> PeerRecorder::rounds(uint64_t peer) {
   absl::MutexLock lock(&mutex_);
   return peers_[peer].rounds;
 }
 
-size_t FakeNode::receive_calls() {
+size_t PeerRecorder::receive_calls() {
   absl::MutexLock lock(&mutex_);
   return receive_calls_;
 }
 
-size_t FakeNode::most_bytes_at_once() {
+size_t PeerRecorder::most_bytes_at_once() {
   absl::MutexLock lock(&mutex_);
   return most_bytes_at_once_;
 }
 
-FakeNode::Snapshot FakeNode::TakeSnapshot() {
+PeerRecorder::Snapshot PeerRecorder::TakeSnapshot() {
   absl::MutexLock lock(&mutex_);
   CHECK(!snapshots_.empty());
   Snapshot first = std::move(snapshots_.front());
@@ -96,7 +96,7 @@ FakeNode::Snapshot FakeNode::TakeSnapshot() {
   return first;
 }
 
-raft::NodeStatus FakeNode::status() const {
+raft::NodeStatus PeerRecorder::status() const {
   raft::NodeStatus status;
   status.role = raft::Role::kLeader;
   status.term = Term(leading_term_);
@@ -107,7 +107,8 @@ raft::NodeStatus FakeNode::status() const {
   return status;
 }
 
-void FakeNode::KnowRemoved(const std::vector<uint64_t>& removed, uint64_t last, uint64_t commit) {
+void PeerRecorder::KnowRemoved(const std::vector<uint64_t>& removed, uint64_t last,
+                               uint64_t commit) {
   absl::MutexLock lock(&mutex_);
   membership_.removed.clear();
   for (const uint64_t id : removed) membership_.removed.push_back(NodeId(id));
@@ -115,16 +116,16 @@ void FakeNode::KnowRemoved(const std::vector<uint64_t>& removed, uint64_t last, 
   commit_ = commit;
 }
 
-void FakeNode::AnswerSnapshots(absl::Status answer) {
+void PeerRecorder::AnswerSnapshots(absl::Status answer) {
   absl::MutexLock lock(&mutex_);
   snapshot_answer_ = std::move(answer);
 }
 
-void FakeNode::CheckOpen(const char* call) {
+void PeerRecorder::CheckOpen(const char* call) {
   EXPECT_FALSE(closed_.load()) << call << " after Stop() had returned";
 }
 
-void FakeNode::Receive(std::vector<raft::Message> messages) {
+void PeerRecorder::Receive(std::vector<raft::Message> messages) {
   CheckOpen("Receive");
   absl::MutexLock lock(&mutex_);
   ++receive_calls_;
@@ -142,7 +143,7 @@ void FakeNode::Receive(std::vector<raft::Message> messages) {
   most_bytes_at_once_ = std::max(most_bytes_at_once_, bytes);
 }
 
-void FakeNode::OnPeerConnected(NodeId peer) {
+void PeerRecorder::OnPeerConnected(NodeId peer) {
   CheckOpen("OnPeerConnected");
   absl::MutexLock lock(&mutex_);
   PerPeer& state = peers_[peer.value];
@@ -150,7 +151,7 @@ void FakeNode::OnPeerConnected(NodeId peer) {
   ++state.connected;
 }
 
-void FakeNode::OnPeerLost(NodeId peer) {
+void PeerRecorder::OnPeerLost(NodeId peer) {
   CheckOpen("OnPeerLost");
   absl::MutexLock lock(&mutex_);
   PerPeer& state = peers_[peer.value];
@@ -158,8 +159,9 @@ void FakeNode::OnPeerLost(NodeId peer) {
   ++state.lost;
 }
 
-void FakeNode::OnSnapshotReceived(NodeId from, Term term, const storage::LogMark& mark,
-                                  std::string dir, absl::AnyInvocable<void(absl::Status) &&> done) {
+void PeerRecorder::OnSnapshotReceived(NodeId from, Term term, const storage::LogMark& mark,
+                                      std::string dir,
+                                      absl::AnyInvocable<void(absl::Status) &&> done) {
   CheckOpen("OnSnapshotReceived");
   std::optional<absl::Status> answer;
   {
@@ -197,7 +199,7 @@ TestMember::~TestMember() {
 void TestMember::Start() {
   server_ = std::make_unique<TestPort>(port_.number(), links_, [this](Messenger* links) {
     transport_ = PeerTransport::Create(options_, links).value();
-    node_ = std::make_unique<FakeNode>();
+    node_ = std::make_unique<PeerRecorder>();
     transport_->SetNode(node_.get());
   });
 }

@@ -21,6 +21,7 @@
 #include "server/peers/peer_transport.h"
 #include "tests/eventually.h"
 #include "tests/seed.h"
+#include "tests/server/fake_node.h"
 #include "tests/server/peers/test_port.h"
 
 namespace holdfast::server::test {
@@ -32,7 +33,8 @@ inline constexpr uint64_t kCluster = 0xc1;
 raft::Message Heartbeat(uint64_t from, uint64_t to, uint64_t round);
 raft::Message Append(uint64_t from, uint64_t to, uint64_t prev_index, size_t payload_bytes);
 
-class FakeNode : public raft::RaftNode {
+// Records what the transport tells its node.
+class PeerRecorder : public FakeNode {
  public:
   struct Snapshot {
     NodeId from;
@@ -79,18 +81,7 @@ class FakeNode : public raft::RaftNode {
   void OnPeerLost(NodeId peer) override;
   void OnSnapshotReceived(NodeId from, Term term, const storage::LogMark& mark, std::string dir,
                           absl::AnyInvocable<void(absl::Status) &&> done) override;
-
-  // --- what it never calls ---
-  void Propose(std::string, absl::AnyInvocable<void(absl::Status) &&>) override {}
-  void ReadIndex(absl::Duration, ReadDone) override {}
-  std::optional<raft::Claim> ClaimFor(Index) const override { return claim(); }
-  std::optional<raft::Claim> claim() const override { return std::nullopt; }
-  void ChangeMembers(raft::MemberChange, absl::Duration, ChangeDone) override {}
-  void TransferLeadership(NodeId, absl::Duration, TransferDone) override {}
-  std::vector<PeerStatus> peers() const override { return {}; }
-  void FreshClaim(absl::Duration, absl::Duration, absl::AnyInvocable<void() &&>) override {}
   raft::NodeStatus status() const override;
-  void Stop() override {}
 
  private:
   struct PerPeer {
@@ -129,7 +120,7 @@ class TestMember {
 
   uint64_t id() const { return options_.self.value; }
   std::string url() const;
-  FakeNode& node() { return *node_; }
+  PeerRecorder& node() { return *node_; }
   Messenger& messenger() { return *server_->messenger(); }
   PeerTransport& transport() { return *transport_; }
   const PeerTransport::Options& options() const { return options_; }
@@ -144,7 +135,7 @@ class TestMember {
   PeerTransport::Options options_;
   const Messenger::Options links_;
   bench::ReservedPort port_ = bench::ReservedPort::Reserve().value();
-  std::unique_ptr<FakeNode> node_;
+  std::unique_ptr<PeerRecorder> node_;
   std::unique_ptr<PeerTransport> transport_;
   std::unique_ptr<TestPort> server_;
 };

@@ -16,6 +16,7 @@
 #include "server/request/rule_approvals.h"
 #include "server/request/write_rates.h"
 #include "server/rollouts/limit_plans.h"
+#include "tests/scratch_dir.h"
 #include "tests/seed.h"
 #include "tests/server/kv/kv_test_util.h"
 
@@ -100,7 +101,7 @@ class LimitedStore : public ::testing::Test, private Proposer {
     return {all.kvs.size(), bytes};
   }
 
-  TempDir dir_;
+  ScratchDir dir_;
   std::unique_ptr<KvStateMachine> machine_;
 
  private:

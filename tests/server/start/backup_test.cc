@@ -33,6 +33,7 @@
 #include "storage/damage.h"
 #include "storage/log/segmented_log.h"
 #include "storage/mvcc/mvcc_import.h"
+#include "tests/scratch_dir.h"
 
 namespace holdfast::server {
 namespace {
@@ -42,19 +43,6 @@ using storage::AppliedState;
 using storage::KeyValueView;
 using storage::MvccStore;
 using testing::HasSubstr;
-
-class ScratchDir {
- public:
-  ScratchDir() {
-    std::string name = (fs::temp_directory_path() / "holdfast-backup-XXXXXX").string();
-    path_ = mkdtemp(name.data());
-  }
-  ~ScratchDir() { fs::remove_all(path_); }
-  std::string operator/(const std::string& name) const { return path_ + "/" + name; }
-
- private:
-  std::string path_;
-};
 
 std::unique_ptr<MvccStore> MustOpen(const std::string& dir) {
   auto store = MvccStore::Open({.dir = dir});

@@ -16,107 +16,13 @@
 #include "server/apply/state_machine.h"
 #include "server/request/request_pipeline.h"
 #include "server/rights/auth_tables.h"
+#include "tests/server/fake_node.h"
 #include "wire/etcd/etcd_errors.h"
 
 namespace holdfast::server {
 
 inline constexpr NodeId kSelf(0xa);
 inline constexpr NodeId kOther(0xb);
-
-class FakeNode : public raft::RaftNode {
- public:
-  void Propose(std::string, absl::AnyInvocable<void(absl::Status) &&>) override {}
-  void ReadIndex(absl::Duration, ReadDone done) override { std::move(done)(read_answer_); }
-  std::optional<raft::Claim> ClaimFor(Index) const override { return claim(); }
-  std::optional<raft::Claim> claim() const override { return claim_; }
-  void FreshClaim(absl::Duration, absl::Duration, absl::AnyInvocable<void() &&>) override {}
-  void Receive(std::vector<raft::Message>) override {}
-  void OnPeerConnected(NodeId) override {}
-  void OnPeerLost(NodeId) override {}
-  // The next of `change_errors_`; or the change is made, as raft::TargetOf says.
-  void ChangeMembers(raft::MemberChange change, absl::Duration, ChangeDone done) override {
-    absl::StatusOr<raft::Membership> answer;
-    {
-      std::lock_guard lock(mutex_);
-      changes_.push_back(change);
-      changed_.notify_all();
-      if (hold_changes_) {
-        held_.push_back(std::move(done));
-        return;
-      }
-      if (!change_errors_.empty()) {
-        answer = change_errors_.front();
-        change_errors_.pop_front();
-      } else {
-        answer = raft::TargetOf(*status_.membership, change);
-        if (answer.ok()) status_.membership = std::make_shared<raft::Membership>(*answer);
-      }
-    }
-    std::move(done)(std::move(answer));
-  }
-  void TransferLeadership(NodeId to, absl::Duration, TransferDone done) override {
-    transferred_to_ = to;
-    std::move(done)(transfer_status_);
-  }
-  std::vector<PeerStatus> peers() const override {
-    std::lock_guard lock(mutex_);
-    return peers_;
-  }
-  void OnSnapshotReceived(NodeId, Term, const storage::LogMark&, std::string,
-                          absl::AnyInvocable<void(absl::Status) &&>) override {}
-  raft::NodeStatus status() const override {
-    std::lock_guard lock(mutex_);
-    return status_;
-  }
-  void Stop() override {}
-
-  void set_status(const raft::NodeStatus& status) {
-    std::lock_guard lock(mutex_);
-    status_ = status;
-  }
-  void set_active(const std::vector<NodeId>& active) {
-    std::lock_guard lock(mutex_);
-    peers_.clear();
-    for (const NodeId id : active) {
-      PeerStatus peer;
-      peer.id = id;
-      peer.active = true;
-      peers_.push_back(peer);
-    }
-  }
-  void set_change_errors(std::deque<absl::Status> errors) {
-    std::lock_guard lock(mutex_);
-    change_errors_ = std::move(errors);
-  }
-  void HoldChanges() {
-    std::lock_guard lock(mutex_);
-    hold_changes_ = true;
-  }
-  std::vector<raft::MemberChange> changes() const {
-    std::lock_guard lock(mutex_);
-    return changes_;
-  }
-  void WaitForChanges(size_t count) {
-    std::unique_lock lock(mutex_);
-    changed_.wait(lock, [&] { return changes_.size() >= count; });
-  }
-
-  // Set before the calls.
-  std::optional<raft::Claim> claim_;
-  absl::StatusOr<Index> read_answer_ = Index(41);
-  absl::Status transfer_status_;
-  NodeId transferred_to_;
-
- private:
-  mutable std::mutex mutex_;
-  std::condition_variable changed_;
-  raft::NodeStatus status_;
-  std::vector<PeerStatus> peers_;
-  std::deque<absl::Status> change_errors_;
-  std::vector<raft::MemberChange> changes_;
-  bool hold_changes_ = false;
-  std::vector<ChangeDone> held_;  // never answered
-};
 
 // Empty.
 class FakeView : public storage::MvccStore::View {

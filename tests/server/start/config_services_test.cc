@@ -154,7 +154,7 @@ TEST_F(ServicesTest, AuthIsACheckOfTheClusterWhereThereAreNoUsers) {
 }
 
 TEST_F(ServicesTest, StatusTellsTheMemberAndItsAge) {
-  node_.claim_ = raft::Claim{.at = clock_.Sample(), .extra = {}, .index = Index(40)};
+  node_.set_claim(raft::Claim{.at = clock_.Sample(), .extra = {}, .index = Index(40)});
   clock_.Advance(absl::Seconds(1));
   grpc::ClientContext context;
   etcdserverpb::StatusResponse response;

@@ -426,18 +426,18 @@ TEST_F(MemberChangesTest, RolesTellWhoIsJoining) {
 TEST_F(MemberChangesTest, MoveLeaderAnswersAsEtcd) {
   using grpc::StatusCode;
   EXPECT_TRUE(Move(kOther).ok());
-  EXPECT_EQ(leader_.node.transferred_to_, kOther);
+  EXPECT_EQ(leader_.node.transferred_to, kOther);
   EXPECT_TRUE(Move(kSelf).ok()) << "it leads already";
   for (const NodeId bad : {NodeId(0), NodeId(9), kLearner}) {
     Expect(Move(bad), StatusCode::FAILED_PRECONDITION, "etcdserver: bad leader transferee");
   }
   for (const absl::Status& late :
        {absl::DeadlineExceededError("late"), absl::UnavailableError("silent")}) {
-    leader_.node.transfer_status_ = late;
+    leader_.node.transfer_answer = late;
     Expect(Move(kOther), StatusCode::UNAVAILABLE,
            "etcdserver: request timed out, leader transfer took too long");
   }
-  leader_.node.transfer_status_ = absl::FailedPreconditionError("no more");
+  leader_.node.transfer_answer = absl::FailedPreconditionError("no more");
   Expect(Move(kOther), StatusCode::FAILED_PRECONDITION, "etcdserver: not leader");
   leader_.node.set_status(StatusOf(kSelf, kOther, ThreeVotersAndALearner()));
   Expect(Move(kOther), StatusCode::FAILED_PRECONDITION, "etcdserver: not leader");
@@ -464,7 +464,7 @@ TEST_F(MemberChangesTest, PeersAreToldWhoTheMembersAre) {
   ASSERT_EQ(reply.published_size(), 2);
   EXPECT_EQ(reply.published(1).disk_id(), 0xd2u);
 
-  leader_.node.read_answer_ = absl::UnavailableError("no leader");
+  leader_.node.set_reads(FakeNode::Mode::kRefuse);
   ASSERT_TRUE(stub->Members(&second, request, &reply).ok());
   EXPECT_FALSE(reply.linearizable());
 }

@@ -20,6 +20,7 @@
 #include "absl/time/clock.h"
 #include "bench/cluster/local_cluster.h"
 #include "tests/eventually.h"
+#include "tests/test_cluster.h"
 
 namespace holdfast {
 namespace {
@@ -52,10 +53,9 @@ class MemberProcessTest : public testing::Test {
   void StartCluster(int members) {
     bench::LocalClusterOptions options;
     options.binary = bench::BinaryBesideOwn("holdfastd");
-    options.root = testing::TempDir();
     options.members = members;
     options.log_level = "info";
-    auto cluster = LocalCluster::Start(options);
+    auto cluster = StartTestCluster(options);
     ASSERT_TRUE(cluster.ok()) << cluster.status();
     cluster_ = *std::move(cluster);
   }

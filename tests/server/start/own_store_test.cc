@@ -14,6 +14,7 @@
 
 #include "server/members/history_check.h"
 #include "storage/log/memory_log.h"
+#include "tests/scratch_dir.h"
 
 namespace holdfast::server {
 namespace {
@@ -22,30 +23,20 @@ namespace {
 class StartedDisk {
  public:
   StartedDisk(const std::vector<storage::EntryRef>& entries, size_t committed, size_t applied) {
-    EXPECT_NE(mkdtemp(dir_.data()), nullptr);
     storage::LogBatch batch;
     batch.entries = entries;
     batch.hard_state = {Term(9), NodeId(), Index(committed)};
     EXPECT_TRUE(log.Append({batch}).ok());
     log.Reopen();
     KvStateMachine::Options options;
-    options.dir = dir_;
+    options.dir = NewScratchDir();
     options.cluster_id = 7;
     machine = KvStateMachine::Open(options).value();
     EXPECT_TRUE(machine->Apply(absl::MakeConstSpan(entries).first(applied)).ok());
   }
-  ~StartedDisk() {
-    machine.reset();
-    std::filesystem::remove_all(dir_);
-  }
-  StartedDisk(const StartedDisk&) = delete;
-  StartedDisk& operator=(const StartedDisk&) = delete;
 
   storage::MemoryLog log;
   std::unique_ptr<KvStateMachine> machine;
-
- private:
-  std::string dir_ = testing::TempDir() + "ownstoreXXXXXX";
 };
 
 class OwnStoreTest : public testing::Test {

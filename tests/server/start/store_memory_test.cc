@@ -8,6 +8,7 @@
 #include <string>
 
 #include "base/memory_limit.h"
+#include "tests/scratch_dir.h"
 
 namespace holdfast::server {
 namespace {
@@ -34,8 +35,7 @@ TEST(StoreMemoryTest, TheDefaultLeavesRoomInAContainer) {
 }
 
 TEST(StoreMemoryTest, TheLimitIsTheLowestOfTheCgroupAndItsAncestors) {
-  std::string root = ::testing::TempDir() + "cgroupsXXXXXX";
-  ASSERT_NE(mkdtemp(root.data()), nullptr);
+  const std::string root = NewScratchDir();
   const auto write = [&root](const std::string& name, const std::string& text) {
     const std::filesystem::path path = std::filesystem::path(root) / name;
     std::filesystem::create_directories(path.parent_path());
@@ -65,7 +65,6 @@ TEST(StoreMemoryTest, TheLimitIsTheLowestOfTheCgroupAndItsAncestors) {
   EXPECT_EQ(base::MemoryLimit(root), size_t{257} << 20);
   write("proc/meminfo", "MemTotal:  8388608 kB");
   EXPECT_EQ(base::MemoryLimit(root), std::nullopt);
-  std::filesystem::remove_all(root);
 }
 
 TEST(StoreMemoryTest, ThePartsAddUpToAnyBudget) {

@@ -10,6 +10,7 @@
 #include <fmt/format.h>
 #include <gtest/gtest.h>
 
+#include "tests/seed.h"
 #include "watch_test_world.h"
 
 namespace holdfast::server {
@@ -476,14 +477,9 @@ class History {
 };
 
 TEST(WatchModel, EveryWatchIsGivenExactlyItsEvents) {
-  const char* const one = std::getenv("HOLDFAST_SEED");
-  const char* const many = std::getenv("HOLDFAST_SEEDS");
-  const uint64_t first = one != nullptr ? std::strtoull(one, nullptr, 10) : 1;
-  const uint64_t count = one != nullptr    ? 1
-                         : many != nullptr ? std::strtoull(many, nullptr, 10)
-                                           : 20;
+  const std::vector<uint64_t> seeds = TestSeeds(20);
   Figures figures;
-  for (uint64_t seed = first; seed < first + count; ++seed) {
+  for (const uint64_t seed : seeds) {
     SCOPED_TRACE(fmt::format("HOLDFAST_SEED={}", seed));
     History(seed).Go(&figures);
     if (HasFailure()) return;
@@ -491,11 +487,11 @@ TEST(WatchModel, EveryWatchIsGivenExactlyItsEvents) {
   fmt::print(
       "{} runs: {} events, {} bookmarks, {} progress, {} fragments, {} watches compacted, {} "
       "passes through the history, {} gaps, {} snapshots\n",
-      count, figures.events, figures.bookmarks, figures.progress, figures.fragments,
+      seeds.size(), figures.events, figures.bookmarks, figures.progress, figures.fragments,
       figures.compacted, figures.passes, figures.gaps, figures.snapshots);
-  if (one != nullptr) return;
+  if (seeds.size() == 1) return;
   // The runs reach what they are for.
-  EXPECT_GT(figures.events, 50 * count);
+  EXPECT_GT(figures.events, 50 * seeds.size());
   EXPECT_GT(figures.bookmarks, 0u);
   EXPECT_GT(figures.progress, 0u);
   EXPECT_GT(figures.fragments, 0u);

@@ -9,7 +9,8 @@
 #include "etcd/rpc.grpc.pb.h"
 #include "server/watch/watch_hub.h"
 #include "server/watch/watch_service.h"
-#include "tests/server/kv/kv_fake_node.h"
+#include "tests/scratch_dir.h"
+#include "tests/server/fake_node.h"
 #include "tests/server/kv/kv_test_util.h"
 #include "tests/wire/test_server.h"
 #include "wire/etcd/etcd_errors.h"
@@ -36,7 +37,7 @@ class WatchServiceTest : public ::testing::Test {
     CHECK_OK(machine.status());
     machine_ = *std::move(machine);
     machine_->AddListener(hub_.get());
-    node_ = std::make_unique<testing::FakeNode>(machine_.get());
+    node_ = std::make_unique<FakeNode>(machine_.get());
     admission_ = std::make_unique<Admission>(base::Runtime::System(), node_.get());
     hub_->Start({base::Runtime::System(), {11, NodeId(22)}, node_.get(), machine_.get()});
     service_ = WatchService::Create(hub_.get(), admission_.get());
@@ -74,10 +75,10 @@ class WatchServiceTest : public ::testing::Test {
     std::unique_ptr<grpc::ClientReaderWriter<WatchRequest, WatchResponse>> stream;
   };
 
-  testing::TempDir dir_;
+  ScratchDir dir_;
   std::unique_ptr<WatchHub> hub_;
   std::unique_ptr<KvStateMachine> machine_;
-  std::unique_ptr<testing::FakeNode> node_;
+  std::unique_ptr<FakeNode> node_;
   std::unique_ptr<Admission> admission_;
   std::unique_ptr<WatchService> service_;
   std::unique_ptr<TestServer> server_;

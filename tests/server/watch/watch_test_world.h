@@ -17,7 +17,8 @@
 #include "server/watch/watch_hub.h"
 #include "server/watch/watch_index.h"
 #include "tests/base/fake_clock_runtime.h"
-#include "tests/server/kv/kv_fake_node.h"
+#include "tests/scratch_dir.h"
+#include "tests/server/fake_node.h"
 #include "tests/server/kv/kv_test_util.h"
 
 namespace holdfast::server::testing {
@@ -124,7 +125,7 @@ class WatchWorld {
   static std::unique_ptr<KvStateMachine> OpenMachine(const std::string& dir);
   std::vector<raft::EntryRef> Entries(const std::vector<command::v1::Command>& commands);
 
-  TempDir dir_;
+  ScratchDir dir_;
   base::FakeClockRuntime clock_;
   Recorder recorder_, leader_recorder_;
   std::unique_ptr<WatchHub> hub_;

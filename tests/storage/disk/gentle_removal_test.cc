@@ -56,7 +56,7 @@ class GentleRemoval : public ::testing::Test {
     EXPECT_FALSE(std::filesystem::exists(path_));
   }
 
-  ScratchDir dir_;
+  StoreDir dir_;
   const std::string path_ = dir_.store() + "/file";
   std::vector<off_t> calls_;
 };
@@ -70,9 +70,9 @@ TEST_F(GentleRemoval, AFileShrinksInStepsAfterItsUnlinkIsDurable) {
 }
 
 TEST_F(GentleRemoval, AHardLinkedFileIsNotTruncated) {
-  std::filesystem::create_hard_link(path_, dir_.Sub("link"));
+  std::filesystem::create_hard_link(path_, dir_ / "link");
   Remove();
-  EXPECT_EQ(std::filesystem::file_size(dir_.Sub("link")), kSize);
+  EXPECT_EQ(std::filesystem::file_size(dir_ / "link"), kSize);
 }
 
 TEST_F(GentleRemoval, AnOpenFileIsNotTruncated) {
@@ -82,10 +82,10 @@ TEST_F(GentleRemoval, AnOpenFileIsNotTruncated) {
 }
 
 TEST_F(GentleRemoval, TheTargetOfASymlinkIsNotTruncated) {
-  std::filesystem::rename(path_, dir_.Sub("elsewhere"));
-  std::filesystem::create_symlink(dir_.Sub("elsewhere"), path_);
+  std::filesystem::rename(path_, dir_ / "elsewhere");
+  std::filesystem::create_symlink(dir_ / "elsewhere", path_);
   Remove();
-  EXPECT_EQ(std::filesystem::file_size(dir_.Sub("elsewhere")), kSize);
+  EXPECT_EQ(std::filesystem::file_size(dir_ / "elsewhere"), kSize);
 }
 
 TEST_F(GentleRemoval, ASmallFileNeedsNoSyncAndAMissingFileIsNotFound) {
@@ -97,7 +97,7 @@ TEST_F(GentleRemoval, ASmallFileNeedsNoSyncAndAMissingFileIsNotFound) {
 }
 
 TEST_F(GentleRemoval, HistorySegmentsShrinkInStepsUnlessFreedAtOnce) {
-  const std::string folder = dir_.Sub("segmented");
+  const std::string folder = dir_ / "segmented";
   const auto store = MustOpen(SegmentedOptions(folder));
   const auto writer = store->NewWriter();
   writer->UseSegments();

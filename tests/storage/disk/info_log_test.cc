@@ -9,13 +9,13 @@
 #include <string>
 
 #include "storage/mvcc/mvcc_env.h"
+#include "tests/scratch_dir.h"
 
 namespace holdfast::storage::mvcc {
 namespace {
 
 TEST(InfoLog, ContinuesAfterAFailedWrite) {
-  std::string directory = testing::TempDir() + "info-log-XXXXXX";
-  ASSERT_NE(mkdtemp(directory.data()), nullptr);
+  const std::string directory = NewScratchDir();
   const std::unique_ptr<rocksdb::Env> env = NewStoreEnv(/*segments=*/nullptr);
   std::shared_ptr<rocksdb::Logger> logger;
   ASSERT_TRUE(env->NewLogger(directory + "/LOG", &logger).ok());
@@ -36,7 +36,6 @@ TEST(InfoLog, ContinuesAfterAFailedWrite) {
   std::getline(std::ifstream(directory + "/LOG"), line);
   EXPECT_TRUE(line.ends_with("kept")) << line;
   logger.reset();
-  std::filesystem::remove_all(directory);
 }
 
 }  // namespace

@@ -24,6 +24,7 @@
 #include "base/rng.h"
 #include "base/strings.h"
 #include "storage/damage.h"
+#include "tests/seed.h"
 #include "tests/storage/mvcc/mvcc_test_util.h"
 
 namespace holdfast::storage {
@@ -132,7 +133,7 @@ class TableReads : public ::testing::Test {
     EXPECT_THAT(visits, ::testing::Each(1));
   }
 
-  ScratchDir dir_;
+  StoreDir dir_;
   base::Rng rng_{TestSeed()};
   Disk disk_;
   std::map<std::string, std::string> model_;

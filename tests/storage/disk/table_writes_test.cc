@@ -65,7 +65,7 @@ class TableWrites : public ::testing::Test {
     CHECK_OK(store_->Flush().status());
   }
 
-  ScratchDir dir_;
+  StoreDir dir_;
   base::Rng rng_{1};
   uint64_t index_ = 0;
   std::unique_ptr<MvccStore> store_;

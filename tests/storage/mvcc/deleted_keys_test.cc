@@ -31,7 +31,7 @@ class DeletedKeysTest : public testing::Test {
     return work;
   }
 
-  const ScratchDir dir_;
+  const StoreDir dir_;
   std::unique_ptr<MvccStore> store_ = MustOpen(dir_.store());
   std::unique_ptr<MvccStore::Writer> writer_ = store_->NewWriter();
   uint64_t index_ = 0;

@@ -47,7 +47,7 @@ class StoreExpiry : public testing::Test {
     return found;
   }
 
-  ScratchDir dir_;
+  StoreDir dir_;
   std::unique_ptr<MvccStore> store_;
   std::unique_ptr<MvccStore::Writer> writer_;
   uint64_t index_ = 0;

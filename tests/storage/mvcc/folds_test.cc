@@ -118,7 +118,7 @@ class Folding : public testing::Test {
   }
   std::string Newest(std::string_view key) const { return ValueIn(RocksView(folds_->Pin()), key); }
 
-  ScratchDir dir_;
+  StoreDir dir_;
   Gate gate_;
   std::unique_ptr<Database> database_;
   std::unique_ptr<FoldPipeline> folds_;
@@ -183,8 +183,8 @@ TEST_F(Folding, AFoldSkipsUncommittedWrites) {
   FoldAll();
   EXPECT_EQ(Newest("key"), "one");
   ASSERT_TRUE(database_->Flush().ok());
-  CopyDirectoryInUse(dir_.store(), dir_.Sub("killed"));
-  const auto killed = MustOpen(dir_.Sub("killed"));
+  CopyDirectoryInUse(dir_.store(), dir_ / "killed");
+  const auto killed = MustOpen(dir_ / "killed");
   EXPECT_EQ(ValueIn(*killed->NewView(), "key"), "one");
   EXPECT_EQ(killed->NewView()->GetMeta("meta").value(), std::nullopt);
 }

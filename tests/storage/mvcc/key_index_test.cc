@@ -68,7 +68,7 @@ class KeyIndexTest : public testing::Test {
     return entries;
   }
 
-  const ScratchDir dir_;
+  const StoreDir dir_;
   const MvccStore::Options options_ = StoreOptions(dir_.store());
   std::unique_ptr<MvccStore> store_ = MustOpen(options_);
   uint64_t index_ = 0;

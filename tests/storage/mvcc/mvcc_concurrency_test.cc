@@ -65,7 +65,7 @@ void WriteAll(MvccStore& store, bool segments) {
 }
 
 void ReadWhileWriting(bool segments) {
-  ScratchDir dir;
+  StoreDir dir;
   const auto open = [segments](const std::string& path) {
     return MustOpen(segments ? SegmentedOptions(path) : StoreOptions(path, kTinyWriteBuffer));
   };
@@ -98,7 +98,7 @@ void ReadWhileWriting(bool segments) {
       while (store->FreeSpace(MvccStore::Pace::kGently)) {
       }
       if (i % 8 != 0) continue;
-      const std::string copy = dir.Sub(fmt::format("copy{}", i));
+      const std::string copy = dir / fmt::format("copy{}", i);
       const auto held = store->Checkpoint(copy);
       ASSERT_TRUE(held.ok()) << held.status();
       EXPECT_GE(held->index.value, last);

@@ -39,7 +39,7 @@ void CopyFiles(const std::string& from, const std::string& to) {
 }
 
 TEST(MvccDurability, ACrashGoesBackToTheLastFlush) {
-  ScratchDir dir;
+  StoreDir dir;
   auto store = MustOpen(dir.store());
   auto writer = store->NewWriter();
   MustPut(*writer, "a", "flushed");
@@ -49,24 +49,24 @@ TEST(MvccDurability, ACrashGoesBackToTheLastFlush) {
   MustPut(*writer, "b", "lost");
   MustCommit(*writer, 8, 3);
 
-  ASSERT_NO_FATAL_FAILURE(CopyFiles(dir.store(), dir.Sub("crashed")));
-  const auto crashed = MustOpen(dir.Sub("crashed"));
+  ASSERT_NO_FATAL_FAILURE(CopyFiles(dir.store(), dir / "crashed"));
+  const auto crashed = MustOpen(dir / "crashed");
   EXPECT_EQ(crashed->applied(), (AppliedState{Index(7), Term(2), 2, 0}));
   EXPECT_THAT(Brief(MustRange(*crashed->NewView(), Everything())), ElementsAre("a=flushed@2"));
 }
 
 TEST(MvccDurability, ANewStoreThatCrashesAtOnceIsNewAgain) {
-  ScratchDir dir;
+  StoreDir dir;
   auto store = MustOpen(dir.store());
   auto writer = store->NewWriter();
   MustPut(*writer, "a", "lost");
   MustCommit(*writer, 1);
-  ASSERT_NO_FATAL_FAILURE(CopyFiles(dir.store(), dir.Sub("crashed")));
-  EXPECT_EQ(MustOpen(dir.Sub("crashed"))->applied(), AppliedState{});
+  ASSERT_NO_FATAL_FAILURE(CopyFiles(dir.store(), dir / "crashed"));
+  EXPECT_EQ(MustOpen(dir / "crashed")->applied(), AppliedState{});
 }
 
 TEST(MvccDurability, ACleanEndKeepsEverything) {
-  ScratchDir dir;
+  StoreDir dir;
   {
     auto store = MustOpen(dir.store());
     auto writer = store->NewWriter();
@@ -103,7 +103,7 @@ TEST(MvccDurabilityDeathTest, AKilledProcessLeavesAPrefixOfItsEntries) {
   // begins this test anew, with the directory it finds in its environment.
   testing::FLAGS_gtest_death_test_style = "threadsafe";
   const bool is_child = std::getenv(kCrashDirVariable) != nullptr;
-  std::optional<ScratchDir> scratch;  // the child, which is killed, could not remove one
+  std::optional<StoreDir> scratch;  // the child, which is killed, could not remove one
   if (!is_child) scratch.emplace();
   const uint64_t first_seed = TestSeed();
   int progressed = 0;
@@ -111,7 +111,7 @@ TEST(MvccDurabilityDeathTest, AKilledProcessLeavesAPrefixOfItsEntries) {
     std::string dir;
     const uint64_t seed = first_seed + round;
     if (!is_child) {
-      dir = scratch->Sub(fmt::format("crash{}", round));
+      dir = *scratch / fmt::format("crash{}", round);
       ::setenv(kCrashDirVariable, dir.c_str(), 1);
       ::setenv(kCrashSeedVariable, std::to_string(seed).c_str(), 1);
     }
@@ -132,7 +132,7 @@ TEST(MvccDurabilityDeathTest, AKilledProcessLeavesAPrefixOfItsEntries) {
 }
 
 TEST(MvccDurability, ACheckpointIsAStoreOfItsOwn) {
-  ScratchDir dir;
+  StoreDir dir;
   const uint64_t seed = TestSeed();
   TwinWorkload workload(seed);
   MvccTwin twin;
@@ -140,14 +140,14 @@ TEST(MvccDurability, ACheckpointIsAStoreOfItsOwn) {
   auto writer = store->NewWriter();
   for (int step = 0; step < 1500; ++step) workload.Step(twin, writer.get());
   MustCommit(*writer, 1500, 4);
-  const auto held = store->Checkpoint(dir.Sub("copy"));
+  const auto held = store->Checkpoint(dir / "copy");
   ASSERT_TRUE(held.ok()) << held.status();
   EXPECT_EQ(*held, store->applied());
 
   const MvccTwin then = twin;
   for (int step = 0; step < 300; ++step) workload.Step(twin, writer.get());
   MustCommit(*writer, 1800, 4);
-  auto copy = MustOpen(dir.Sub("copy"));
+  auto copy = MustOpen(dir / "copy");
   EXPECT_EQ(copy->applied(), *held);
   ExpectSameContents(*copy, then);
   ExpectSameContents(*store, twin);
@@ -160,10 +160,10 @@ TEST(MvccDurability, ACheckpointIsAStoreOfItsOwn) {
 }
 
 TEST(MvccDurability, ACheckpointNeedsANewDirectory) {
-  ScratchDir dir;
+  StoreDir dir;
   auto store = MustOpen(dir.store());
-  fs::create_directory(dir.Sub("there"));
-  const auto held = store->Checkpoint(dir.Sub("there"));
+  fs::create_directory(dir / "there");
+  const auto held = store->Checkpoint(dir / "there");
   EXPECT_EQ(held.status().code(), absl::StatusCode::kFailedPrecondition);
   EXPECT_THAT(std::string(base::Message(held.status())), HasSubstr("must not exist"));
   // And that was no failure of the disk.
@@ -171,7 +171,7 @@ TEST(MvccDurability, ACheckpointNeedsANewDirectory) {
 }
 
 TEST(MvccDurability, ADirectoryHasOneStore) {
-  ScratchDir dir;
+  StoreDir dir;
   auto store = MustOpen(dir.store());
   const auto second = MvccStore::Open(StoreOptions(dir.store()));
   EXPECT_EQ(second.status().code(), absl::StatusCode::kFailedPrecondition);
@@ -181,7 +181,7 @@ TEST(MvccDurability, ADirectoryHasOneStore) {
 }
 
 TEST(MvccDurability, AnotherProcessesStoreIsRefused) {
-  ScratchDir dir;
+  StoreDir dir;
   MustOpen(dir.store()).reset();
   const std::string lock_path = dir.store() + "/LOCK";
   int ready[2];
@@ -212,7 +212,7 @@ TEST(MvccDurability, AnotherProcessesStoreIsRefused) {
 }
 
 TEST(MvccDurability, ANewerFormatIsRefused) {
-  ScratchDir dir;
+  StoreDir dir;
   {
     AppliedState applied;
     auto database = mvcc::Database::Open(StoreOptions(dir.store()), &applied);
@@ -230,7 +230,7 @@ TEST(MvccDurability, ANewerFormatIsRefused) {
 }
 
 TEST(MvccDurability, AnOlderFormatIsOpenedAndRaised) {
-  ScratchDir dir;
+  StoreDir dir;
   const auto with_database = [&dir](const auto& use) {
     AppliedState applied;
     auto database = mvcc::Database::Open(StoreOptions(dir.store()), &applied);
@@ -267,7 +267,7 @@ TEST(MvccDurability, AnOlderFormatIsOpenedAndRaised) {
 }
 
 TEST(MvccDurability, AColumnFamilyOfANewerFormatIsRefused) {
-  ScratchDir dir;
+  StoreDir dir;
   {
     AppliedState applied;
     auto database = mvcc::Database::Open(StoreOptions(dir.store()), &applied);
@@ -283,7 +283,7 @@ TEST(MvccDurability, AColumnFamilyOfANewerFormatIsRefused) {
 }
 
 TEST(MvccDurability, HistoryBeyondTheAppliedRevisionIsDataLoss) {
-  ScratchDir dir;
+  StoreDir dir;
   {
     AppliedState applied;
     auto database = mvcc::Database::Open(StoreOptions(dir.store()), &applied);
@@ -326,7 +326,7 @@ class MvccBrokenFiles : public testing::Test {
     return MvccStore::Open(StoreOptions(dir_.store())).status().code();
   }
 
-  ScratchDir dir_;
+  StoreDir dir_;
 };
 
 TEST_F(MvccBrokenFiles, ADamagedManifestIsDataLoss) {
@@ -376,20 +376,20 @@ TEST_F(MvccBrokenFiles, ADamagedBlockNamesItsFileAndBytesAndDoesNotGoIntoACheckp
 
 // New files cannot be made once the directory has been moved away.
 TEST(MvccDurability, AFailedFlushIsFinal) {
-  ScratchDir dir;
+  StoreDir dir;
   auto store = MustOpen(dir.store());
   auto writer = store->NewWriter();
   MustPut(*writer, "a", "1");
   MustCommit(*writer, 1);
-  fs::rename(dir.store(), dir.Sub("moved"));
+  fs::rename(dir.store(), dir / "moved");
   const auto flushed = store->Flush();
   EXPECT_FALSE(flushed.ok());
-  fs::rename(dir.Sub("moved"), dir.store());
+  fs::rename(dir / "moved", dir.store());
 
   MustPut(*writer, "a", "2");
   EXPECT_FALSE(writer->Commit(Index(2), Term(1)).ok());
   EXPECT_FALSE(store->Flush().ok());
-  EXPECT_FALSE(store->Checkpoint(dir.Sub("copy")).ok());
+  EXPECT_FALSE(store->Checkpoint(dir / "copy").ok());
   EXPECT_EQ(store->applied().index.value, 1u);
   writer.reset();
   store.reset();
@@ -398,10 +398,10 @@ TEST(MvccDurability, AFailedFlushIsFinal) {
 }
 
 TEST(MvccDurability, AFailureInTheBackgroundFailsTheNextCommit) {
-  ScratchDir dir;
+  StoreDir dir;
   auto store = MustOpen(dir.store(), kTinyWriteBuffer);
   auto writer = store->NewWriter();
-  fs::rename(dir.store(), dir.Sub("moved"));
+  fs::rename(dir.store(), dir / "moved");
   absl::Status status;
   const std::string value(1000, 'v');
   uint64_t index = 0;
@@ -417,7 +417,7 @@ TEST(MvccDurability, AFailureInTheBackgroundFailsTheNextCommit) {
 TEST(MvccDurability, ImpossibleOptionsAreRefused) {
   EXPECT_EQ(MvccStore::Open(MvccStore::Options{}).status().code(),
             absl::StatusCode::kInvalidArgument);
-  ScratchDir dir;
+  StoreDir dir;
   EXPECT_EQ(MvccStore::Open(StoreOptions(dir.store(), 1)).status().code(),
             absl::StatusCode::kInvalidArgument);
   EXPECT_EQ(MvccStore::Open(StoreOptions("/dev/null/store")).status().code(),
@@ -425,7 +425,7 @@ TEST(MvccDurability, ImpossibleOptionsAreRefused) {
 }
 
 TEST(MvccDurability, FilesThatOnlyAReaderHoldsAreNotCurrent) {
-  ScratchDir dir;
+  StoreDir dir;
   auto store = MustOpen(dir.store());
   auto writer = store->NewWriter();
   base::Rng rng(1);
@@ -457,7 +457,7 @@ TEST(MvccDurability, FilesThatLargeCompactionsHaveLeftAreInUseButDoNotCountTowar
   constexpr int kKeys = 100;
   constexpr size_t kValueBytes = 10'000;
   constexpr uint64_t kFileBytes = kKeys * kValueBytes;
-  ScratchDir dir;
+  StoreDir dir;
   MvccStore::Options options = StoreOptions(dir.store(), size_t{32} << 20);
   options.large_compactions = true;
   auto store = MustOpen(options);
@@ -480,7 +480,7 @@ TEST(MvccDurability, FilesThatLargeCompactionsHaveLeftAreInUseButDoNotCountTowar
 }
 
 TEST(MvccDurability, BytesOnDiskAndInUseAreTold) {
-  ScratchDir dir;
+  StoreDir dir;
   auto store = MustOpen(dir.store());
   auto writer = store->NewWriter();
   base::Rng rng(1);

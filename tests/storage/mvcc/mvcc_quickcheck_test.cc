@@ -194,7 +194,7 @@ void CompareView(const OldView& old, const MvccTwin& twin, TwinWorkload& workloa
 // flushes, restarts. `segments_from`: the step before which it begins to use them.
 void LiveOnce(uint64_t seed, int segments_from) {
   SCOPED_TRACE(fmt::format("run with seed {}", seed));
-  ScratchDir dir;
+  StoreDir dir;
   TwinWorkload workload(seed);
   base::Rng& rng = workload.rng();
   MvccTwin twin;

@@ -42,7 +42,7 @@ class MvccRange : public testing::Test {
     return keys;
   }
 
-  ScratchDir dir_;
+  StoreDir dir_;
   std::unique_ptr<MvccStore> store_;
   std::unique_ptr<MvccStore::Writer> writer_;
   std::unique_ptr<MvccStore::View> view_;

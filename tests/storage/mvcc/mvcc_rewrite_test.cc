@@ -51,7 +51,7 @@ class CompactionsOfWritten : public rocksdb::EventListener {
 };
 
 TEST(FileRewriter, DoesNotBlockTheCompactionsThatWritesNeed) {
-  ScratchDir dir;
+  StoreDir dir;
   std::filesystem::create_directories(dir.store());
   mvcc::RocksOptions options =
       mvcc::MakeRocksOptions(StoreOptions(dir.store()), std::make_shared<mvcc::ReclaimHorizon>(),

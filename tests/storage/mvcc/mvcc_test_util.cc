@@ -44,18 +44,6 @@ std::ostream& operator<<(std::ostream& out, const AppliedState& state) {
                             state.term.value, state.revision, state.compact_revision);
 }
 
-ScratchDir::ScratchDir() {
-  static std::atomic<int> count = 0;
-  path_ = fmt::format("{}/holdfast_mvcc_{}_{}", testing::TempDir(), ::getpid(), ++count);
-  std::filesystem::remove_all(path_);
-  std::filesystem::create_directories(path_);
-}
-
-ScratchDir::~ScratchDir() {
-  std::error_code ignored;
-  std::filesystem::remove_all(path_, ignored);
-}
-
 MvccStore::Options StoreOptions(const std::string& dir, size_t write_buffer_bytes) {
   MvccStore::Options options;
   options.dir = dir;

@@ -9,6 +9,7 @@
 #include <vector>
 
 #include "storage/mvcc/mvcc_store.h"
+#include "tests/scratch_dir.h"
 #include "tests/seed.h"
 
 namespace holdfast::storage {
@@ -19,20 +20,10 @@ std::ostream& operator<<(std::ostream& out, const KeyValue& kv);
 bool operator==(const AppliedState& a, const AppliedState& b);
 std::ostream& operator<<(std::ostream& out, const AppliedState& state);
 
-// A directory of its own, removed at the end. Not created: the store does that.
-class ScratchDir {
+// A scratch directory with a place for a store, which creates its own directory there.
+class StoreDir : public ScratchDir {
  public:
-  ScratchDir();
-  ~ScratchDir();
-  ScratchDir(const ScratchDir&) = delete;
-  ScratchDir& operator=(const ScratchDir&) = delete;
-
-  // The store's directory.
-  std::string store() const { return path_ + "/store"; }
-  std::string Sub(std::string_view name) const { return path_ + "/" + std::string(name); }
-
- private:
-  std::string path_;
+  std::string store() const { return *this / "store"; }
 };
 
 // A store's write buffer so small that a test of a second sees folds, flushes and compactions.

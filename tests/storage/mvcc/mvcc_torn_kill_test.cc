@@ -99,7 +99,7 @@ TEST(TornCommitDeathTest, ConcurrentWorkAndKillsNeverTearACommit) {
   // mvcc_durability_test.cc.
   testing::FLAGS_gtest_death_test_style = "threadsafe";
   const bool is_child = std::getenv(kDirVariable) != nullptr;
-  std::optional<ScratchDir> scratch;
+  std::optional<StoreDir> scratch;
   if (!is_child) scratch.emplace();
   const uint64_t first_seed = TestSeed();
   const int rounds = Rounds();
@@ -107,7 +107,7 @@ TEST(TornCommitDeathTest, ConcurrentWorkAndKillsNeverTearACommit) {
     const uint64_t seed = first_seed + static_cast<uint64_t>(round);
     std::string dir;
     if (!is_child) {
-      dir = scratch->Sub(fmt::format("round{}", round));
+      dir = *scratch / fmt::format("round{}", round);
       ::setenv(kDirVariable, dir.c_str(), 1);
       ::setenv(kSeedVariable, std::to_string(seed).c_str(), 1);
     }

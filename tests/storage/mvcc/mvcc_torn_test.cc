@@ -68,7 +68,7 @@ class TornCommit : public testing::Test {
     EXPECT_EQ(MustRange(*view, Everything()).count, 1);
   }
 
-  ScratchDir dir_;
+  StoreDir dir_;
   Gate gate_;
   std::atomic<bool> stop_ = false;
   AppliedState applied_;
@@ -78,7 +78,7 @@ class TornCommit : public testing::Test {
 };
 
 TEST_F(TornCommit, IsNeverInACheckpoint) {
-  const std::string copy = dir_.Sub("copy");
+  const std::string copy = dir_ / "copy";
   RunDuringHalfACommit([&] {
     AppliedState held;
     EXPECT_TRUE(database_->Checkpoint(copy, &held).ok());
@@ -89,8 +89,8 @@ TEST_F(TornCommit, IsNeverInACheckpoint) {
 TEST_F(TornCommit, IsNotLeftByACrashAfterADefragmentation) {
   RunDuringHalfACommit([&] { EXPECT_TRUE(database_->RewriteFiles(&stop_).ok()); });
   // A copy of the files as they are at this moment is what a killed process would leave.
-  CopyDirectoryInUse(dir_.store(), dir_.Sub("killed"));
-  ExpectWhole(dir_.Sub("killed"));
+  CopyDirectoryInUse(dir_.store(), dir_ / "killed");
+  ExpectWhole(dir_ / "killed");
 }
 
 }  // namespace

@@ -40,7 +40,7 @@ class MvccWriter : public testing::Test {
     return store_->NewView()->Range(options, &result);
   }
 
-  ScratchDir dir_;
+  StoreDir dir_;
   std::unique_ptr<MvccStore> store_;
   std::unique_ptr<MvccStore::Writer> writer_;
 };
@@ -330,7 +330,7 @@ class MvccDisk : public testing::Test {
     return count;
   }
 
-  ScratchDir dir_;
+  StoreDir dir_;
   AppliedState applied_;
   std::unique_ptr<mvcc::Database> database_;
 };

@@ -122,7 +122,7 @@ std::vector<CountingScan> EveryKindOfScan() {
 }
 
 TEST(MvccReadErrors, AScanOverAnUnreadableBlockIsCompleteOrFails) {
-  const ScratchDir dir;
+  const StoreDir dir;
   ASSERT_NO_FATAL_FAILURE(FillLevels(dir.store()));
   std::vector<std::filesystem::path> tables;
   for (const auto& file : std::filesystem::directory_iterator(dir.store())) {
@@ -156,7 +156,7 @@ TEST(MvccReadErrors, AScanOverAnUnreadableBlockIsCompleteOrFails) {
 // Iterators ignore range deletes, so each scan has to stop at the compact revision by itself.
 TEST(MvccReadErrors, NoScanShowsCompactedHistoryThatIsStillInATable) {
   constexpr int64_t kCompact = 20;
-  const ScratchDir dir;
+  const StoreDir dir;
   ASSERT_NO_FATAL_FAILURE(FillLevels(dir.store(), kCompact));
   const auto store = MustOpen(dir.store());
   const auto view = store->NewView();
@@ -175,7 +175,7 @@ TEST(MvccReadErrors, NoScanShowsCompactedHistoryThatIsStillInATable) {
 
 TEST(MvccReadErrors, ADeletedValueThatWasDroppedIsCompactedAndNeverMissing) {
   for (const bool segments : {false, true}) {
-    const ScratchDir dir;
+    const StoreDir dir;
     MvccStore::Options options = SegmentedOptions(dir.store());
     options.room_for_deleted = [] { return kLongValueBytes * 3 / 2; };
     auto store = MustOpen(options);
@@ -217,7 +217,7 @@ TEST(MvccReadErrors, ADeletedValueThatWasDroppedIsCompactedAndNeverMissing) {
 }
 
 TEST(MvccEnv, RocksDbCannotDeleteTheLiveManifest) {
-  const ScratchDir dir;
+  const StoreDir dir;
   AppliedState applied;
   const auto database = mvcc::Database::Open(StoreOptions(dir.store()), &applied);
   ASSERT_TRUE(database.ok()) << database.status();

@@ -93,7 +93,7 @@ class LockedFileSystem : public FileSystem {
 using Fault = FaultFileSystem::Fault;
 
 TEST(SegmentReads, OnlyAnErrorOfTheDiskIsDamage) {
-  const ScratchDir dir;
+  const StoreDir dir;
   LockedFileSystem fs(/*seed=*/1);
   const auto store = MustOpen(SegmentedOptions(dir.store(), &fs));
   const auto writer = store->NewWriter();
@@ -163,7 +163,7 @@ class CrashingStore {
  private:
   const uint64_t seed_;
   base::Rng rng_;
-  ScratchDir dir_;
+  StoreDir dir_;
   LockedFileSystem fs_;
   uint64_t flushed_index_ = 0;  // The Raft log may be truncated up to this index.
 };

@@ -106,7 +106,7 @@ class Segments : public ::testing::Test {
   Damage DamageAtOpen() const { return DamageOf(MvccStore::Open(options_).status()).value(); }
   std::vector<std::string> files() const { return SegmentsIn(dir_.store()); }
 
-  ScratchDir dir_;
+  StoreDir dir_;
   MvccStore::Options options_ = SegmentedOptions(dir_.store());
   std::unique_ptr<MvccStore> store_;
   std::unique_ptr<MvccStore::Writer> writer_;
@@ -156,7 +156,7 @@ TEST_F(Segments, LongValuesAreCompressedEvenAfterIncompressibleOnes) {
   const RangeResult old =
       MustRange(*store_->NewView(), {.key = "k0", .range_end = {}, .revision = 102});
   EXPECT_EQ(old.kvs.at(0).value, "102" + std::string(997, ' '));
-  EXPECT_TRUE(store_->Checkpoint(dir_.Sub("copy")).ok());
+  EXPECT_TRUE(store_->Checkpoint(dir_ / "copy").ok());
 }
 
 TEST_F(Segments, ACompactionRemovesFilesOnceItIsFlushedAndNobodyReadsThem) {
@@ -237,11 +237,11 @@ TEST_F(Segments, LargeValuesAndRevisionsLargerThanASegment) {
   EXPECT_TRUE(ReadAll(*store_->NewView()).ok());
   EXPECT_EQ(MustDelete(*writer_, "k", "l"), 2);
   Commit();
-  ASSERT_TRUE(store_->Checkpoint(dir_.Sub("copy")).ok());
+  ASSERT_TRUE(store_->Checkpoint(dir_ / "copy").ok());
   RangeOptions before = Everything();
   before.revision = 7;
   before.sum_bytes = true;
-  const auto copy = MustOpen(SegmentedOptions(dir_.Sub("copy")));
+  const auto copy = MustOpen(SegmentedOptions(dir_ / "copy"));
   EXPECT_EQ(MustRange(*copy->NewView(), before).bytes, 2 * (2 + (3 << 20)));
 }
 
@@ -249,8 +249,8 @@ TEST_F(Segments, ACheckpointLinksWhatItNeedsAndNeitherSideWritesToTheOthersFiles
   WriteSegments(200);
   const auto keeps_all = store_->NewView();
   CompactAndFlush(100);
-  ASSERT_TRUE(store_->Checkpoint(dir_.Sub("copy")).ok());
-  const std::vector<std::string> copied = SegmentsIn(dir_.Sub("copy"));
+  ASSERT_TRUE(store_->Checkpoint(dir_ / "copy").ok());
+  const std::vector<std::string> copied = SegmentsIn(dir_ / "copy");
   EXPECT_LT(copied.size(), files().size());
   std::vector<std::string> bytes;
   for (const std::string& path : copied) {
@@ -258,7 +258,7 @@ TEST_F(Segments, ACheckpointLinksWhatItNeedsAndNeitherSideWritesToTheOthersFiles
     bytes.push_back(BytesIn(path));
   }
   Write(100);
-  const auto copy = MustOpen(SegmentedOptions(dir_.Sub("copy")));
+  const auto copy = MustOpen(SegmentedOptions(dir_ / "copy"));
   const auto its_writer = copy->NewWriter();
   MustPut(*its_writer, "k0", "202");
   MustCommit(*its_writer, index_);
@@ -289,13 +289,13 @@ TEST_F(Segments, OpenReportsAMissingOrTruncatedSegmentAndRemovesNothing) {
 TEST_F(Segments, ASegmentOfAnotherStoreIsRejected) {
   WriteSegments(100);
   Close();
-  stdfs::rename(dir_.store(), dir_.Sub("other"));
+  stdfs::rename(dir_.store(), dir_ / "other");
   rng_ = base::Rng(1);
   Open();
   WriteSegments(100);
   Close();
   const std::string ours = files().at(1);
-  const std::string theirs = SegmentsIn(dir_.Sub("other")).at(1);
+  const std::string theirs = SegmentsIn(dir_ / "other").at(1);
   const std::string header = BytesIn(ours).substr(0, mvcc::kSegmentHeaderBytes);
   ASSERT_EQ(stdfs::file_size(ours), stdfs::file_size(theirs));
   stdfs::copy_file(theirs, ours, stdfs::copy_options::overwrite_existing);
@@ -332,7 +332,7 @@ TEST_F(Segments, EveryFlippedBitIsReportedWithItsFileAndOffset) {
     expect_reported(store_->NewView()->Range(first, &result), offset);
     // Corrupt data must not reach other members through a checkpoint.
     if (offset % 50 == 0) {
-      expect_reported(store_->Checkpoint(dir_.Sub(std::to_string(offset))).status(), offset);
+      expect_reported(store_->Checkpoint(dir_ / std::to_string(offset)).status(), offset);
     }
     FlipBit(path, offset);
   }

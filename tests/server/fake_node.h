@@ -15,7 +15,7 @@
 #include "replication/raft_node.h"
 #include "storage/log_store.h"
 
-namespace holdfast::server::testing {
+namespace holdfast::server {
 
 // Threads: all methods from any thread.
 class FakeNode : public raft::RaftNode {
@@ -23,6 +23,9 @@ class FakeNode : public raft::RaftNode {
   enum class Mode { kApply, kHold, kLose, kRefuse };
   static constexpr NodeId kSelf{1};
 
+  // A node without a state machine, whose status is empty. It loses all proposals.
+  FakeNode() : machine_(nullptr), proposals_(Mode::kLose) {}
+  // The leader of a cluster of one.
   explicit FakeNode(raft::StateMachine* machine) : machine_(machine) {
     status_.id = kSelf;
     status_.leader = kSelf;
@@ -51,6 +54,37 @@ class FakeNode : public raft::RaftNode {
     status_.term = term;
     status_.leaderless = leaderless;
     status_.role = leader == kSelf ? raft::Role::kLeader : raft::Role::kFollower;
+  }
+  void set_status(const raft::NodeStatus& status) {
+    absl::MutexLock lock(&mutex_);
+    status_ = status;
+  }
+  void set_active(const std::vector<NodeId>& active) {
+    absl::MutexLock lock(&mutex_);
+    peers_.clear();
+    for (const NodeId id : active) {
+      PeerStatus& peer = peers_.emplace_back();
+      peer.id = id;
+      peer.active = true;
+    }
+  }
+  // The next changes of the membership fail with these errors.
+  void set_change_errors(std::deque<absl::Status> errors) {
+    absl::MutexLock lock(&mutex_);
+    change_errors_ = std::move(errors);
+  }
+  // Changes of the membership are never answered from now on.
+  void HoldChanges() {
+    absl::MutexLock lock(&mutex_);
+    holds_changes_ = true;
+  }
+  std::vector<raft::MemberChange> changes() const {
+    absl::MutexLock lock(&mutex_);
+    return changes_;
+  }
+  void WaitForChanges(size_t count) {
+    absl::MutexLock lock(&mutex_);
+    while (changes_.size() < count) change_requested_.Wait(&mutex_);
   }
   // The end of its log; commits up to there are not known.
   void set_last(Index last) {
@@ -142,7 +176,7 @@ class FakeNode : public raft::RaftNode {
         return;
       }
       if (reads_ == Mode::kRefuse) answer = read_refusal_;
-      if (reads_ == Mode::kApply) answer = machine_->applied();
+      if (reads_ == Mode::kApply) answer = machine_ ? machine_->applied() : Index();
     }
     std::move(done)(std::move(answer));
   }
@@ -166,22 +200,31 @@ class FakeNode : public raft::RaftNode {
   void OnPeerLost(NodeId peer) override {}
   void OnSnapshotReceived(NodeId from, Term term, const storage::LogMark& mark, std::string dir,
                           absl::AnyInvocable<void(absl::Status) &&> done) override {}
-  // --- set before the calls; not guarded ---
-  absl::StatusOr<raft::Membership> change_answer = raft::Membership();
-  std::vector<raft::MemberChange> changes;
-  absl::Status transfer_answer;
-  std::vector<NodeId> transfers;
-  std::vector<PeerStatus> peer_list;
-
   void ChangeMembers(raft::MemberChange change, absl::Duration, ChangeDone done) override {
-    changes.push_back(std::move(change));
-    std::move(done)(change_answer);
+    absl::StatusOr<raft::Membership> answer;
+    {
+      absl::MutexLock lock(&mutex_);
+      changes_.push_back(change);
+      change_requested_.SignalAll();
+      if (holds_changes_) return held_changes_.push_back(std::move(done));
+      if (!change_errors_.empty()) {
+        answer = change_errors_.front();
+        change_errors_.pop_front();
+      } else {
+        answer = raft::TargetOf(*status_.membership, change);
+        if (answer.ok()) status_.membership = std::make_shared<raft::Membership>(*answer);
+      }
+    }
+    std::move(done)(std::move(answer));
   }
   void TransferLeadership(NodeId to, absl::Duration, TransferDone done) override {
-    transfers.push_back(to);
+    transferred_to = to;
     std::move(done)(transfer_answer);
   }
-  std::vector<PeerStatus> peers() const override { return peer_list; }
+  std::vector<PeerStatus> peers() const override {
+    absl::MutexLock lock(&mutex_);
+    return peers_;
+  }
   raft::NodeStatus status() const override {
     absl::MutexLock lock(&mutex_);
     ++status_calls_;
@@ -189,6 +232,10 @@ class FakeNode : public raft::RaftNode {
     return status_;
   }
   void Stop() override {}
+
+  // No lock guards these, so use them only between calls.
+  absl::Status transfer_answer;
+  NodeId transferred_to;
 
  private:
   struct Held {
@@ -223,6 +270,12 @@ class FakeNode : public raft::RaftNode {
   absl::Duration last_fresh_claim_timeout_ ABSL_GUARDED_BY(mutex_);
   std::vector<Held> held_ ABSL_GUARDED_BY(mutex_);
   std::deque<ReadDone> held_reads_ ABSL_GUARDED_BY(mutex_);
+  std::vector<PeerStatus> peers_ ABSL_GUARDED_BY(mutex_);
+  absl::CondVar change_requested_;
+  std::vector<raft::MemberChange> changes_ ABSL_GUARDED_BY(mutex_);
+  std::deque<absl::Status> change_errors_ ABSL_GUARDED_BY(mutex_);
+  bool holds_changes_ ABSL_GUARDED_BY(mutex_) = false;
+  std::vector<ChangeDone> held_changes_ ABSL_GUARDED_BY(mutex_);
 };
 
-}  // namespace holdfast::server::testing
+}  // namespace holdfast::server
