@@ -26,5 +26,5 @@ holdfast_python_test(bench_accounts_test process REAL_TIME accounts_process_test
 holdfast_tests_need_a_core(bench_quick_test bench_drills_test bench_wrong_answers_test)
 
 # These are too slow for every push.
-set_property(TEST scaling_test local_cluster_test bench_commands_test bench_drills_test
-  bench_wrong_answers_test bench_own_cluster_test APPEND PROPERTY LABELS long)
+set_property(TEST bench_commands_test bench_drills_test bench_wrong_answers_test
+  APPEND PROPERTY LABELS long)
