@@ -33,7 +33,6 @@ MAY_DRAW = {
     "base/base_rng_test.cc": "tests the source of seeds",
     "replication/node/raft_node_test.cc": "an id for each start",
     "replication/simulation/main.cc": "./dev sim raft",
-    "server/kv/kv_test_util.h": "a directory's name",
     "simulation/main.cc": "./dev sim",
     "wire/soak.py": "./dev soak",
 }
