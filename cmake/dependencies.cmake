@@ -89,7 +89,7 @@ if(NOT TARGET holdfast_deps::isal)
   message(STATUS "Holdfast computes checksums without ISA-L, which is slower")
 endif()
 
-# The programs and the tests.
+# The programs.
 if(PROJECT_IS_TOP_LEVEL)
   holdfast_need_package(librocksdb-dev rocksdb RocksDB CONFIG)
   if(RocksDB_FOUND AND RocksDB_VERSION VERSION_LESS 7.8)
@@ -99,7 +99,11 @@ if(PROJECT_IS_TOP_LEVEL)
   holdfast_need_package(libtomlplusplus-dev tomlplusplus tomlplusplus CONFIG)
   holdfast_need_package(zlib1g-dev zlib ZLIB)
   holdfast_need_headers(libboost-dev libboost-headers beast boost/beast/http/basic_parser.hpp)
-  holdfast_need_library(libjemalloc-dev jemalloc jemalloc jemalloc/jemalloc.h)
+  if(HOLDFAST_SANITIZE)
+    add_library(holdfast_deps::jemalloc INTERFACE IMPORTED)  # A sanitizer has its own allocator.
+  else()
+    holdfast_need_library(libjemalloc-dev jemalloc jemalloc jemalloc/jemalloc.h)
+  endif()
   holdfast_need_library(liblz4-dev lz4-c lz4 lz4.h)
   holdfast_need_library(libnghttp2-dev libnghttp2 nghttp2 nghttp2/nghttp2.h)
   holdfast_need_library(libxxhash-dev xxhash xxhash xxhash.h)
@@ -110,6 +114,10 @@ if(PROJECT_IS_TOP_LEVEL)
     prometheus/text_serializer.h)
   holdfast_need_library(libcairo2-dev cairo cairo cairo/cairo.h)
   holdfast_need_package(pkg-config pkgconf PkgConfig)
+endif()
+
+# The tests and the microbenchmarks.
+if(PROJECT_IS_TOP_LEVEL AND BUILD_TESTING)
   holdfast_need_package(libgtest-dev gtest GTest CONFIG)
   if(NOT TARGET GTest::gmock)
     holdfast_lacks(GoogleMock libgmock-dev gmock)
