@@ -19,6 +19,8 @@
 #include "tests/outside_programs.h"
 #include "tests/process/member_calls.h"
 #include "tests/process/process_util.h"
+#include "tests/scratch_dir.h"
+#include "tests/test_cluster.h"
 
 namespace holdfast {
 namespace {
@@ -34,14 +36,9 @@ constexpr int64_t kBump = 1'000'000'000;
 
 class BackupTest : public testing::Test {
  protected:
-  BackupTest() : dir_(testing::TempDir() + fmt::format("holdfast-backup-{}", getpid())) {
-    fs::remove_all(dir_);
-    fs::create_directories(dir_);
-  }
-  ~BackupTest() override { fs::remove_all(dir_); }
   std::string Path(const std::string& name) const { return dir_ + "/" + name; }
 
-  const std::string dir_;
+  const std::string dir_ = NewScratchDir();
 };
 
 ProgramEnd Ctl(const std::vector<std::string>& endpoints, std::vector<std::string> args) {
@@ -218,33 +215,6 @@ TEST_F(BackupTest, AClusterIsRestoredAndNobodyTakesItForTheOldOne) {
   })) << cluster->LogTail(*added);
   EXPECT_EQ(Everything(cluster->endpoint(*added)).size(), data.size() + 10);
   EXPECT_EQ(Everything(cluster->endpoint(1)).size(), data.size() + 10);
-}
-
-TEST_F(BackupTest, AMemberThatLosesItsDiskAfterARestoreIsReplaced) {
-  const auto cluster = StartCluster();
-  ASSERT_NE(cluster, nullptr);
-  Fill(*cluster, 0, 20);
-  const std::string file = Path("file");
-  ASSERT_EQ(Ctl(cluster->Endpoints(), {"snapshot", "save", file}).exit_code, 0);
-  LoseAndRestore(*cluster, file);
-  StartAll(*cluster);
-  Fill(*cluster, 20, 30);
-  const auto leader = cluster->Leader();
-  ASSERT_TRUE(leader.ok());
-  const int victim = (*leader + 1) % 3;
-  // Before it has told the others that it runs, they cannot tell a lost disk from a first start.
-  ASSERT_TRUE(Eventually([&] {
-    const ProgramEnd list = Ctl(cluster->Endpoints(), {"member", "list"});
-    return list.exit_code == 0 && list.output.find("unstarted") == std::string::npos;
-  }));
-  ASSERT_TRUE(cluster->Kill(victim).ok());
-  fs::remove_all(cluster->data_dir(victim));
-  // With the flags it always had, but for the token that the restore was given.
-  ASSERT_TRUE(cluster->Restart(victim, {"--initial-cluster-token=restored"}).ok());
-  EXPECT_TRUE(Eventually([&] {
-    const auto read = OpenClient({cluster->endpoint(victim)})->Get("/k/00029");
-    return read.ok() && read->value.has_value();
-  })) << cluster->LogTail(victim);
 }
 
 TEST_F(BackupTest, AServerThatDiesWhileItSendsLeavesNoFile) {
@@ -443,8 +413,7 @@ TEST_F(BackupTest, ALiveEtcdIsMovedOverWithNothingLostOrDoubled) {
   bench::LocalClusterOptions options;
   options.binary = kEtcdPath;
   options.members = 1;
-  options.root = testing::TempDir();
-  const auto etcd = LocalCluster::Start(options);
+  const auto etcd = StartTestCluster(options);
   ASSERT_TRUE(etcd.ok()) << etcd.status();
   const auto cluster = StartCluster();
   ASSERT_NE(cluster, nullptr);

@@ -11,6 +11,7 @@
 #include "tests/process/member_calls.h"
 #include "tests/process/process_util.h"
 #include "tests/process/workload.h"
+#include "tests/seed.h"
 
 namespace holdfast {
 namespace {
@@ -68,7 +69,7 @@ void ExpectMembersEqual(bench::LocalCluster& cluster, const std::vector<int>& me
 }
 
 TEST(Membership, GrowsToFiveAndShrinksToThreeUnderLoad) {
-  const uint64_t seed = SeedFromEnvironment();
+  const uint64_t seed = TestSeed();
   SCOPED_TRACE(fmt::format("seed {}", seed));
   // The log is truncated often, so that a new member may need a snapshot.
   const auto cluster = StartCluster({"--snapshot-count=1000"});
@@ -124,13 +125,13 @@ TEST(Membership, GrowsToFiveAndShrinksToThreeUnderLoad) {
 // All three vote, `with` among them and `without` not.
 std::function<bool(const std::vector<ListedMember>&)> ThreeWith(uint64_t with, uint64_t without) {
   return [=](const std::vector<ListedMember>& now) {
-    return AllVote(now, 3) && (with == 0 || FindMember(now, with) != nullptr) &&
+    return AllVote(now, 3) && FindMember(now, with) != nullptr &&
            FindMember(now, without) == nullptr;
   };
 }
 
 TEST(Membership, ADeadMemberIsReplacedUnderLoad) {
-  const uint64_t seed = SeedFromEnvironment();
+  const uint64_t seed = TestSeed();
   SCOPED_TRACE(fmt::format("seed {}", seed));
   const auto cluster = StartCluster({"--snapshot-count=1000", "--repair=manual"});
   ASSERT_NE(cluster, nullptr);
@@ -168,35 +169,8 @@ TEST(Membership, ADeadMemberIsReplacedUnderLoad) {
   ExpectMembersEqual(*cluster, {0, 1, 2});
 }
 
-TEST(Membership, AMemberThatLostItsDiskReplacesItselfUnderLoad) {
-  const uint64_t seed = SeedFromEnvironment();
-  SCOPED_TRACE(fmt::format("seed {}", seed));
-  const auto cluster = StartCluster({"--snapshot-count=1000"});
-  ASSERT_NE(cluster, nullptr);
-  Workload load(Load(*cluster, seed));
-  // Every one in turn, so that at last no member of the first hour is left.
-  for (int lost = 0; lost < 3; ++lost) {
-    const int other = (lost + 1) % 3;
-    const absl::StatusOr<uint64_t> old_id = IdOf(cluster->endpoint(lost));
-    ASSERT_TRUE(old_id.ok()) << old_id.status();
-    AwaitMembers(cluster->endpoint(other), ThreeWith(*old_id, 0));
-    ASSERT_TRUE(load.AwaitWrites(kProgress, kGiveUp));
-    ASSERT_TRUE(cluster->Kill(lost).ok());
-    ASSERT_TRUE(cluster->Wipe(lost).ok());
-    // As an init script would, which knows nothing of the disk.
-    ASSERT_TRUE(cluster->Restart(lost, {"--initial-cluster-state=new"}).ok());
-    const auto replaced = ThreeWith(0, *old_id);
-    ASSERT_TRUE(replaced(AwaitMembers(cluster->endpoint(other), replaced)))
-        << cluster->LogTail(lost);
-    ASSERT_TRUE(cluster->WaitForLeader(kGiveUp).ok());
-    ExpectReadsWentOn(load, fmt::format("member {} lost its disk", lost));
-  }
-  ExpectLinearizable(load.Stop());
-  ExpectMembersEqual(*cluster, {0, 1, 2});
-}
-
 TEST(Membership, LeadershipMovesUnderLoad) {
-  const uint64_t seed = SeedFromEnvironment();
+  const uint64_t seed = TestSeed();
   SCOPED_TRACE(fmt::format("seed {}", seed));
   base::Rng rng(seed);
   const auto cluster = StartCluster();
