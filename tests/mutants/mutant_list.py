@@ -8,7 +8,7 @@ import pathlib
 import re
 from dataclasses import dataclass, field
 
-FIELDS = ("what", "file", "by-hand", "simulation", "expect", "seeds")
+FIELDS = ("what", "file", "caught-by", "try-first")
 
 
 class ListError(Exception):
@@ -22,24 +22,13 @@ class Edit:
     replacement: str
 
 
-@dataclass(frozen=True)
-class Check:
-    """One program that looks at the mutant, and whether it must notice."""
-
-    program: str
-    test_filter: str  # of GoogleTest; "" = everything
-    required: bool
-
-
 @dataclass
 class Mutant:
     name: str
     source: str  # list and line, for error messages
     what: str = ""
-    by_hand: list = field(default_factory=list)
-    simulations: list = field(default_factory=list)
-    expects_hang: bool = False
-    seeds: dict = field(default_factory=dict)  # simulation -> how many it takes at least
+    program: str = ""  # The program that must catch it.
+    try_first: str = ""  # A scenario or a theme of the store's simulation.
     edits: list = field(default_factory=list)
 
     def files(self):
@@ -53,19 +42,11 @@ class Mutant:
             found = text.count(edit.find)
             if found != 1:
                 raise ListError(
-                    f"mutant {self.name} no longer applies ({self.source}): in {edit.file} its text "
-                    f"occurs {found} times and not once:\n{edit.find}"
+                    f"mutant {self.name} no longer applies ({self.source}): in {edit.file} its "
+                    f"text occurs {found} times and not once:\n{edit.find}"
                 )
             texts[edit.file] = text.replace(edit.find, edit.replacement)
         return texts
-
-
-def parse_checks(text):
-    checks = []
-    for word in text.split():
-        name, _, test_filter = word.rstrip("?").partition(":")
-        checks.append(Check(name, test_filter, required=not word.endswith("?")))
-    return checks
 
 
 class Parser:
@@ -109,18 +90,10 @@ class Parser:
             mutant.what = f"{mutant.what} {value}".strip()
         elif name == "file":
             self.file = value
-        elif name == "by-hand":
-            mutant.by_hand = parse_checks(value)
-        elif name == "simulation":
-            mutant.simulations = parse_checks(value)
-        elif name == "expect":
-            if value != "hang":
-                self.fail("'hang' is the only symptom that must be announced")
-            mutant.expects_hang = True
+        elif name == "caught-by":
+            mutant.program = value
         else:
-            for word in value.split():
-                simulation, _, count = word.partition("=")
-                mutant.seeds[simulation] = int(count)
+            mutant.try_first = value
 
     def block(self, end):
         first = self.at
@@ -146,7 +119,7 @@ class Parser:
     def check(self, mutant):
         if not mutant.what or not mutant.edits:
             raise ListError(f"mutant {mutant.name} ({mutant.source}) lacks 'what:' or an edit")
-        if not any(c.required for c in mutant.by_hand + mutant.simulations):
+        if not mutant.program:
             raise ListError(f"mutant {mutant.name} ({mutant.source}): nothing has to catch it")
 
 

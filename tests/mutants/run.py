@@ -1,209 +1,101 @@
 #!/usr/bin/env python3
-"""./dev mutants: plants each bug of the lists by itself, and shows which tests notice."""
+"""Plants each bug of the lists by itself, and checks that a simulation or a checker catches it."""
 
 import argparse
 import concurrent.futures
-import fnmatch
+import fcntl
 import os
 import pathlib
-import re
+import resource
 import shutil
+import subprocess
 import sys
 import time
 
 import mutant_build
 import mutant_list
 import mutant_run
-
-SOURCE_DIR = pathlib.Path(__file__).resolve().parents[2]
-SELF_CHECK_SEEDS = 200
+from mutant_build import SOURCE_DIR, read_source
 
 
 def arguments():
     parser = argparse.ArgumentParser(prog="./dev mutants", description=__doc__)
     parser.add_argument("names", nargs="*", metavar="NAME", help="mutants, or patterns of names")
     parser.add_argument("--list", action="store_true", help="name them, check that all apply")
-    parser.add_argument("--seeds", type=int, default=2000, help="of each simulation (%(default)s)")
-    parser.add_argument(
-        "--simulations", default="core,cluster,store", help="run only these (%(default)s)"
-    )
     parser.add_argument("--jobs", type=int, default=os.cpu_count(), help="at a time (%(default)s)")
     parser.add_argument("--keep", action="store_true", help="keep the mutated programs")
     parser.add_argument("--build-dir", default=SOURCE_DIR / "build", type=pathlib.Path)
-    options = parser.parse_args()
-    options.build_dir = options.build_dir.resolve()
-    options.simulations = options.simulations.split(",")
-    return options
-
-
-def test_names():
-    """Returns Suite.Case for every GoogleTest case in the sources."""
-    declaration = re.compile(r"^(?:TYPED_)?TEST(?:_[FP])?\(\s*(\w+),\s*(\w+)\)", re.MULTILINE)
-    return [
-        ".".join(name)
-        for source in (SOURCE_DIR / "tests").rglob("*.cc")
-        for name in declaration.findall(source.read_text())
-    ]
-
-
-def without_parameters(pattern):
-    """Removes the prefix and suffix of a parameterized test, as in Prefix/Suite.Case/0."""
-    return next((part for part in pattern.split("/") if "." in part), pattern)
-
-
-def check_filters(mutants):
-    """Returns an error for each filter that selects no test, for example after a rename."""
-    names = test_names()
-    return [
-        f"mutant {mutant.name} ({mutant.source}): no test matches {pattern}"
-        for mutant in mutants
-        for check in mutant.by_hand
-        for pattern in check.test_filter.partition("-")[0].split(":")
-        if pattern and not fnmatch.filter(names, without_parameters(pattern))
-    ]
+    return parser.parse_args()
 
 
 def check_lists(mutants):
-    """All errors at once: after a change of the code several mutants may need a new text."""
-    errors = check_filters(mutants)
+    """Reports all errors at once, because one change of the code may affect several mutants."""
+    errors = []
     for mutant in mutants:
-        for check in mutant.simulations:
-            if check.program not in mutant_run.SIMULATIONS:
-                errors.append(f"mutant {mutant.name}: no simulation is called {check.program}")
+        if mutant.program not in mutant_run.PROGRAMS:
+            errors.append(f"mutant {mutant.name}: 'caught-by' must be in {mutant_run.PROGRAMS}")
         try:
-            mutant.apply(lambda file: (SOURCE_DIR / file).read_text())
+            mutant.apply(read_source)
         except (mutant_list.ListError, OSError) as error:
             errors.append(str(error))
     if errors:
         raise mutant_list.ListError("\n".join(errors))
 
 
-def programs_of(mutants):
-    names = {check.program for m in mutants for check in m.by_hand}
-    names |= {mutant_run.SIMULATIONS[c.program].program for m in mutants for c in m.simulations}
-    return sorted(names)
+class Original:
+    """A program without a planted bug, which is built in the same way as its mutants."""
+
+    def __init__(self, name, mutants, build_dir, pool):
+        files = {file for mutant in mutants if mutant.program == name for file in mutant.files()}
+        self.program = mutant_build.Program(name, files, build_dir)
+        out_dir = build_dir / "mutants" / "original" / name
+        parts = self.program.parts
+        objects = pool.map(lambda part: self.program.compile(part, parts[part], out_dir), parts)
+        self.objects = dict(zip(parts, objects))
+        self.binary = self.program.link(self.objects, out_dir)
+
+    def examine(self, mutant, out_dir):
+        """Returns whether the mutant is caught, and the reason."""
+        mutated = {file: self.program.compile(file, text, out_dir)
+                   for file, text in mutant.apply(read_source).items()}
+        binary = self.program.link(self.objects | mutated, out_dir)
+        for attempt in mutant_run.attempts(mutant):
+            if failure := mutant_run.find_failure(binary, attempt):
+                run = " ".join([mutant.program, *failure.replay]).replace(f"{SOURCE_DIR}/", "")
+                if own := mutant_run.find_failure(self.binary, failure.replay):
+                    return False, f"{run} also fails without the bug: {own.reason}"
+                return True, f"{run}: {failure.reason}"
+        return False, f"{mutant.program} passes"
 
 
-class Laboratory:
-    def __init__(self, frozen, work_dir, options):
-        self.frozen = frozen
-        self.work_dir = work_dir
-        self.options = options
+def run_all(mutants, options):
+    """Returns the names of the mutants that were not caught."""
+    build_dir = options.build_dir.resolve()
+    programs = sorted({mutant.program for mutant in mutants})
+    if subprocess.run([SOURCE_DIR / "dev", "build", *programs]).returncode != 0:
+        raise mutant_build.BuildError("the build has failed")
 
-    def by_hand(self, binary, check, out_dir):
-        arguments = self.frozen.arguments(check.program)
-        return mutant_run.by_hand(binary, arguments, check, out_dir / "tmp")
-
-    def examine(self, mutant):
-        """The outcomes of every check of one mutant. Hand tests end at the first that notices."""
-        out_dir = self.work_dir / mutant.name
-        shutil.rmtree(out_dir, ignore_errors=True)
-        out_dir.mkdir(parents=True)
-        objects = {
-            file: self.frozen.compile(file, text, out_dir)
-            for file, text in mutant.apply(self.frozen.read_source).items()
-        }
-        programs = {}
-
-        def program(name):
-            if name not in programs:
-                programs[name] = self.frozen.link(name, objects, out_dir)
-            return programs[name]
-
-        hand, simulated = [], []
-        for check in mutant.by_hand:
-            hand.append(self.by_hand(program(check.program), check, out_dir))
-            if caught(mutant, hand[-1]):
-                break
-        for check in mutant.simulations:
-            simulation = mutant_run.SIMULATIONS[check.program]
-            seeds = max(mutant.seeds.get(check.program, 0), self.options.seeds)
-            binary = program(simulation.program)
-            simulated.append(simulation.run(binary, seeds, check.required, out_dir / "tmp"))
-        if not self.options.keep:
-            shutil.rmtree(out_dir)
-        return hand, simulated
-
-    def self_check(self, mutants):
-        """The same files, compiled and linked the same way without a bug, pass everything."""
-        files = sorted({file for m in mutants for file in m.files()})
-        checks = sorted({c for m in mutants for c in m.by_hand}, key=str)
-        simulations = sorted({c.program for m in mutants for c in m.simulations})
-        out_dir = self.work_dir / "self-check"
-        shutil.rmtree(out_dir, ignore_errors=True)
-        out_dir.mkdir(parents=True)
-        objects = {
-            file: self.frozen.compile(file, self.frozen.read_source(file), out_dir)
-            for file in files
-        }
-
-        def program(name):
-            mine = {f: o for f, o in objects.items() if self.frozen.contains(name, f)}
-            return self.frozen.link(name, mine, out_dir)
-
-        outcomes = [self.by_hand(program(check.program), check, out_dir) for check in checks]
-        for name in simulations:
-            simulation = mutant_run.SIMULATIONS[name]
-            binary = program(simulation.program)
-            outcomes.append(simulation.run(binary, SELF_CHECK_SEEDS, True, out_dir / "tmp"))
-        shutil.rmtree(out_dir)
-        return [o for o in outcomes if o.noticed]
-
-
-def caught(mutant, outcome):
-    return outcome.noticed and (mutant.expects_hang or not outcome.hung)
-
-
-def misses(mutant, hand, simulated):
-    """Who should have noticed, and did not."""
-    found = []
-    required = [c.program for c in mutant.by_hand if c.required]
-    if required and not any(caught(mutant, o) for o in hand):
-        found.append(" and ".join(required))
-    for check, outcome in zip(mutant.simulations, simulated):
-        if check.required and not caught(mutant, outcome):
-            found.append(f"the {check.program} simulation")
-    if not found and not any(caught(mutant, o) for o in hand + simulated):
-        found.append("anybody")
-    return found
-
-
-def cell(outcome):
-    if outcome.hung:
-        return f"{outcome.program}: hangs"
-    if not outcome.noticed:
-        return f"{outcome.program}: no" + (f" ({outcome.seeds} seeds)" if outcome.seeds else "")
-    seed = f" seed {outcome.seed}:" if outcome.seed else ""
-    return f"{outcome.program}:{seed} {outcome.where}".replace("|", "\\|")
-
-
-def table(results):
-    lines = ["| mutant | what it breaks | by hand | simulation |", "|---|---|---|---|"]
-    for mutant, hand, simulated, _ in results:
-        by_hand = cell(hand[-1]) if hand else "-"
-        by_seed = "; ".join(cell(o) for o in simulated) or "-"
-        lines.append(f"| `{mutant.name}` | {mutant.what} | {by_hand} | {by_seed} |")
-    return "\n".join(lines)
-
-
-def run_all(laboratory, mutants, jobs):
-    """(mutant, hand, simulated, missed) of each, in the order of the lists."""
-
-    def one(mutant):
-        begin = time.monotonic()
+    def is_caught(mutant):
+        began = time.monotonic()
+        out_dir = build_dir / "mutants" / mutant.name
         try:
-            hand, simulated = laboratory.examine(mutant)
-            missed = misses(mutant, hand, simulated)
-        except mutant_build.BuildError as error:
-            hand, simulated, missed = [], [], [f"it does not build:\n{error}"]
-        verdict = f"NOT CAUGHT by {', '.join(missed)}" if missed else "caught"
-        seconds = time.monotonic() - begin
-        cells = "; ".join(cell(o) for o in hand + simulated)
-        print(f"{mutant.name}: {verdict} ({cells}) {seconds:.1f} s", file=sys.stderr, flush=True)
-        return mutant, hand, simulated, missed
+            caught, reason = originals[mutant.program].examine(mutant, out_dir)
+        except (mutant_build.BuildError, subprocess.TimeoutExpired) as error:
+            caught, reason = False, str(error)
+        if not options.keep:
+            shutil.rmtree(out_dir)
+        print(f"{mutant.name}: {'caught' if caught else 'NOT CAUGHT'} "
+              f"({time.monotonic() - began:.0f} s): {reason}", flush=True)
+        return caught
 
-    with concurrent.futures.ThreadPoolExecutor(max_workers=jobs) as pool:
-        return list(pool.map(one, mutants))
+    with (open(build_dir / ".lock", "w") as lock,
+          concurrent.futures.ThreadPoolExecutor(options.jobs) as pool):
+        fcntl.flock(lock, fcntl.LOCK_EX)  # Another build would replace the libraries.
+        shutil.rmtree(build_dir / "mutants", ignore_errors=True)
+        print("compiling the mutated files apart from their units", flush=True)
+        originals = {name: Original(name, mutants, build_dir, pool) for name in programs}
+        return [mutant.name for mutant, caught in zip(mutants, pool.map(is_caught, mutants))
+                if not caught]
 
 
 def main():
@@ -211,30 +103,16 @@ def main():
     lists = mutant_list.read_lists(pathlib.Path(__file__).parent)
     mutants = mutant_list.select(lists, options.names)
     check_lists(mutants)
-    for mutant in mutants:
-        mutant.simulations = [c for c in mutant.simulations if c.program in options.simulations]
     if options.list:
         for mutant in mutants:
             print(f"{mutant.name:40} {mutant.what}")
         print(f"{len(mutants)} mutants, all of them apply")
         return 0
-    begin = time.monotonic()
-    work_dir = options.build_dir / "mutants"
-    # By itself, as ./dev's `build_apart`: other builds compile several sources at a time.
-    objects_dir = options.build_dir / "apart"
-    frozen = mutant_build.Frozen(SOURCE_DIR, objects_dir, work_dir, programs_of(mutants))
-    laboratory = Laboratory(frozen, work_dir, options)
-    if failed := laboratory.self_check(mutants):
-        print("the code without a planted bug fails: " + "; ".join(map(cell, failed)))
-        return 1
-    print("self-check: without a planted bug everything passes", file=sys.stderr, flush=True)
-    results = run_all(laboratory, mutants, options.jobs)
-    print(table(results))
-    survivors = [(mutant, missed) for mutant, _, _, missed in results if missed]
-    for mutant, missed in survivors:
-        print(f"\nSURVIVOR {mutant.name} ({mutant.source}): not caught by {', '.join(missed)}")
-    minutes = (time.monotonic() - begin) / 60
-    print(f"\n{len(results)} mutants, {len(survivors)} survived; {minutes:.1f} minutes")
+    resource.setrlimit(resource.RLIMIT_CORE, (0, 0))  # Many mutants end in a failed CHECK.
+    began = time.monotonic()
+    survivors = run_all(mutants, options)
+    minutes = (time.monotonic() - began) / 60
+    print(f"{len(mutants)} mutants in {minutes:.1f} minutes; not caught:", *survivors or ["none"])
     return 1 if survivors else 0
 
 
