@@ -103,7 +103,7 @@ std::string Cluster::MemberList() {
 Store* Cluster::AbandonStore(bool replaces) {
   for (Member& member : machines_) Disable(&member);
   store().Abandon();
-  const int rank = store().rank + (replaces ? 1 : 0);
+  const int rank = replaces ? ++highest_rank_ : store().rank;
   stores_.emplace_back().rank = rank;
   store().began_at = Now();
   store().serves_since = kNever;

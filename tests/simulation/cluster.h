@@ -100,7 +100,7 @@ class Cluster {
   const std::deque<Store>& stores() const { return stores_; }
   Store& store() { return stores_.back(); }
   // Kills all members, and returns a new store that follows the current one. With `replaces`, the
-  // new store has a higher rank.
+  // new store has a higher rank than all others.
   Store* AbandonStore(bool replaces);
 
   // Starts the member, and keeps it running from now on.
@@ -117,6 +117,7 @@ class Cluster {
   Host* const observer_host_;
   std::deque<Member> machines_;
   std::deque<Store> stores_;
+  int highest_rank_ = 0;
 };
 
 }  // namespace holdfast::simulation

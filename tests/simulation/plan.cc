@@ -199,7 +199,9 @@ class Planner {
     for (int count = Count(1, 4); count > 0; --count) {
       Add(dice_.Pick({"MoveLeader", "LoseDisk", "DamageDisk", "FailDisk", "RestoreTwice",
                       "SaveSnapshotDuringRebuild", "ReplaceMachine", "AddAndRemoveMember",
-                      "ForceNewCluster", "ForceNewCluster", "RestoreBackup", "RevertDisks"}));
+                      "ForceNewCluster", "ForceStandby", "ForceLaggard", "ForceAnotherSurvivor",
+                      "RestoreBackup", "RestoreElsewhere", "RestoreAfterForce", "RevertDisks",
+                      "RevertOneDisk", "RevertDisksAfterForce"}));
     }
   }
 

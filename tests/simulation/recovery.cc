@@ -12,6 +12,8 @@
 #include "base/file.h"
 #include "client/ctl/backup/backup_file.h"
 #include "tests/simulation/data_clients.h"
+#include "tests/simulation/history_recorder.h"
+#include "tests/simulation/lone_member.h"
 #include "tests/simulation/steps.h"
 #include "tests/simulation/world.h"
 
@@ -22,6 +24,8 @@ namespace fs = std::filesystem;
 
 // A member stops rebuilding itself after three rebuilds within an hour.
 constexpr int kDamagesMax = 2;
+// One directory of incremental backups follows the cluster through all its stores.
+constexpr char kBackups[] = "operator/backups-of-all-stores";
 
 const State kMemberRebuilt("a member is rebuilt after losing its disk");
 const State kDamagedMemberRebuilt("a member repairs its damaged log");
@@ -31,6 +35,10 @@ const State kForcedTwice("a store that has replaced another is replaced too");
 const State kOldMajorityBack("an old majority runs beside the newer store");
 const State kBackupRestored("a backup is restored");
 const State kLostHistoryBack("a member returns from a lost history");
+const State kOneDiskReverted("a single member returns with an old copy of its disk");
+const State kStandbyForced("a new cluster is forced from a standby");
+const State kLaggardForced("a new cluster is forced from a member that has missed a joiner");
+const State kRevertedStoreForced("a store is forced after a revert to before an earlier force");
 
 // While this object exists, no other recovery can start, and the time counts as a recovery.
 struct Recovery {
@@ -94,6 +102,21 @@ void AwaitAllVoters(World& world) {
   }
 }
 
+bool MayDamageAnother() {
+  static int damages = 0;
+  return ++damages <= kDamagesMax;
+}
+
+// Writes a new value to `key` until that is acknowledged, and returns the value.
+std::string RequireWrite(World& world, const std::string& key) {
+  std::string value;
+  world.Require("a write", [&] {
+    value = world.NewValue("yes");
+    return world.Run({"put", key, value}).ok();
+  });
+  return value;
+}
+
 void StartEmpty(World& world, Member* member) {
   LogStory("starts {} with an empty data directory", member->name());
   Cluster::Disable(member);
@@ -106,7 +129,7 @@ void StartEmpty(World& world, Member* member) {
   world.cluster.Enable(member);
 }
 
-void AddMember(World& world, Member* member, bool as_standby, Dice& dice) {
+void StartJoiner(World& world, Member* member, bool as_standby, Dice& dice) {
   Cluster::Disable(member);
   ChangeMembers(world, "member add", [&](const auto& listed) -> std::vector<std::string> {
     if (FindListed(listed, member).has_value()) return {};
@@ -123,6 +146,15 @@ void AddMember(World& world, Member* member, bool as_standby, Dice& dice) {
       ResetConnections(member->host);
     }
   }
+  if (dice.OneIn(3)) {
+    Sleep(dice.Seconds(0, world.settings.distant ? 2 : 0.3));
+    LogStory("kills {} while it catches up", member->name());
+    if (member->running()) Kill(member->process);
+  }
+}
+
+void AddMember(World& world, Member* member, bool as_standby, Dice& dice) {
+  StartJoiner(world, member, as_standby, dice);
   if (as_standby) {
     ChangeMembers(world, "member promote", [&](const auto& listed) -> std::vector<std::string> {
       const std::optional<ListedMember> own = FindListed(listed, member);
@@ -141,6 +173,46 @@ std::string IncarnationOf(const World& world, const Member* member) {
       .trailers["holdfast-incarnation"];
 }
 
+// Returns the incarnation of the current store, or an empty string while it does not serve.
+std::string CurrentIncarnation(World& world) {
+  const std::vector<Member*> members = world.cluster.Members();
+  const auto running = std::ranges::find_if(members, &Member::running);
+  return running == members.end() ? "" : IncarnationOf(world, *running);
+}
+
+// Waits until the member has all writes that were acknowledged before the call.
+void AwaitCaughtUp(World& world, const Member* member) {
+  world.Require("a read from " + member->name(),
+                [&] { return !IncarnationOf(world, member).empty(); });
+}
+
+// Makes the spare machine a standby, and returns it once it has the data.
+Member* AddStandby(World& world, Dice& dice) {
+  Member* const standby = world.cluster.FindSpare();
+  StartJoiner(world, standby, /*as_standby=*/true, dice);
+  AwaitCaughtUp(world, standby);
+  return standby;
+}
+
+// The backups must follow the cluster into its current store (G20).
+void CheckBackupsFollow(World& world) {
+  const Moment began = Now();
+  const Values written = {{"/backed-up/last", RequireWrite(world, "/backed-up/last")}};
+  Sleep(absl::Seconds(1));
+  world.Require("a backup", [&] { return world.Run({"backup", kBackups, "--keep=2"}).ok(); });
+  const Moment ended = Now();
+  LoneMember copy(world);
+  if (!Judge<"G15/backup-is-unsound">().Expect(
+          world.Run({"backup", "verify", kBackups}).ok() && copy.Restore(kBackups, {"--copy"}).ok(),
+          "{} cannot be restored", kBackups))
+    return;
+  copy.Start();
+  Judge<"G20/restore-lacks-newest-data">()
+      .Unless(world.faults.Overlap(began - kHealingTime, ended),
+              "it may come from a member that is behind")
+      .Expect(copy.Read("/backed-up/") == written, "{} lacks the last write", kBackups);
+}
+
 // Waits until the first member of a new store serves, and checks the store's identity (G1).
 void AwaitNewStore(World& world, const Member* member, const std::string& incarnation_before) {
   std::string incarnation;
@@ -157,9 +229,9 @@ void AwaitNewStore(World& world, const Member* member, const std::string& incarn
 // Restarts the lost machines with their old data. At first, they may be unable to reach the newer
 // store.
 void BringOldMembersBack(World& world, const std::vector<Member*>& old, Dice& dice) {
+  const bool is_backed_up = dice.OneIn(2) && world.Run({"backup", kBackups, "--keep=2"}).ok();
   const Periods::Scope period(world.old_members);
-  Store* const old_store = old.front()->store;
-  old_store->abandoned_at = kNever;
+  for (Member* member : old) member->store->abandoned_at = kNever;
   {
     const OperatorLock lock(world.cutting);
     const bool apart = dice.OneIn(2);
@@ -180,6 +252,11 @@ void BringOldMembersBack(World& world, const std::vector<Member*>& old, Dice& di
       if (goes_down) LogStory("stops {} for {}", newer->name(), SecondsText(length));
       if (goes_down) Cluster::Disable(newer);
       Sleep(length);
+      if (is_backed_up) {
+        Judge<"G8/backup-uses-older-store">().Expect(
+            !world.RunAt(old.front()->Address(), {"backup", kBackups}).ok(),
+            "{} got a backup of {} after one of the newer store", kBackups, old.front()->name());
+      }
       world.cluster.Enable(newer);
       LogStory("lets the two stores reach each other");
     }
@@ -199,14 +276,20 @@ void BringOldMembersBack(World& world, const std::vector<Member*>& old, Dice& di
                     (member->process == nullptr || member->process->exit_code != 1);
            });
   });
-  for (Member* member : old) Cluster::Disable(member);
-  old_store->Abandon();
+  for (Member* member : old) {
+    Cluster::Disable(member);
+    if (member->store->abandoned_at == kNever) member->store->Abandon();
+  }
 }
 
 // Follows steps 5 and 6 of "A majority is lost for good" in docs/run/recover.md.
 void AddLostMembersAgain(World& world, const std::vector<Member*>& old, Dice& dice) {
-  if (dice.OneIn(2)) BringOldMembersBack(world, old, dice);
-  for (Member* member : old) AddMember(world, member, /*as_standby=*/false, dice);
+  if (!old.empty() && dice.OneIn(2)) BringOldMembersBack(world, old, dice);
+  for (Member* member : old) {
+    if (std::ssize(world.cluster.Members()) < world.settings.members)
+      AddMember(world, member, /*as_standby=*/false, dice);
+  }
+  CheckBackupsFollow(world);
 }
 
 // Leaves only `survivor` in the cluster, and returns the others.
@@ -214,7 +297,35 @@ std::vector<Member*> LoseAllBut(World& world, Member* survivor) {
   std::vector<Member*> lost = world.cluster.Members();
   std::erase(lost, survivor);
   for (Member* member : lost) member->in_cluster = false;
+  survivor->in_cluster = true;
   return lost;
+}
+
+// Forces a new cluster from the disk of `survivor`, and returns the members that are lost.
+std::vector<Member*> ForceFrom(World& world, Member* survivor, Dice& dice) {
+  const std::string incarnation = CurrentIncarnation(world);
+  LogStory("loses all members but {}, and forces a new cluster from it", survivor->name());
+  std::vector<Member*> lost = LoseAllBut(world, survivor);
+  survivor->store = world.cluster.AbandonStore(/*replaces=*/true);
+  world.guest.allowed_since = world.guest.revoked_since = kNever;
+  fs::remove(survivor->DataDir() + "/forced-new-cluster");
+  survivor->forces_new_cluster = true;
+  world.cluster.Enable(survivor);
+  AwaitNewStore(world, survivor, incarnation);
+  if (dice.OneIn(3)) {
+    LogStory("kills {}, and starts it with the flag still set", survivor->name());
+    Cluster::Disable(survivor);
+    world.cluster.Enable(survivor);
+  }
+  survivor->forces_new_cluster = false;
+  return lost;
+}
+
+// Writes to the current store, and gives the clients and the backups time to see it.
+void UseStore(World& world, Dice& dice) {
+  RequireWrite(world, "/used");
+  world.Run({"backup", kBackups, "--keep=2"});
+  Sleep(dice.Seconds(0, 8));
 }
 
 // The log's segments are mostly holes, which a plain copy would fill.
@@ -237,6 +348,34 @@ void CopyDirectory(const fs::path& from, const fs::path& to) {
     (entry.is_directory() ? CopyDirectory : CopySparseFile)(entry.path(),
                                                             to / entry.path().filename());
   }
+}
+
+void CopyDisk(const Member* member) {
+  LogStory("takes a snapshot of the disk of {}", member->name());
+  fs::remove_all(member->name() + "/copy");
+  CopyDirectory(member->DataDir(), member->name() + "/copy");
+}
+
+// REQUIRES: the member is down.
+void RevertDisk(const Member* member) {
+  fs::remove_all(member->DataDir());
+  fs::rename(member->name() + "/copy", member->DataDir());
+}
+
+// A member from a lost history may be ready only once it has the cluster's `value` of `key` (G15).
+void CheckReadiness(const World& world, const Member* member, const std::string& key,
+                    const std::string& value) {
+  const Moment began = Now();
+  bool has_value = true;
+  if (IsReady(member)) {
+    auto request = RequestFor<etcdserverpb::RangeRequest>(key);
+    request.set_serializable(true);
+    const auto read = EtcdClient(member->Address(), world.RootUser()).Range(request);
+    has_value = read.ok() && ValuesOf(read.response)[key] == value;
+  }
+  Judge<"G15/lost-history-is-ready">()
+      .Unless(world.faults.Overlap(began - kHealingTime, Now()), "a fault may have set it back")
+      .Expect(has_value, "{} is ready without {} = {}", member->name(), key, value);
 }
 
 // A restored store must show a state that the source had at some time during the backup (G15).
@@ -304,6 +443,54 @@ void RestoreMembers(World& world, const std::string& backup, const std::string& 
   AwaitNewStore(world, world.cluster.Members().front(), incarnation);
 }
 
+// Where a backup is restored: on some or all of the members, on the spare machine alone, or on a
+// survivor whose data has turned out to be too old after a force.
+enum class Place { kSame, kSpare, kForced };
+
+void BackUpAndRestore(World& world, Dice& dice, Place place) {
+  const Recovery recovery(world);
+  const bool incremental = dice.OneIn(2);
+  const std::string backup = "operator/" + world.NewValue("backup");
+  const auto back_up = [&] {
+    return (incremental ? world.Run({"backup", backup}) : world.Run({"snapshot", "save", backup}))
+        .ok();
+  };
+  const bool has_user =
+      world.settings.auth && world.Run({"user", "add", "leaver", "--no-password"}).ok();
+  if (incremental && back_up()) Sleep(dice.Seconds(0, 10));
+  const bool has_left = has_user && world.Run({"user", "delete", "leaver"}).ok();
+  Sleep(absl::Seconds(1));
+  const Moment began = Now();
+  if (!back_up()) return;
+  const Moment ended = Now();
+  Sleep(dice.Seconds(1, 10));
+  const Timeline& source = world.cluster.store().timeline;
+  Member* const first =
+      place == Place::kSpare ? world.cluster.FindSpare() : dice.Pick(world.cluster.Members());
+  std::vector<Member*> lost;
+  if (place == Place::kForced) {
+    lost = ForceFrom(world, first, dice);
+    if (dice.OneIn(2)) UseStore(world, dice);
+  }
+  const std::string incarnation = CurrentIncarnation(world);
+  if (place == Place::kSpare || (place == Place::kSame && dice.OneIn(2)))
+    lost = LoseAllBut(world, first);
+  RestoreMembers(world, backup, incarnation);
+  CheckOldWatchEnds(world, first, source.last());
+
+  CheckRestoredData(world, source, began, ended);
+  if (has_left) {
+    Judge<"G15/backup-is-unsound">()
+        .Unless(world.faults.Overlap(began - kHealingTime, ended),
+                "it may come from a member that is behind")
+        .Expect(!world.RunQuietly({"user", "get", "leaver"}).ok(),
+                "it has a user that was deleted before it");
+  }
+  kBackupRestored.Reach();
+  AwaitAllVoters(world);
+  AddLostMembersAgain(world, lost, dice);
+}
+
 }  // namespace
 
 void KeepCurrentStore(World& world) {
@@ -330,8 +517,7 @@ void LoseDisk(World& world, Dice dice) {
 
 void DamageDisk(World& world, Dice dice) {
   const Recovery recovery(world);
-  static int damages = 0;
-  if (++damages > kDamagesMax) return;
+  if (!MayDamageAnother()) return;
   Member* const member = dice.Pick(world.cluster.Members());
   LogStory("kills {}, and damages the header of each file of its log", member->name());
   Cluster::Disable(member);
@@ -417,56 +603,44 @@ void AddAndRemoveMember(World& world, Dice dice) {
 
 void ForceNewCluster(World& world, Dice dice) {
   const Recovery recovery(world);
-  Member* const survivor = dice.Pick(world.cluster.Members());
-  const std::string incarnation = IncarnationOf(world, survivor);
-  LogStory("loses all members but {}, and forces a new cluster from it", survivor->name());
-  const std::vector<Member*> lost = LoseAllBut(world, survivor);
-  survivor->store = world.cluster.AbandonStore(/*replaces=*/true);
-  world.guest.allowed_since = world.guest.revoked_since = kNever;
-  fs::remove(survivor->DataDir() + "/forced-new-cluster");
-  survivor->forces_new_cluster = true;
-  world.cluster.Enable(survivor);
-  AwaitNewStore(world, survivor, incarnation);
-  survivor->forces_new_cluster = false;
+  AddLostMembersAgain(world, ForceFrom(world, dice.Pick(world.cluster.Members()), dice), dice);
+}
+
+void ForceStandby(World& world, Dice dice) {
+  const Recovery recovery(world);
+  const std::vector<Member*> lost = ForceFrom(world, AddStandby(world, dice), dice);
+  kStandbyForced.Reach();
   AddLostMembersAgain(world, lost, dice);
 }
 
-void RestoreBackup(World& world, Dice dice) {
+void ForceLaggard(World& world, Dice dice) {
   const Recovery recovery(world);
-  const bool incremental = dice.OneIn(2);
-  const std::string backup = "operator/" + world.NewValue("backup");
-  const auto back_up = [&] {
-    return (incremental ? world.Run({"backup", backup}) : world.Run({"snapshot", "save", backup}))
-        .ok();
-  };
-  const bool has_user =
-      world.settings.auth && world.Run({"user", "add", "leaver", "--no-password"}).ok();
-  if (incremental && back_up()) Sleep(dice.Seconds(0, 10));
-  const bool has_left = has_user && world.Run({"user", "delete", "leaver"}).ok();
-  Sleep(absl::Seconds(1));
-  const Moment began = Now();
-  if (!back_up()) return;
-  const Moment ended = Now();
-  Sleep(dice.Seconds(1, 10));
-  const Timeline& source = world.cluster.store().timeline;
-  Member* const first = dice.Pick(world.cluster.Members());
-  const std::string incarnation = IncarnationOf(world, first);
-  const std::vector<Member*> lost =
-      dice.OneIn(2) ? LoseAllBut(world, first) : std::vector<Member*>();
-  RestoreMembers(world, backup, incarnation);
-  CheckOldWatchEnds(world, first, source.last());
-
-  CheckRestoredData(world, source, began, ended);
-  if (has_left) {
-    Judge<"G15/backup-is-unsound">()
-        .Unless(world.faults.Overlap(began - kHealingTime, ended),
-                "it may come from a member that is behind")
-        .Expect(!world.RunQuietly({"user", "get", "leaver"}).ok(),
-                "it has a user that was deleted before it");
-  }
-  kBackupRestored.Reach();
-  lost.empty() ? AwaitAllVoters(world) : AddLostMembersAgain(world, lost, dice);
+  Member* const laggard = dice.Pick(world.cluster.Members());
+  LogStory("stops {}", laggard->name());
+  Cluster::Disable(laggard);
+  AddStandby(world, dice);
+  UseStore(world, dice);
+  const std::vector<Member*> lost = ForceFrom(world, laggard, dice);
+  kLaggardForced.Reach();
+  AddLostMembersAgain(world, lost, dice);
 }
+
+void ForceAnotherSurvivor(World& world, Dice dice) {
+  const Recovery recovery(world);
+  std::vector<Member*> members = world.cluster.Members();
+  const std::vector<Member*> lost = ForceFrom(world, dice.Pick(members), dice);
+  if (!dice.OneIn(4)) UseStore(world, dice);
+  // The second survivor has then been stopped as a replaced member.
+  if (dice.OneIn(2)) BringOldMembersBack(world, lost, dice);
+  Member* const second = dice.Pick(lost);
+  ForceFrom(world, second, dice);
+  std::erase(members, second);
+  AddLostMembersAgain(world, members, dice);
+}
+
+void RestoreBackup(World& world, Dice dice) { BackUpAndRestore(world, dice, Place::kSame); }
+void RestoreElsewhere(World& world, Dice dice) { BackUpAndRestore(world, dice, Place::kSpare); }
+void RestoreAfterForce(World& world, Dice dice) { BackUpAndRestore(world, dice, Place::kForced); }
 
 void RestoreTwice(World& world, Dice dice) {
   const Recovery recovery(world);
@@ -485,8 +659,8 @@ void RestoreTwice(World& world, Dice dice) {
 void RevertDisks(World& world, Dice dice) {
   const Recovery recovery(world);
   std::vector<Member*> reverted = world.cluster.Members();
-  LogStory("takes snapshots of all disks");
-  for (const Member* member : reverted) CopyDirectory(member->DataDir(), member->name() + "/copy");
+  std::ranges::for_each(reverted, CopyDisk);
+  if (dice.OneIn(2)) UseStore(world, dice);
   Sleep(dice.Seconds(2, 20));
   Member* const missed = dice.OneIn(2) ? dice.Pick(reverted) : nullptr;
   LogStory("stops all members, and reverts their disks{}",
@@ -494,20 +668,17 @@ void RevertDisks(World& world, Dice dice) {
   Store* const store = world.cluster.AbandonStore(/*replaces=*/false);
   world.guest.allowed_since = world.guest.revoked_since = kNever;
   for (Member* member : reverted) {
-    if (member != missed) {
-      fs::remove_all(member->DataDir());
-      fs::rename(member->name() + "/copy", member->DataDir());
-      member->store = store;
-      world.cluster.Enable(member);
-    }
-    fs::remove_all(member->name() + "/copy");
+    if (member == missed) continue;
+    RevertDisk(member);
+    member->store = store;
+    world.cluster.Enable(member);
   }
   if (missed != nullptr) {
     // Until the other members have written something, this member could bring the reverted writes
     // back.
-    world.Require("a write", [&] {
-      return world.Run({"put", "/reverted", world.NewValue("yes")}).ok();
-    });
+    const std::string value = RequireWrite(world, "/reverted");
+    // The new history may then be longer than the lost one.
+    if (dice.OneIn(2)) Sleep(dice.Seconds(10, 30));
     LogStory("starts {} with its newer data", missed->name());
     missed->may_fail = true;
     missed->is_recorded = false;
@@ -521,11 +692,65 @@ void RevertDisks(World& world, Dice dice) {
       ReadAndRecord(world, endpoint, "/reverted",
                     RequestFor<etcdserverpb::RangeRequest>("/reverted"))
           .IgnoreError();
+      CheckReadiness(world, missed, "/reverted", value);
     }
   }
   AwaitAllVoters(world);
   store->serves_since = Now() + 2 * kWatchLag;
   if (missed != nullptr) missed->is_recorded = true;
+  CheckBackupsFollow(world);
+}
+
+void RevertOneDisk(World& world, Dice dice) {
+  const Recovery recovery(world);
+  if (!MayDamageAnother()) return;
+  Member* const member = dice.Pick(world.cluster.Members());
+  CopyDisk(member);
+  RequireWrite(world, "/forgotten");
+  AwaitCaughtUp(world, member);
+  Sleep(dice.Seconds(0, 10));
+  LogStory("stops {}, and reverts its disk", member->name());
+  Cluster::Disable(member);
+  RevertDisk(member);
+  // Until the others have all that it has acknowledged, an election could lose those writes.
+  RequireWrite(world, "/forgotten");
+  for (const Member* other : world.cluster.Members()) {
+    if (other != member) AwaitCaughtUp(world, other);
+  }
+  member->may_fail = true;
+  world.cluster.Enable(member);
+  AwaitCaughtUp(world, member);
+  AwaitAllVoters(world);
+  kOneDiskReverted.Reach();
+}
+
+void RevertDisksAfterForce(World& world, Dice dice) {
+  const Recovery recovery(world);
+  const std::vector<Member*> members = world.cluster.Members();
+  const int rank = world.cluster.store().rank;
+  std::ranges::for_each(members, CopyDisk);
+  Member* const survivor = dice.Pick(members);
+  for (int forces = dice.Pick({1, 2}); forces > 0; --forces) {
+    ForceFrom(world, survivor, dice);
+    UseStore(world, dice);
+  }
+  LogStory("stops {}, and reverts the disks of all members", survivor->name());
+  Store* const reverted = world.cluster.AbandonStore(/*replaces=*/false);
+  reverted->rank = rank;
+  for (Member* member : members) {
+    RevertDisk(member);
+    member->store = reverted;
+    member->in_cluster = true;
+  }
+  if (dice.OneIn(2)) {
+    const Periods::Scope period(world.old_members);
+    LogStory("starts them, although clients have seen a newer store");
+    for (Member* member : members) world.cluster.Enable(member);
+    Sleep(dice.Seconds(5, 15));
+  }
+  const std::vector<Member*> lost = ForceFrom(world, dice.Pick(members), dice);
+  kRevertedStoreForced.Reach();
+  AddLostMembersAgain(world, lost, dice);
 }
 
 void SettleCluster(World& world) {

@@ -53,7 +53,9 @@ std::string UnmetNeedOf(const Step& step, const Plan& plan) {
       !plan.settings.staged)
     return "the setting staged = true";
   if (is_one_of({"LoseDisk", "DamageDisk", "FailDisk", "ReplaceMachine", "ForceNewCluster",
-                 "RevertDisks", "SaveSnapshotDuringRebuild", "SqueezeOneDisk", "SetClockWrong"}) &&
+                 "ForceStandby", "ForceLaggard", "ForceAnotherSurvivor", "RestoreAfterForce",
+                 "RevertDisks", "RevertOneDisk", "RevertDisksAfterForce",
+                 "SaveSnapshotDuringRebuild", "SqueezeOneDisk", "SetClockWrong"}) &&
       plan.settings.members < 3)
     return "at least three members";
   return "";

@@ -41,10 +41,23 @@ void SaveSnapshotDuringRebuild(World& world, Dice dice);
 void ReplaceMachine(World& world, Dice dice);
 void AddAndRemoveMember(World& world, Dice dice);
 void ForceNewCluster(World& world, Dice dice);
+void ForceStandby(World& world, Dice dice);
+// Forces a member that has missed writes and the addition of a standby.
+void ForceLaggard(World& world, Dice dice);
+// Forces one member, and then goes back to the older data by forcing another.
+void ForceAnotherSurvivor(World& world, Dice dice);
 void RestoreBackup(World& world, Dice dice);
+// Loses all members, and restores a backup on the spare machine.
+void RestoreElsewhere(World& world, Dice dice);
+// Forces a member, and then restores an earlier backup on its machine.
+void RestoreAfterForce(World& world, Dice dice);
 void RestoreTwice(World& world, Dice dice);
 // Reverts the members' disks to earlier snapshots, sometimes except for one member.
 void RevertDisks(World& world, Dice dice);
+// Reverts the disk of one member, while the others keep running.
+void RevertOneDisk(World& world, Dice dice);
+// Reverts all disks to before one or two forces, and then forces once more.
+void RevertDisksAfterForce(World& world, Dice dice);
 
 // data_clients.cc: clients that write and read ordinary keys.
 void StartLibraryClient(World& world, Dice dice);
