@@ -46,10 +46,11 @@ def find_failure(binary, arguments):
                           text=True, errors="replace", timeout=HANG_SECONDS)
     if done.returncode == 0:
         return None
-    if scenario := re.search(r"^FAILED: (/.*\.toml)", done.stdout, re.MULTILINE):
+    scenario = re.search(r"^FAILED: (/.*\.toml)", done.stdout, re.MULTILINE)
+    seed = re.search(r"(?:^|holdfast-sim --)seed (\d+)(?::| --trace|$)", done.stdout, re.MULTILINE)
+    if scenario:
         arguments = [f"--scenario={scenario[1]}"]
-    elif seed := re.search(r"(?:^|holdfast-sim --)seed (\d+)(?::| --trace|$)", done.stdout,
-                           re.MULTILINE):
+    elif seed and binary.name in (RAFT, STORE):
         arguments = [f"--seed={seed[1]}"]
     reason = REASON.search(done.stdout)
     return Failure(reason[0][:REASON_CHARS_MAX] if reason else f"exit code {done.returncode}",
