@@ -12,10 +12,6 @@ std::optional<Term> FakeDisk::TermAt(Index index) const {
   return entries_[index.value - mark_.index.value - 1]->term;
 }
 
-bool FakeDisk::Holds(Index index, Term term) const {
-  return index <= mark_.index || TermAt(index) == term;
-}
-
 std::string FakeDisk::Write(const storage::LogBatch& batch) {
   if (batch.reset) {
     if (batch.reset->index < mark_.index) return "the log was reset to an older mark";
@@ -28,7 +24,6 @@ std::string FakeDisk::Write(const storage::LogBatch& batch) {
       return fmt::format("a batch starts at {}, the log is ({}, {}]", first.value,
                          mark_.index.value, last().value);
     }
-    if (first <= last()) ++truncations_;
     entries_.resize(first.value - mark_.index.value - 1);
     for (const EntryRef& entry : batch.entries) {
       if (entry->index != last() + 1) return "a batch has a gap";

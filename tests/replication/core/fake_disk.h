@@ -33,11 +33,8 @@ class FakeDisk {
   Index last() const { return mark_.index + entries_.size(); }
   // nullopt: below the mark or above last.
   std::optional<Term> TermAt(Index index) const;
-  // True if an entry (index, term) is here, or the mark covers the index.
-  bool Holds(Index index, Term term) const;
   // [first, last] within max_bytes, at least one; empty if compacted away or not there.
   std::vector<EntryRef> Read(Index first, Index last, size_t max_bytes) const;
-  uint64_t truncations() const { return truncations_; }
 
   RaftCore::Recovered Recover(Index applied) const;
 
@@ -46,7 +43,6 @@ class FakeDisk {
   Index synced_commit_;
   storage::LogMark mark_;
   std::deque<EntryRef> entries_;  // the first is mark_.index + 1
-  uint64_t truncations_ = 0;
 };
 
 }  // namespace holdfast::raft::test

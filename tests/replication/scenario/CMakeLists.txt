@@ -1,8 +1,6 @@
-add_library(holdfast_scenario STATIC
-  args.cc commands.cc describe.cc script.cc world.cc ../core/fake_disk.cc ../core/member.cc)
-target_include_directories(holdfast_scenario PUBLIC
-  ${CMAKE_CURRENT_SOURCE_DIR} ${CMAKE_CURRENT_SOURCE_DIR}/../core)
-holdfast_as_test(holdfast_scenario holdfast_raft)
+add_library(holdfast_scenario STATIC args.cc commands.cc describe.cc script.cc world.cc)
+target_include_directories(holdfast_scenario PUBLIC ${CMAKE_CURRENT_SOURCE_DIR})
+holdfast_as_test(holdfast_scenario holdfast_core_member)
 
 holdfast_test(scenario_test raft
   DETERMINISTIC script_test.cc scenario_test.cc

@@ -16,11 +16,13 @@ struct Figures {
   uint64_t elections = 0, leader_commits = 0, commits = 0, truncations = 0, applied = 0;
   uint64_t turns = 0, messages = 0, packets = 0, fetches = 0, compactions = 0, flushes = 0;
   uint64_t follower_commits = 0, announcements = 0, placement_moves = 0, relayed = 0;
+  uint64_t turns_during_writes = 0, turns_during_applies = 0;
   // Clients.
   uint64_t operations = 0, writes_ok = 0, refused = 0, unknown = 0;
   uint64_t linearizable_reads = 0, follower_reads = 0, refused_reads = 0;
   uint64_t serializable_reads = 0, fresh_reads = 0, stale_answers = 0, failed_cas = 0;
   uint64_t claims = 0, claims_checked = 0, claims_restored = 0, leader_claims = 0;
+  uint64_t pairs_checked = 0;
   uint64_t histories = 0, histories_undecided = 0, unknown_seen = 0;
   // Membership.
   uint64_t changes_ok = 0, changes_refused = 0, changes_unknown = 0;
@@ -34,7 +36,7 @@ struct Figures {
   // Faults.
   uint64_t crashes = 0, power_cuts = 0, restarts = 0, graceful_stops = 0, pauses = 0, suspends = 0;
   uint64_t cuts = 0, one_way_cuts = 0, flaps = 0, slow_links = 0;
-  uint64_t lost = 0, duplicated = 0, reordered = 0, peer_lost = 0;
+  uint64_t lost = 0, duplicated = 0, reordered = 0, echoes = 0, peer_lost = 0;
   uint64_t torn_writes = 0, disk_errors = 0, disk_stalls = 0, apply_stalls = 0, rotten = 0;
   uint64_t lost_hints = 0, lost_compactions = 0, drift_changes = 0, slow_tickers = 0;
   // The slowest; not a sum.

@@ -21,6 +21,8 @@ Member::Member(World* world, NodeId id, const raft::Membership& bootstrap)
                  world_.clients.OnApplied(*this, command, result);
                }) {
   world_.witness.AddDisk(id, &disk_, bootstrap);
+  disk_.AfterAppend([this] { RunDueTurn(); });
+  machine_.AfterApply([this] { RunDueTurn(); });
 }
 
 Member::~Member() = default;
@@ -271,7 +273,9 @@ void Member::ScheduleNextTurn() {
 void Member::Turn() {
   wake_at_ns_ = kNever;
   ++world_.figures.turns;
-  node_->RunRaft();
+  turn_is_due_ = true;
+  if (world_.Chance(world_.options.overlap)) OverlapWithWorker();
+  RunDueTurn();
   AfterWork();
   if (!up()) return;
   if (machine_.installs() != std::exchange(installs_seen_, machine_.installs()) &&
@@ -286,6 +290,24 @@ void Member::Turn() {
   }
   ScheduleWorkers();
   ScheduleNextTurn();
+}
+
+// Runs the due turn while a worker has done its work but not yet reported it. The core then hands
+// out further batches, and later hears that only the earlier ones are durable or applied.
+void Member::OverlapWithWorker() {
+  const bool may_write = node_->HasLogWork() && disk_stalled_until_ns_ <= world_.now_ns;
+  const bool may_apply = node_->HasApplyWork() && apply_stalled_until_ns_ <= world_.now_ns;
+  if (may_write && (!may_apply || world_.rng.OneIn(2))) {
+    ++world_.figures.turns_during_writes;
+    node_->RunLog();
+  } else if (may_apply) {
+    ++world_.figures.turns_during_applies;
+    node_->RunApply();
+  }
+}
+
+void Member::RunDueTurn() {
+  if (std::exchange(turn_is_due_, false)) node_->RunRaft();
 }
 
 void Member::ScheduleWorkers() {
@@ -345,6 +367,7 @@ void Member::Work(EventKind kind, bool (raft::SteppedNode::*run)()) {
 // A member that found its disk or its data wanting must stop, and nobody else may.
 void Member::AfterWork() {
   if (!failed_) {
+    CheckBetweenTurns();
     Observe();
     return ObserveClaim();
   }

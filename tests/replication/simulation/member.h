@@ -95,6 +95,8 @@ class Member final : private raft::Transport, private raft::FreshnessRecord {
   void EndLife();
   void AfterWork();
   void Turn();
+  void OverlapWithWorker();
+  void RunDueTurn();
   void ScheduleWake(int64_t at_ns);
   void ScheduleNextTurn();
   void ScheduleWorkers();
@@ -102,6 +104,7 @@ class Member final : private raft::Transport, private raft::FreshnessRecord {
   // False if that is to come already.
   bool WorkLater(EventKind kind);
   int64_t WorkDelay(EventKind kind);
+  void CheckBetweenTurns();
   void ObserveTerm();
   Term ObserveReign();
   void ObserveMembership();
@@ -109,6 +112,7 @@ class Member final : private raft::Transport, private raft::FreshnessRecord {
   void ObserveCommit(Term reign, const std::vector<storage::EntryRef>& may_be_new);
   void ObserveDurable();
   void ObserveClaim();
+  void CheckPair(Index delivered);
   void CheckPublished();
   std::vector<storage::EntryRef> NewEntriesOfReign(Term reign) const;
 
@@ -134,6 +138,7 @@ class Member final : private raft::Transport, private raft::FreshnessRecord {
   // Scheduling.
   static constexpr int64_t kNever = INT64_MAX;
   int64_t wake_at_ns_ = kNever;
+  bool turn_is_due_ = false;  // Turn() has begun, and the raft thread has not run yet.
   int64_t held_until_ns_ = 0;
   int64_t disk_stalled_until_ns_ = 0;
   int64_t apply_stalled_until_ns_ = 0;

@@ -24,6 +24,15 @@ void Member::Observe() {
   seen_term_ = core().term();
 }
 
+// These rules hold only between turns. Within one, the core may have accepted a snapshot that the
+// driver has yet to install.
+void Member::CheckBetweenTurns() {
+  core().CheckInvariants();
+  if (core().applied() > machine_.applied()) {
+    world_.witness.Fail(fmt::format("member {}: it takes for applied what is not", id_.value));
+  }
+}
+
 void Member::ObserveTerm() {
   const Term term = core().term();
   const auto broken = [&](const char* what) {
@@ -35,7 +44,6 @@ void Member::ObserveTerm() {
   }
   if (core().applied() < seen_applied_) broken("its applied index fell");
   if (core().applied() > core().commit()) broken("it applied beyond its commit index");
-  if (core().applied() > machine_.applied()) broken("it takes for applied what is not");
   seen_vote_ = core().vote();
   seen_applied_ = core().applied();
 }
@@ -175,6 +183,21 @@ void Member::ObserveClaim() {
         fmt::format("freshness: member {} claims what it has not applied", id_.value));
   }
   CheckClaim(*claim, claim->index);
+  if (claim->index) CheckPair(claim->index - 1);
+  CheckPair(Index(machine_.applied().value / 2));
+}
+
+// Freshness F3: a stream that is behind gets only a claim that holds for what it has delivered.
+void Member::CheckPair(Index delivered) {
+  const std::optional<raft::Claim> pair = node_->ClaimFor(delivered);
+  if (!pair) return;
+  ++world_.figures.pairs_checked;
+  if (pair->index > delivered) {
+    world_.witness.Fail(
+        fmt::format("Freshness F3: member {} gives a stream at index {} a claim about index {}",
+                    id_.value, delivered.value, pair->index.value));
+  }
+  CheckClaim(*pair, delivered);
 }
 
 void Member::CheckClaim(const raft::Claim& claim, Index held) {

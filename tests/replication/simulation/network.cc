@@ -81,7 +81,32 @@ void Network::SendPacket(Member& from, NodeId to, std::vector<Message> messages)
     ++figures.duplicated;
     Schedule(way, {from.id(), to, messages}, at_ns + Delay(way));
   }
+  if (o.echo > 0) Echo(from.id(), to, messages);
   Schedule(way, {from.id(), to, std::move(messages)}, at_ns);
+}
+
+// Keeps some of these messages, and sometimes responds to them at once with copies of old ones from
+// the receiver. Those may be from an earlier term, or meant for an earlier process of the sender.
+void Network::Echo(NodeId from, NodeId to, const std::vector<Message>& messages) {
+  Link& way = link(from, to);
+  bool is_due = false;
+  for (const Message& message : messages) {
+    if (message.type == MessageType::kPropose) continue;
+    if (!way.old_messages.contains(message.type) || world_.rng.OneIn(8)) {
+      way.old_messages[message.type] = message;
+    }
+    // Without a limit, the responses to the copies would cause ever more copies.
+    int64_t& next_ns = way.next_echo_ns[message.type];
+    if (world_.now_ns < next_ns || !world_.Chance(world_.options.echo)) continue;
+    next_ns = world_.now_ns + world_.options.election_ms() * kMillisecond;
+    is_due = true;
+  }
+  Link& back = link(to, from);
+  if (!is_due || back.old_messages.empty()) return;
+  ++world_.figures.echoes;
+  Packet packet = {to, from, {}};
+  for (const auto& [type, message] : back.old_messages) packet.messages.push_back(message);
+  Schedule(back, std::move(packet), world_.now_ns + 1);
 }
 
 const Member* Network::RelayBetween(NodeId from, NodeId to) const {

@@ -58,6 +58,9 @@ class Network {
     int64_t one_way_ns = 0;
     int64_t bytes_per_second = 0;
     int64_t busy_until_ns = 0;  // with sending entries
+    // For Echo().
+    std::map<raft::MessageType, raft::Message> old_messages;
+    std::map<raft::MessageType, int64_t> next_echo_ns;
   };
   struct Packet {
     NodeId from;
@@ -84,6 +87,7 @@ class Network {
   const Link& link(NodeId from, NodeId to) const { return links_[from.value * 64 + to.value]; }
   bool Connected(const Member& from, NodeId to) const;
   void SendPacket(Member& from, NodeId to, std::vector<raft::Message> messages);
+  void Echo(NodeId from, NodeId to, const std::vector<raft::Message>& messages);
   void Schedule(const Link& link, Packet packet, int64_t at_ns);
   const Member* RelayBetween(NodeId from, NodeId to) const;
   void DrawDistance(NodeId a, NodeId b);

@@ -70,7 +70,10 @@ absl::Status SimDisk::Append(absl::Span<const storage::LogBatch> batches) {
   if (synced) synced_commit_ = hard_state_.commit;
   // What a compaction did to other files need not be covered by this sync.
   if (synced && rng_->OneIn(64)) synced_mark_ = mark_;
-  if (trouble_ == Trouble::kNone) return absl::OkStatus();
+  if (trouble_ == Trouble::kNone) {
+    after_append_();
+    return absl::OkStatus();
+  }
   broken_ = true;
   return absl::DataLossError("simulated: the write or its fsync failed");
 }

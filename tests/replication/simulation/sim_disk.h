@@ -7,8 +7,10 @@
 #pragma once
 
 #include <deque>
+#include <functional>
 #include <optional>
 #include <string>
+#include <utility>
 #include <vector>
 
 #include "base/ids.h"
@@ -40,6 +42,8 @@ class SimDisk final : public storage::LogStore {
   };
   Lost Crash(bool power);
   void FailNextAppend(Trouble trouble) { trouble_ = trouble; }
+  // `call` runs inside each successful Append, after the write and before the caller learns of it.
+  void AfterAppend(std::function<void()> call) { after_append_ = std::move(call); }
   void FailNextRead() { read_fails_ = true; }
   // An Append or Read failed: the member must stop.
   bool broken() const { return broken_; }
@@ -79,6 +83,7 @@ class SimDisk final : public storage::LogStore {
   const uint64_t segment_entries_;
   base::Rng* const rng_;
   Witness* const witness_;
+  std::function<void()> after_append_ = [] {};
   storage::RecoveredLog recovered_;
   storage::HardState hard_state_;
   Index synced_commit_;

@@ -132,6 +132,7 @@ absl::Status SimMachine::Apply(absl::Span<const storage::EntryRef> entries) {
     if (!witness_->ok()) return absl::DataLossError("a rule was broken");
     if (write) done_(command, result);
   }
+  after_apply_();
   return absl::OkStatus();
 }
 

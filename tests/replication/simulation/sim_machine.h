@@ -10,6 +10,7 @@
 #include <optional>
 #include <string>
 #include <string_view>
+#include <utility>
 #include <vector>
 
 #include "base/ids.h"
@@ -76,6 +77,8 @@ class SimMachine final : public raft::StateMachine {
   void BeginFlush() { flushing_ = state_; }
   Index durable() const { return flushed_.applied; }
   void Crash() { state_ = flushing_ = flushed_; }
+  // `call` runs inside each successful Apply, after its effects and before the caller learns of it.
+  void AfterApply(std::function<void()> call) { after_apply_ = std::move(call); }
   void FailNextApply() { apply_fails_ = true; }
   void FailNextFlush() { flush_fails_ = true; }
   void FailNextCheckpoint() { checkpoint_fails_ = true; }
@@ -92,6 +95,7 @@ class SimMachine final : public raft::StateMachine {
   Checkpoints* const checkpoints_;
   Witness* const witness_;
   const Done done_;
+  std::function<void()> after_apply_ = [] {};
   MachineState state_;
   MachineState flushing_;
   MachineState flushed_;  // what a crash leaves

@@ -130,6 +130,24 @@ void DrawPlacement(base::Rng& rng, SimOptions& o) {
   o.relay = rng.OneIn(3);
 }
 
+// A short run in which elections, faults and requests follow each other ten times as fast, while
+// messages, disks and workers are as slow as before. A message then often outlives a term, or the
+// process that it was meant for.
+void MakeHectic(base::Rng& rng, SimOptions& o) {
+  constexpr int64_t kFactor = 10;
+  o.tick_ms = 10;
+  o.core.heartbeat_ticks = 1;
+  o.core.election_ticks = Pick<uint32_t>(rng, {3, 5});
+  o.clients *= 4;
+  if (o.slow > 0) o.reorder = 1000;  // Otherwise all packets would wait behind a slow one.
+  for (int64_t* ms : {&o.safety_ms, &o.think_ms, &o.deadline_ms, &o.cut_every_ms, &o.cut_ms_max,
+                      &o.spurious_hint_every_ms, &o.crash_every_ms, &o.down_ms_max,
+                      &o.pause_every_ms, &o.pause_ms_max, &o.stall_every_ms, &o.stall_ms_max,
+                      &o.snapshot_ms_max, &o.change_every_ms, &o.transfer_every_ms}) {
+    *ms /= kFactor;
+  }
+}
+
 }  // namespace
 
 SimOptions SimOptions::FromSeed(uint64_t seed) {
@@ -151,6 +169,9 @@ SimOptions SimOptions::FromSeed(uint64_t seed) {
   if (rng.OneIn(3)) o.transfer_every_ms = Pick<int64_t>(rng, {400, 1500, 5000});
   if (rng.OneIn(5)) DrawDistances(rng, o);
   DrawPlacement(rng, o);
+  if (rng.OneIn(3)) o.overlap = Pick<uint64_t>(rng, {100, 700});
+  if (o.duplicate > 0 || o.crash_every_ms > 0) o.echo = Pick<uint64_t>(rng, {0, 30, 1000});
+  if (o.round_trip_ms_max == 0 && rng.OneIn(3)) MakeHectic(rng, o);
   return o;
 }
 
@@ -162,11 +183,12 @@ std::string SimOptions::ToString() const {
       "  node: queued {} B, snapshot at {} / {} B, catch up {}\n"
       "  clients {} think {} ms keys {} padding {} deadline {} ms; write {} linearizable {} "
       "serializable {}\n"
-      "  network: delay {} us, {}loss {} duplicate {} reorder {} slow {} (to {} ms) cut every {} "
+      "  network: delay {} us, {}loss {} duplicate {} echo {} reorder {} slow {} (to {} ms) cut "
+      "every {} "
       "ms (to {} ms) flap {} slow link every {} ms, break hint {} spurious every {} ms\n"
       "  machines: crash every {} ms (down to {} ms, power {} graceful {}) pause every {} ms (to "
       "{} ms, suspend {}) slow ticker {} crash at install {} drift every {} ms\n"
-      "  held back: turn {} (to {} ms) apply {} fetch {} maintenance {} (to {} ms)\n"
+      "  held back: turn {} (to {} ms) apply {} fetch {} maintenance {} (to {} ms), overlap {}\n"
       "  disks: fsync {} us, slow {} (to {} ms) stall every {} ms (to {} ms) error every {} ms "
       "rot every {} ms, segments of {}\n"
       "  snapshots: to {} ms, fail {} late {}; change every {} ms, transfer every {} ms\n"
@@ -178,16 +200,17 @@ std::string SimOptions::ToString() const {
       core.max_unapplied_bytes, core.max_unapplied_entries, core.max_pending_reads,
       core.max_pending_probes, max_queued_bytes, snapshot_count, snapshot_log_bytes,
       catch_up_entries, clients, think_ms, keys, padding_max, deadline_ms, write, linearizable,
-      serializable, delay_us_max, split_packets ? "split, " : "", loss, duplicate, reorder, slow,
-      slow_ms_max, cut_every_ms, cut_ms_max, flap, slow_link_every_ms, break_hint,
+      serializable, delay_us_max, split_packets ? "split, " : "", loss, duplicate, echo, reorder,
+      slow, slow_ms_max, cut_every_ms, cut_ms_max, flap, slow_link_every_ms, break_hint,
       spurious_hint_every_ms, crash_every_ms, down_ms_max, power, graceful, pause_every_ms,
       pause_ms_max, suspend, slow_ticker, crash_at_install, drift_every_ms, turn_hold,
-      turn_hold_ms_max, apply_hold, fetch_hold, maintenance_hold, hold_ms_max, fsync_us_max,
-      slow_fsync, slow_fsync_ms_max, stall_every_ms, stall_ms_max, disk_error_every_ms,
-      rot_every_ms, segment_entries, snapshot_ms_max, snapshot_fail, snapshot_late, change_every_ms,
-      transfer_every_ms, round_trip_ms_max, bytes_per_second_max, relay,
-      absl::FormatDuration(placement.distant_from), absl::FormatDuration(placement.qualify_time),
-      priorities, old_release, core.max_announced_bytes);
+      turn_hold_ms_max, apply_hold, fetch_hold, maintenance_hold, hold_ms_max, overlap,
+      fsync_us_max, slow_fsync, slow_fsync_ms_max, stall_every_ms, stall_ms_max,
+      disk_error_every_ms, rot_every_ms, segment_entries, snapshot_ms_max, snapshot_fail,
+      snapshot_late, change_every_ms, transfer_every_ms, round_trip_ms_max, bytes_per_second_max,
+      relay, absl::FormatDuration(placement.distant_from),
+      absl::FormatDuration(placement.qualify_time), priorities, old_release,
+      core.max_announced_bytes);
 }
 
 }  // namespace holdfast::sim

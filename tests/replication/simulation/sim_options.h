@@ -44,6 +44,7 @@ struct SimOptions {
   bool split_packets = false;
   bool relay = false;  // packets go around a cut through a third member
   uint64_t loss = 0, duplicate = 0, reorder = 0, slow = 0;
+  uint64_t echo = 0;  // of a message: its sender gets copies of old messages from the receiver
   int64_t slow_ms_max = 100;
   int64_t cut_every_ms = 0, cut_ms_max = 2000;
   uint64_t flap = 0;
@@ -63,6 +64,7 @@ struct SimOptions {
   // How long each part of a node may be held back.
   uint64_t turn_hold = 0, apply_hold = 0, fetch_hold = 0, maintenance_hold = 0;
   int64_t turn_hold_ms_max = 30, hold_ms_max = 200;
+  uint64_t overlap = 0;  // of a turn: it runs before a worker reports its write or its apply
 
   // Disks.
   int64_t fsync_us_max = 600;

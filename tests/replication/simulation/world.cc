@@ -155,7 +155,7 @@ void World::Heal() {
   faulty_ = false;
   healed_ns_ = now_ns;
   SimOptions& o = options;
-  o.loss = o.duplicate = o.reorder = o.slow = o.slow_fsync = o.slow_ticker = 0;
+  o.loss = o.duplicate = o.echo = o.reorder = o.slow = o.slow_fsync = o.slow_ticker = 0;
   o.turn_hold = o.apply_hold = o.fetch_hold = o.maintenance_hold = 0;
   o.snapshot_fail = o.snapshot_late = o.crash_at_install = 0;
   o.delay_us_max = std::min<int64_t>(o.delay_us_max, 1000);
