@@ -58,10 +58,12 @@ absl::Status HalfOpen(DrillRun& run) {
   };
   const double jeopardy_s =
       seconds(load.links()->FirstNs(kConfigPrefix, Link::kJeopardy, fault_ns));
-  run.AddSpeedGoal("jeopardy reported", jeopardy_s >= kJeopardyFrom_s, jeopardy_s <= kJeopardyTo_s,
-                   jeopardy_s < 0 ? "never" : SecondsText(jeopardy_s) + " after the fault",
-                   fmt::format("{} to {} s", kJeopardyFrom_s, kJeopardyTo_s));
   const double moved_s = seconds(load.links()->FirstNs(kConfigPrefix, Link::kLive, fault_ns));
+  const bool moved_first = jeopardy_s < 0 && moved_s >= 0 && moved_s <= kJeopardyTo_s;
+  run.AddSpeedGoal("jeopardy reported", moved_first || jeopardy_s >= kJeopardyFrom_s,
+                   jeopardy_s <= kJeopardyTo_s,
+                   jeopardy_s < 0 ? "never" : SecondsText(jeopardy_s) + " after the fault",
+                   fmt::format("{} to {} s, unless it has moved", kJeopardyFrom_s, kJeopardyTo_s));
   run.AddSpeedGoal("live on another member", moved.ok(), moved_s <= kMovedGoal_s,
                    moved_s < 0 ? "never" : SecondsText(moved_s) + " after the fault",
                    fmt::format("<= {:.0f} s: given up at 10 s, then a load", kMovedGoal_s));

@@ -377,6 +377,8 @@ class Bench {
     Progress(side_, "starting from disk without servers");
     std::vector<double> open_ms;
     for (int n = 0; n < kDiskStarts; ++n) {
+      // A cache serves only clients of the endpoints that this file lists.
+      std::filesystem::remove(dir.path() + "/endpoints");
       const int64_t open_ns = MonotonicNs();
       auto client = Client::Open(FromDisk(small.key_prefix, dir.path(), {kDeadEndpoint}, nullptr));
       open_ms.push_back(SecondsSince(open_ns) * 1e3);

@@ -23,6 +23,6 @@ def bench(words: str, folder: Path, programs: Path = BIN) -> subprocess.Complete
 class BenchTest(Cluster):
     base_flags = (FAST_HASHES,)
 
-    def report(self, done: subprocess.CompletedProcess, exit_code: int = 0) -> dict:
-        self.assertEqual(done.returncode, exit_code, done.stdout + done.stderr)
+    def report(self, done: subprocess.CompletedProcess) -> dict:
+        self.assertEqual(done.returncode, 0, done.stdout + done.stderr)
         return json.loads(done.stdout)

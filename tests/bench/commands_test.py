@@ -26,8 +26,7 @@ BOTH = f"{ONE} --local-etcd 1"
 GO = "--local 1 --runs 1 --key-space 10 --go-load ./go-load --goals"
 WORKLOADS = ("put,get,get-serializable,mixed,ycsb-a,ycsb-b,ycsb-c,ycsb-d,ycsb-e,ycsb-f,txn,"
              "large-64k")
-# The start from disk is left out: it fails, because a cache refuses to serve other endpoints.
-MIRROR = "--keys 100 --mirrors 2 --large 200 --disk-bytes 0 --rate 100"
+MIRROR = "--keys 100 --mirrors 2 --large 200 --disk-bytes 100K --rate 100"
 AGENT = "--runs 1 --slices 2 --slice 10ms --rate 100 --warmup 0s --duration 300ms --goals"
 COMPARE = "--runs 1 --warmup 0s --clients 4 --native-callers 4 --load-keys 100"
 
@@ -103,8 +102,6 @@ DRILLS = {
 }
 # Not every drill has a table or phases.
 OPTIONAL_DRILL_KEYS = {"tables", "rows", "columns", "phases", "fault", "from_s", "to_s"}
-# This drill still expects a mirror to report jeopardy, but the library now moves it before that.
-KNOWN_MISSES = {"half-open": ["jeopardy reported"]}
 QUICK = ["put", "mixed", "run", "watch prefix", "lease", "failover", "june-12"]
 
 # It stands in for holdfast-go-load, so that the test needs no Go.
@@ -147,7 +144,7 @@ class Row(BenchTest):
         return self.row
 
     def check_report(self, words: str, entry: str) -> dict:
-        report = self.report(bench(words, self.folder), 1 if self.row in KNOWN_MISSES else 0)
+        report = self.report(bench(words, self.folder))
         if "--record" in sys.argv:
             optional = OPTIONAL_DRILL_KEYS if entry == "drill" else set()
             write_keys(read_keys() | {entry: keys_of(report) - optional})
@@ -180,9 +177,6 @@ class Row(BenchTest):
                  "--correctness-only --without-etcd --out .")
         [drill] = self.check_report(words, "drill")["drills"]
         self.assertTrue(drill["goals"])
-        if self.row in KNOWN_MISSES:
-            self.assertEqual([goal["what"] for goal in drill["goals"] if not goal["met"]],
-                             KNOWN_MISSES[self.row])
 
 
 class Table(unittest.TestCase):
