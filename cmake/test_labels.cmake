@@ -7,6 +7,10 @@ set(CTEST_RESOURCE_SPEC_FILE ${holdfast_test_resources} PARENT_SCOPE)
 set(holdfast_quick_checks known_faults_test labels_test last_release_differences_test
   manual_links_test mirror_pure_core_test mutants_apply_test source_rules_test version_test)
 
+# These take too long for every push, so only `./dev long-run` runs them.
+set(holdfast_long_tests
+  bench_commands_test bench_drills_test bench_wrong_answers_test recovery_small_machines_test)
+
 # `./dev test` runs the deterministic tests, except those of these programs. They need the bench or
 # the man pages, or are mostly real-time tests, and would take too long to compile.
 set(holdfast_costly_programs bench_tests client_tests empty_values_test manual_text_test
@@ -30,6 +34,8 @@ function(holdfast_add_test name label timing program)
   holdfast_schedule_test(${name} ${timing} ${PROJECT_SOURCE_DIR}/tests ${path} ${ARGN})
   if(name IN_LIST holdfast_quick_checks)
     list(APPEND label check)
+  elseif(name IN_LIST holdfast_long_tests)
+    list(APPEND label long)
   endif()
   if(timing STREQUAL DETERMINISTIC)
     list(APPEND label deterministic)

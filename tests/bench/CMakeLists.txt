@@ -24,7 +24,3 @@ holdfast_python_test(bench_accounts_test process REAL_TIME accounts_process_test
 
 # Drills play a policy's bound in a few real seconds, so a stall would fail them.
 holdfast_tests_need_a_core(bench_quick_test bench_drills_test bench_wrong_answers_test)
-
-# These are too slow for every push.
-set_property(TEST bench_commands_test bench_drills_test bench_wrong_answers_test
-  APPEND PROPERTY LABELS long)
