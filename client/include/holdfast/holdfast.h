@@ -47,8 +47,8 @@
 #include <string.h>
 
 #define HF_VERSION_MAJOR 0
-#define HF_VERSION_MINOR 14
-#define HF_VERSION_PATCH 99
+#define HF_VERSION_MINOR 15
+#define HF_VERSION_PATCH 0
 
 #if defined(__GNUC__)
 #define HF_API __attribute__((visibility("default")))
