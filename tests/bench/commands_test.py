@@ -96,7 +96,7 @@ DRILLS = {
     "repair": "",
     "rollout": "--mirrors 4 --step-time 2s --parts rejected,crash-restart,good",
     "flood": "--duration 4s",
-    "june-12": "--duration 6s",
+    "june-12": "--duration 8s",  # One goal needs writes that are made 6 s into the outage.
     "june-12 silent": "--duration 14s --silent",
     "november-18": "--bad-files 1",
 }
