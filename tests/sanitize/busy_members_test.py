@@ -23,6 +23,7 @@ ROOT = {"name": "root", "password": "secret"}
 # The errors of a call to a member that is down, or whose leader is.
 OUTAGE = (Refusal, HttpRefusal, OSError, http.client.HTTPException)
 CALLS_AT_ONCE = 250
+REPORTS_AT_ONCE = 12
 ROUNDS = 5  # After each event, every kind of call succeeds this often.
 
 
@@ -78,6 +79,15 @@ class BusyMembers(Staged):
             stream.send(ID=lease)
             stream.next()
 
+    def report(self, member):
+        """Reports as a fleet of mirrors does, and lists them in between."""
+        client, mirror = self.clients[member], {"prefix": b"/hot/", "link": "live"}
+        responses = [client.begin("Report", client_id=f"mirror-{number}", name="fleet",
+                                  prefixes=[mirror]) if number % 4 else client.begin("Clients")
+                     for number in range(REPORTS_AT_ONCE)]
+        for response in responses:
+            response()
+
     def monitor(self, member):
         member.metrics()
         member.call("holdfast/overview", self.token)
@@ -114,7 +124,8 @@ class BusyMembers(Staged):
         await_result(lambda: reader.get("/config/a").value == "old")
         watch = reader.watch("/data/", start_revision=self.store.put("/start", "") + 1)
         calls = (self.write, self.write, self.read, self.watch, self.log_in,
-                 self.change_permissions, self.use_a_lease, self.monitor, self.maintain)
+                 self.change_permissions, self.use_a_lease, self.report, self.monitor,
+                 self.maintain)
         with Loops(*map(self.on_any_member, calls), pace=0.02) as loops:
             loops.await_progress(ROUNDS)
             self.ctl(*self.login, "put", "--staged", "--no-wait", "/config/a", "new")
