@@ -209,15 +209,16 @@ int Run(Flags flags) {
   const auto calls = static_cast<double>(load.done() - done);
   const double spent = CpuSeconds() - cpu;
   load.Stop();
+  const uint64_t failed = load.failed();  // Closing the client cancels the calls in flight.
   std::printf("%s, %d callers: %.0f calls/s, %.2f us of CPU a call in this process, %lu failed\n",
               flags.op.c_str(), flags.callers, calls / wall, spent / calls * 1e6,
-              static_cast<unsigned long>(load.failed()));
+              static_cast<unsigned long>(failed));
   client->reset();
   if (child != 0) {
     kill(child, SIGKILL);
     waitpid(child, nullptr, 0);
   }
-  return load.failed() == 0 ? 0 : 1;
+  return failed == 0 ? 0 : 1;
 }
 
 }  // namespace
