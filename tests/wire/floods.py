@@ -13,7 +13,11 @@ from wire.raw_client import (BAD, HEADERS, PUT, RANGE, RESET, SMALL, WINDOW, Wel
 TXN, EXCHANGE = "/etcdserverpb.KV/Txn", "/holdfast.v1.Exchange/Stream"
 KEYS, VERSIONS = 100_000, 10_000
 SECONDS = 4
-P99_MAX = 0.050
+# Beside a flood, a small call may take this many times as long as just before it, so that the limit
+# rises with the load of the machine. A call that queues behind a flood takes seconds.
+SLOWDOWN_MAX = 25
+P99_ALWAYS_ACCEPTED = 0.050
+QUIET_SECONDS = 1
 SERIALIZABLE, COUNT_ONLY, KEYS_ONLY = b"\x38\x01", b"\x48\x01", b"\x40\x01"
 ALL_KEYS = field(1, b"/many/") + field(2, b"/many0")
 OLD_GET = field(1, b"versions") + b"\x20\x02"  # This reads at revision 2.
@@ -137,12 +141,14 @@ def check(ports):
     check_small_get_despite_unread_responses(ports)
     too_slow = []
     for name, what in floods().items():
+        quiet = max(p99_of_small_calls(ports, time.monotonic() + QUIET_SECONDS).values())
+        limit = max(P99_ALWAYS_ACCEPTED, SLOWDOWN_MAX * quiet)
         until = time.monotonic() + SECONDS
         with ProcessPoolExecutor(1) as other_process:
             ended = other_process.submit(flood, ports, *what, until)
             p99 = p99_of_small_calls(ports, until)
             print(f"beside {name} ({ended.result()} calls): p99 of a get {p99['get'] * 1e3:.1f} ms, "
-                  f"of a put {p99['put'] * 1e3:.1f} ms", flush=True)
-        if max(p99.values()) > P99_MAX:
+                  f"of a put {p99['put'] * 1e3:.1f} ms, limit {limit * 1e3:.0f} ms", flush=True)
+        if max(p99.values()) > limit:
             too_slow.append(name)
-    assert not too_slow, f"p99 above {P99_MAX * 1e3:.0f} ms beside: {', '.join(too_slow)}"
+    assert not too_slow, f"p99 above its limit beside: {', '.join(too_slow)}"
