@@ -3,7 +3,6 @@ include(GNUInstallDirs)
 
 # The flags are a separate library, so that the man page generator can link them.
 add_library(holdfast_agent_flags STATIC command_line.cc)
-target_compile_definitions(holdfast_agent_flags PUBLIC HOLDFAST_VERSION="${PROJECT_VERSION}")
 target_link_libraries(holdfast_agent_flags PUBLIC holdfast_base CLI11::CLI11)
 
 add_library(holdfast_agent STATIC
@@ -17,7 +16,6 @@ add_library(holdfast_agent STATIC
   serve/call.cc serve/endless_streams.cc serve/forward.cc serve/reads.cc serve/routes.cc
   serve/login_checks.cc serve/mark_bad.cc serve/watch_call.cc serve/writes.cc
   serve/workers_kv_backend.cc serve/listener.cc start/reload_request.cc start/sockets.cc agent.cc)
-target_compile_definitions(holdfast_agent PRIVATE HOLDFAST_VERSION="${PROJECT_VERSION}")
 target_link_libraries(holdfast_agent PUBLIC holdfast_workers_kv holdfast::holdfast holdfast_key_files
   OpenSSL::Crypto)
 

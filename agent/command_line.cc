@@ -1,4 +1,5 @@
 #include "agent/command_line.h"
+#include "base/version.h"
 
 #include <climits>
 
@@ -19,7 +20,7 @@ void DeclareFlags(CLI::App& app, CommandLine& line) {
       "  1  could not start or reload\n"
       "  2  invalid flags or configuration file\n"
       "  4  the result of --reload is unknown");
-  app.set_version_flag("--version", "holdfast-agent " HOLDFAST_VERSION);
+  app.set_version_flag("--version", std::string("holdfast-agent ") + base::Version());
   app.add_option("--config", line.config, "Configuration file (JSON with comments)")
       ->type_name("FILE")
       ->capture_default_str();

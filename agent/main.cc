@@ -29,6 +29,7 @@
 #include "base/runtime.h"
 #include "base/standard_output.h"
 #include "base/strings.h"
+#include "base/version.h"
 #include "wire/grpc/grpc_log.h"
 #include "wire/service_manager.h"
 
@@ -115,7 +116,7 @@ class AgentProcess {
     if (predecessor_.exists() && !has_first_process_)
       manager_.Notify(fmt::format("MAINPID={}", getpid()));
     NotifyReady(serving_);
-    LOG_INFO("holdfast-agent {}, pid {}: ready to serve on {}", HOLDFAST_VERSION, getpid(),
+    LOG_INFO("holdfast-agent {}, pid {}: ready to serve on {}", base::Version(), getpid(),
              addresses);
     if (has_first_process_) ExitWithFirstProcess(runtime_);
     predecessor_.ReportReady();

@@ -66,7 +66,6 @@ target_include_directories(holdfast_client
   PRIVATE ${PROJECT_SOURCE_DIR})
 target_include_directories(holdfast_client SYSTEM PRIVATE
   $<TARGET_PROPERTY:holdfast_messages,INTERFACE_INCLUDE_DIRECTORIES>)
-target_compile_definitions(holdfast_client PRIVATE HOLDFAST_VERSION="${PROJECT_VERSION}")
 target_compile_features(holdfast_client PUBLIC cxx_std_20)
 target_compile_options(holdfast_client PRIVATE
   $<TARGET_PROPERTY:holdfast_warnings,INTERFACE_COMPILE_OPTIONS>)

@@ -5,7 +5,6 @@ add_library(holdfast_server_config STATIC
 target_link_libraries(holdfast_server_config
   PUBLIC holdfast_wire holdfast_damage holdfast_protocol
   PRIVATE CLI11::CLI11 nlohmann_json::nlohmann_json tomlplusplus::tomlplusplus)
-target_compile_definitions(holdfast_server_config PUBLIC HOLDFAST_VERSION="${PROJECT_VERSION}")
 
 # It is apart because the bench's model links it.
 add_library(holdfast_load_admission STATIC mirror/load_admission.cc)

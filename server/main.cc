@@ -25,11 +25,12 @@
 #include "base/runtime.h"
 #include "base/standard_output.h"
 #include "base/strings.h"
+#include "base/version.h"
 #include "server/config/data_dir.h"
 #include "server/config/flags.h"
-#include "server/config/version.h"
 #include "server/members/store_replacement.h"
 #include "server/server.h"
+#include "wire/etcd/api_version.h"
 #include "wire/grpc/grpc_log.h"
 #include "wire/service_manager.h"
 
@@ -196,7 +197,7 @@ int Run(const CommandLine& line) {
   base::StartLogQueue(line.config.logs_json);
   const GrpcLog grpc_log;
   signals.Watch();
-  LOG_INFO("holdfastd {}, etcd API level {}", kVersion, kEtcdApiVersion);
+  LOG_INFO("holdfastd {}, etcd API level {}", base::Version(), kEtcdApiVersion);
   for (const std::string& warning : line.warnings) LOG_WARN("{}", warning);
   manager.Notify(kMoreTime, StartingText(line.config));
   std::atomic<bool> removed = false;

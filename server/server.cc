@@ -18,7 +18,6 @@
 #include "server/changes/changes_service.h"
 #include "server/concurrency/coordination.h"
 #include "server/config/store_memory.h"
-#include "server/config/version.h"
 #include "server/expiry/expiry.h"
 #include "server/expiry/part_sweeper.h"
 #include "server/features/features.h"
@@ -52,6 +51,7 @@
 #include "server/ui/page_files.h"
 #include "server/watch/watching.h"
 #include "storage/damage.h"
+#include "wire/etcd/api_version.h"
 #include "wire/etcd/etcd_errors.h"
 
 namespace holdfast::server {

@@ -20,6 +20,7 @@
 #include "base/log_queue.h"
 #include "base/strings.h"
 #include "base/user_text.h"
+#include "base/version.h"
 #include "wire/etcd/api_version.h"
 #include "wire/etcd/gateway.h"
 #include "workers_kv/layout.h"
@@ -173,7 +174,7 @@ std::string MetricsText(const AgentContext& agent, uint32_t callers) {
 std::string DumpText(const AgentContext& agent, uint32_t callers) {
   std::string text = fmt::format(
       "agent {}, pid {}: {} connections, {} watches on mirrors, {} requests forwarded\n",
-      HOLDFAST_VERSION, getpid(), callers, agent.mirrors.hub().watches(),
+      base::Version(), getpid(), callers, agent.mirrors.hub().watches(),
       agent.members.forwarded_calls());
   // The process that prints the settings may have another memory limit than this one.
   for (const auto& mirror : agent.mirrors.all()) {

@@ -15,6 +15,7 @@
 
 #include "base/check.h"
 #include "base/strings.h"
+#include "base/version.h"
 #include "client/c/c_bridge.h"
 #include "client/common/closing_after_error.h"
 #include "client/common/fork_support.h"
@@ -61,12 +62,6 @@ static_assert(HF_PROOF_UNKNOWN == static_cast<int>(hf::Proof::kUnknown));
 static_assert(HF_OVERRIDE == static_cast<int>(hf::Source::kOverride));
 static_assert(HF_REDUCED == static_cast<int>(hf::Grade::kReduced));
 static_assert(HF_RECOVERING == static_cast<int>(hf::Link::kRecovering));
-
-#define HF_TEXT(x) #x
-#define HF_DOTTED(a, b, c) HF_TEXT(a) "." HF_TEXT(b) "." HF_TEXT(c)
-static_assert(std::string_view(HF_DOTTED(HF_VERSION_MAJOR, HF_VERSION_MINOR, HF_VERSION_PATCH)) ==
-                  HOLDFAST_VERSION,
-              "holdfast.h and CMakeLists.txt have different versions");
 
 constexpr size_t kWhySize = 512;  // of a callback's text
 
@@ -271,7 +266,7 @@ const char* hf_code_name(hf_code code) {
   return index < std::size(kNames) ? kNames[index] : "UNKNOWN";
 }
 
-const char* hf_version(void) { return HOLDFAST_VERSION; }
+const char* hf_version(void) { return holdfast::base::Version(); }
 void hf_string_free(char* text) { std::free(text); }
 
 // --- errors ---

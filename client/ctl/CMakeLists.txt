@@ -89,7 +89,6 @@ add_library(holdfast_ctl STATIC
   accounts/accounts_signers.cc
   accounts/accounts_scan.cc
   accounts/accounts_users.cc)
-target_compile_definitions(holdfast_ctl PRIVATE HOLDFAST_VERSION="${PROJECT_VERSION}")
 target_include_directories(holdfast_ctl PUBLIC ${PROJECT_SOURCE_DIR})
 target_link_libraries(holdfast_ctl PUBLIC
   holdfast::holdfast holdfast_api holdfast_warnings spdlog::spdlog

@@ -10,6 +10,7 @@
 
 #include "base/strings.h"
 #include "base/user_text.h"
+#include "base/version.h"
 #include "client/ctl/changes/changes_options.h"
 #include "client/ctl/changes/moment.h"
 #include "client/ctl/files/file_options.h"
@@ -786,7 +787,7 @@ CLI::Validator IntegerInRange(int64_t min, int64_t max) {
 void DeclareCommandLine(CLI::App& app, CommandLine& line) {
   app.name("holdfastctl");
   app.description("Command-line client for Holdfast and etcd v3 clusters.");
-  app.set_version_flag("--version", "holdfastctl " HOLDFAST_VERSION);
+  app.set_version_flag("--version", std::string("holdfastctl ") + base::Version());
   app.require_subcommand(1);
   app.fallthrough();  // The common options may also follow the subcommand.
   app.footer(kFooter);

@@ -5,6 +5,7 @@
 #include <utility>
 
 #include "base/strings.h"
+#include "base/version.h"
 #include "client/disk/cache_directory.h"
 #include "client/mirror/mirror_set.h"
 
@@ -126,7 +127,7 @@ void MirrorSet::Report() {
   v1::ReportRequest report;
   report.set_client_id(client_id_);
   report.set_name(options_.name);
-  report.set_version(HOLDFAST_VERSION);
+  report.set_version(base::Version());
   if (options_.hosting.callers != nullptr) report.set_callers(options_.hosting.callers());
   for (const auto& [prefix, mirror] : by_prefix_) {
     if (mirror == nullptr) report.add_never_stale(prefix);

@@ -10,13 +10,13 @@
 #include <CLI/CLI.hpp>
 
 #include "agent/command_line.h"
+#include "base/version.h"
 #include "bench/harness/options.h"
 #include "client/ctl/command_line.h"
 #include "deploy/manual/bash_completion.h"
 #include "deploy/manual/man_page.h"
 #include "server/config/flag_table.h"
 #include "server/config/flags.h"
-#include "server/config/version.h"
 
 namespace holdfast::manual {
 namespace {
@@ -42,7 +42,7 @@ void Write(const std::filesystem::path& path, const std::string& text) {
 
 void WritePageAndCompletion(const std::filesystem::path& dir, const CLI::App& app, ManPageInfo info,
                             const OptionWords& words) {
-  info.version = server::kVersion;
+  info.version = base::Version();
   Write(dir / "man" / fmt::format("{}.{}", app.get_name(), info.section), ManPage(app, info));
   Write(dir / "completions" / app.get_name(), BashCompletion(app, words));
 }

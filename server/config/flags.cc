@@ -11,10 +11,11 @@
 #include "base/help_text.h"
 #include "base/strings.h"
 #include "base/user_text.h"
+#include "base/version.h"
 #include "server/config/config_file.h"
 #include "server/config/data_dir.h"
 #include "server/config/flag_table.h"
-#include "server/config/version.h"
+#include "wire/etcd/api_version.h"
 
 namespace holdfast::server {
 namespace {
@@ -180,7 +181,8 @@ absl::StatusOr<FromFlags> ReadFlags(const std::vector<std::string>& args, TlsSid
   }
   result.only_checks = app.count("--check-config") > 0;
   if (given.version) {
-    result.print = fmt::format("holdfastd {}\netcd Version: {}\n", kVersion, kEtcdApiVersion);
+    result.print =
+        fmt::format("holdfastd {}\netcd Version: {}\n", base::Version(), kEtcdApiVersion);
   }
   for (auto& [name, value] : given.values) {
     if (app.count("--" + std::string(name)) == 0) continue;

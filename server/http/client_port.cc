@@ -9,7 +9,6 @@
 
 #include "base/check.h"
 #include "base/memory_limit.h"
-#include "server/config/version.h"
 
 namespace holdfast::server {
 namespace {

@@ -12,13 +12,14 @@
 #include "base/log.h"
 #include "base/strings.h"
 #include "base/user_text.h"
+#include "base/version.h"
 #include "protocol/backup_rules.h"
 #include "server/apply/apply_command.h"
 #include "server/apply/feature_table.h"
 #include "server/config/data_dir.h"
-#include "server/config/version.h"
 #include "server/maintenance/downgrade.h"
 #include "server/maintenance/state_hash.h"
+#include "wire/etcd/api_version.h"
 #include "wire/etcd/call_terms.h"
 #include "wire/etcd/etcd_errors.h"
 
@@ -165,7 +166,7 @@ UnaryReactor* MaintenanceService::Status(CallContext* context, const etcdserverp
   std::optional<absl::Duration> age;
   if (claim.has_value()) age = claim->AgeAt(member_.runtime->Sample());
   AddStore(context, member_.machine->store_id());
-  context->AddTrailingMetadata("holdfast-release", std::string(kVersion));
+  context->AddTrailingMetadata("holdfast-release", base::Version());
   context->AddTrailingMetadata(
       "holdfast-level",
       fmt::to_string(std::max(member_.machine->store_level(), member_.machine->level())));
@@ -317,7 +318,7 @@ WriteReactor<etcdserverpb::SnapshotResponse>* MaintenanceService::Snapshot(
     return SnapshotExport::Create(
         std::move(store), std::move(view),
         {.store = member_.machine->store_id(),
-         .version = std::string(kVersion),
+         .version = base::Version(),
          .wall_time_unix_ms = absl::ToUnixMillis(member_.runtime->WallTime()),
          .auth = std::move(auth),
          .auth_only = auth_only,

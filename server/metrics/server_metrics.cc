@@ -5,8 +5,9 @@
 #include <string>
 
 #include "base/log_queue.h"
-#include "server/config/version.h"
+#include "base/version.h"
 #include "server/metrics/process_metrics.h"
+#include "wire/etcd/api_version.h"
 
 namespace holdfast::server {
 namespace {
@@ -205,7 +206,7 @@ void ServerMetrics::RegisterIdentity() {
            "Which version is running. 1 for 'cluster_version' label with current cluster version.",
            {{"cluster_version", std::string(kEtcdClusterVersion)}});
   constant("holdfast_build_info", "Always 1. The 'version' label holds the Holdfast version.",
-           {{"version", std::string(kVersion)}});
+           {{"version", base::Version()}});
 }
 
 void ServerMetrics::RegisterFreshness() {

@@ -10,7 +10,7 @@
 #include <utility>
 
 #include "base/strings.h"
-#include "server/config/version.h"
+#include "base/version.h"
 #include "server/peers/peers.h"
 #include "server/ui/write_status.h"
 #include "wire/etcd/etcd_errors.h"
@@ -253,7 +253,7 @@ raft::v1::GlanceReply OverviewService::LocalStatus(bool with_clients) const {
   }
   const raft::NodeStatus status = member_.node->status();
   const storage::AppliedState applied = member_.machine->applied_state();
-  state.set_version(std::string(kVersion));
+  state.set_version(base::Version());
   state.set_leader(status.leader.value);
   state.set_term(status.term.value);
   state.set_revision(applied.revision);

@@ -3,6 +3,7 @@
 #include <map>
 #include <utility>
 
+#include "base/version.h"
 #include "client/ctl/backup/snapshot_stream.h"
 
 namespace holdfast::ctl {
@@ -166,7 +167,7 @@ absl::StatusOr<SavedBackup> SaveIncrement(Remote& remote, const std::string& pat
                                           const backup::v1::Header& previous,
                                           backup::v1::Header header, const AuthPart& auth) {
   header.set_after_revision(previous.revision());
-  header.set_version("holdfastctl " HOLDFAST_VERSION);
+  header.set_version(std::string("holdfastctl ") + base::Version());
   header.set_format(protocol::BackupFormatFor(auth.summary.has_value(),
                                               protocol::BackupHasAttributes(header.format())));
   UpdatePeerUrls(remote, &header);

@@ -11,6 +11,7 @@
 #include <vector>
 
 #include "base/strings.h"
+#include "base/version.h"
 #include "server/config/flags.h"
 #include "tests/source_path.h"
 
@@ -192,7 +193,8 @@ TEST(ConfigFlags, HelpNamesEveryFlagAndVersionHasBothNumbers) {
   }
   absl::StatusOr<CommandLine> version = ParseCommandLine({"--version"}, {});
   ASSERT_TRUE(version.ok());
-  EXPECT_EQ(version->print, "holdfastd " HOLDFAST_VERSION "\netcd Version: 3.5.24\n");
+  EXPECT_EQ(version->print,
+            std::string("holdfastd ") + base::Version() + "\netcd Version: 3.5.24\n");
 }
 
 TEST(ConfigFlags, TheDocumentationNamesEveryFlagAndVariable) {
