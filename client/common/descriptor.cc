@@ -2,7 +2,6 @@
 
 #include <fcntl.h>
 #include <pthread.h>
-#include <sched.h>
 #include <sys/file.h>
 #include <unistd.h>
 
@@ -28,9 +27,10 @@ struct Fd::Slot {
 
 namespace {
 
-// Limits the attempts to reopen a file that a concurrent fork may have copied. A fork takes only
-// milliseconds.
+// Limits the attempts to reopen a file that a concurrent fork may have copied. Together they take
+// at least two seconds, because a large process on a busy machine forks slowly.
 constexpr int kOpenTries = 10'000;
+constexpr useconds_t kOpenPauseMicroseconds = 200;
 
 std::atomic<Fd::Slot*> slots = nullptr;
 std::atomic<uint64_t> forks_begun = 0;
@@ -84,7 +84,7 @@ Fd Fd::Open(const std::string& path, int flags, mode_t mode) {
   // file. Its name under /proc opens the same file again, even if its path has changed.
   const int again = (flags & ~(O_CREAT | O_EXCL | O_TRUNC | O_NOFOLLOW)) | O_CLOEXEC;
   for (int i = 0; copied && fd.valid() && i < kOpenTries; ++i) {
-    sched_yield();
+    usleep(kOpenPauseMicroseconds);
     ended = forks_ended;
     copied = forks_begun != ended;
     if (copied) continue;
