@@ -9,6 +9,7 @@
 
 #include "base/check.h"
 #include "base/memory_limit.h"
+#include "wire/etcd/api_version.h"
 
 namespace holdfast::server {
 namespace {
