@@ -7,6 +7,7 @@
 #include <sys/epoll.h>
 #include <sys/eventfd.h>
 #include <sys/ioctl.h>
+#include <sys/stat.h>
 #include <unistd.h>
 
 #include <algorithm>
@@ -103,6 +104,7 @@ class EventCounter final : public Descriptor {
 struct DescriptorTable {
   std::vector<std::shared_ptr<Descriptor>> open;
   std::vector<size_t> free;
+  ino_t last_inode = 0;
 };
 
 DescriptorTable& Descriptors() {
@@ -148,6 +150,7 @@ int AddDescriptor(std::shared_ptr<Descriptor> descriptor) {
   }
   const size_t index = table.free.back();
   table.free.pop_back();
+  if (descriptor->copies++ == 0) descriptor->inode = ++table.last_inode;
   table.open[index] = std::move(descriptor);
   return kFirstSimulatedFd + static_cast<int>(index);
 }
@@ -163,10 +166,12 @@ extern "C" {
 int close(int fd) {
   Descriptor* const descriptor = FindDescriptor(fd);
   if (descriptor == nullptr) return fd < kFirstSimulatedFd ? CloseFile(fd) : Fail(EBADF);
-  while (!descriptor->interests.empty()) {
-    descriptor->interests.back()->epoll->Change(EPOLL_CTL_DEL, descriptor, nullptr);
+  if (--descriptor->copies == 0) {
+    while (!descriptor->interests.empty()) {
+      descriptor->interests.back()->epoll->Change(EPOLL_CTL_DEL, descriptor, nullptr);
+    }
+    descriptor->Close();
   }
-  descriptor->Close();
   Descriptors().open[fd - kFirstSimulatedFd] = nullptr;
   Descriptors().free.push_back(fd - kFirstSimulatedFd);
   return 0;
@@ -192,7 +197,15 @@ int fcntl(int fd, int command, ...) {
   void* const argument = va_arg(list, void*);
   va_end(list);
   if (FindDescriptor(fd) == nullptr) return Real(SYS_fcntl, fd, command, argument);
-  CHECK(command != F_DUPFD && command != F_DUPFD_CLOEXEC);
+  if (command != F_DUPFD && command != F_DUPFD_CLOEXEC) return 0;
+  return AddDescriptor(Descriptors().open[fd - kFirstSimulatedFd]);
+}
+
+int fstat(int fd, struct stat* status) noexcept {
+  const Descriptor* const descriptor = FindDescriptor(fd);
+  if (descriptor == nullptr) return Real(SYS_fstat, fd, status);
+  *status = {};
+  status->st_ino = descriptor->inode;
   return 0;
 }
 

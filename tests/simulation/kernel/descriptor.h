@@ -37,6 +37,8 @@ class Descriptor {
   // Wakes the threads that wait for one of these events.
   void NotifyWaiters(uint32_t events);
 
+  int copies = 0;  // The number of file descriptors that refer to this object.
+  ino_t inode = 0;
   // The registrations of this descriptor in epoll instances.
   std::vector<EpollInterest*> interests;
   // For each waiting call of poll(), the key that wakes it and the events that it waits for.

@@ -140,6 +140,7 @@ class TcpSocket final : public Descriptor, public std::enable_shared_from_this<T
 
   void Shutdown(int how) {
     if (state_ == State::kListening) return Close();
+    if (state_ == State::kConnecting) return Break(ECONNRESET);
     if (how != SHUT_RD && established() && !std::exchange(done_, true)) Send(Packet::kDone);
     peer_done_ = peer_done_ || how != SHUT_WR;
     NotifyWaiters(Ready());

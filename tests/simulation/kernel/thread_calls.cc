@@ -8,6 +8,7 @@
 #include <unistd.h>
 
 #include <array>
+#include <csignal>
 #include <cstdarg>
 #include <cstring>
 
@@ -85,6 +86,13 @@ int pthread_detach(pthread_t thread) noexcept {
 
 int pthread_setname_np(pthread_t, const char*) noexcept { return 0; }
 int pthread_getcpuclockid(pthread_t, clockid_t*) noexcept { return ENOENT; }
+
+// All simulated threads run on one real thread, whose signal mask none of them may change.
+int pthread_sigmask(int how, const sigset_t* signals, sigset_t* before) noexcept {
+  static auto* const original = Original<int(int, const sigset_t*, sigset_t*)>("pthread_sigmask");
+  if (!Simulating()) return original(how, signals, before);
+  return before != nullptr ? sigemptyset(before) : 0;
+}
 
 int sched_yield() noexcept {
   if (Simulating()) Wait(&kYieldTime, Clock() + kYieldTime);
