@@ -9,6 +9,12 @@
 #include "client/mirror/predecessors.h"
 
 namespace holdfast::internal {
+namespace {
+
+// How often a start that has used up its cluster_wait checks whether a member still responds.
+constexpr absl::Duration kStartPollInterval = absl::Milliseconds(250);
+
+}  // namespace
 
 absl::Status MirrorSet::Open() {
   disk_ = std::make_unique<DiskKeeper>(scheduler_);
@@ -51,7 +57,7 @@ absl::Status MirrorSet::Open() {
   });
   if (any_disk) disk_->Start();
   opened_at_ = scheduler_->Now();
-  if (any_disk && options_.handle_termination) HandleTermination();
+  if (options_.handle_termination) HandleTermination();
   scheduler_->Post([self = shared_from_this()] {
     for (Feed& feed : self->feeds_) {
       // No parser of a live value will come.
@@ -70,7 +76,8 @@ void MirrorSet::ContinueStart(Feed& feed, absl::Duration age) {
     if (scheduler_->Now() >= feed.wanted_until)
       Hurry(feed, static_cast<uint64_t>(feed.member_revision));
   } else if (age > kFreshWithin && failed_attempts_ + 1 < options_.endpoints.size() &&
-             TimeLeftOf(feed.mirror->policy().cluster_wait()) > absl::ZeroDuration()) {
+             feed.mirror->policy().cluster_wait() > absl::ZeroDuration() && is_opening_) {
+    left_cut_off_at_ns_ = absl::ToInt64Nanoseconds(scheduler_->Now());
     has_response_ = false;
     Break(absl::UnavailableError("the member's data is old, so it may be cut off"),
           /*by_choice=*/true);
@@ -88,15 +95,24 @@ void MirrorSet::StartFromCache(Feed& feed) {
   if (feed.is_starting && !feed.mirror->expired().has_value()) FinishStart(feed);
 }
 
+bool MirrorSet::ExpectsResponse(absl::Duration cluster_wait) const {
+  // A distant member answers a probe long before a login and a sync are over. After a member that
+  // is cut off, the others get the whole wait, however long that member has taken.
+  return has_response_ ||
+         scheduler_->Now() < absl::Nanoseconds(left_cut_off_at_ns_.load()) + cluster_wait ||
+         (options_.monitor != nullptr && options_.monitor->Responds(endpoint_));
+}
+
 void MirrorSet::AwaitCluster() {
   for (const Feed& feed : feeds_) {
     const MirrorImpl& mirror = *feed.mirror;
     const absl::Duration wait = mirror.policy().cluster_wait();
     if (wait == absl::ZeroDuration() || mirror.expired().has_value()) continue;
     if (mirror.WaitStarted(TimeLeftOf(wait))) continue;
-    // A distant member answers a probe long before a login and a sync are over.
-    if (has_response_ || (options_.monitor != nullptr && options_.monitor->Responds(endpoint_)))
-      mirror.WaitStarted(TimeLeftOf(mirror.policy().startup_wait()));
+    const absl::Duration limit = mirror.policy().startup_wait();
+    while (TimeLeftOf(limit) > absl::ZeroDuration() && ExpectsResponse(wait)) {
+      if (mirror.WaitStarted(std::min(TimeLeftOf(limit), kStartPollInterval))) break;
+    }
   }
   is_opening_ = false;
 }

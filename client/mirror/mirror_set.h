@@ -210,6 +210,7 @@ class MirrorSet : public UplinkSink, public std::enable_shared_from_this<MirrorS
     return std::max(opened_at_ + wait - scheduler_->Now(), absl::ZeroDuration());
   }
   void ContinueStart(Feed& feed, absl::Duration age);  // After a bookmark with this age.
+  bool ExpectsResponse(absl::Duration cluster_wait) const;
   static void FinishStart(Feed& feed);
   static void StartFromCache(Feed& feed);  // If the mirror can serve.
   // Calls `done` once the cluster has had its chance to offer a trial (Rollout D9).
@@ -314,6 +315,8 @@ class MirrorSet : public UplinkSink, public std::enable_shared_from_this<MirrorS
   absl::Duration opened_at_;
   std::optional<std::promise<void>> pause_;  // The threads wait for its destruction.
   std::atomic<bool> is_opening_ = true;
+  // When the start last left a member because its data was old.
+  std::atomic<int64_t> left_cut_off_at_ns_ = INT64_MIN;
   std::atomic<bool> has_response_ = false;  // From any member.
   std::vector<Feed> feeds_;                 // as long as this, in the order of classes
   std::vector<std::pair<std::string, MirrorImpl*>> by_prefix_;  // sorted; null: never stale

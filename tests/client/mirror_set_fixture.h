@@ -78,6 +78,7 @@ class MirrorSetTest : public testing::Test {
     options.observer = observer_;
     options.disk_dir = dir_;
     options.stores = &stores_;
+    options.hosting.start_empty = start_empty_;
     options.surroundings = {
         .clock = clock_,
         .wall =
@@ -209,6 +210,7 @@ class MirrorSetTest : public testing::Test {
   std::shared_ptr<Observer> observer_;
   // Whether each policy gets a fallback value, which is "1" for the key PREFIX + "default".
   bool with_defaults_ = true;
+  bool start_empty_ = false;
   // The directory of the disk cache. If it is empty, the mirrors are memory-only.
   std::string dir_;
 };

@@ -180,6 +180,26 @@ TEST_F(MirrorStartTest, TheStartGoesOnToTheNextMemberIfOneIsCutOff) {
   EXPECT_TRUE(mirror().fresh().Within(absl::Seconds(1)));
 }
 
+TEST_F(MirrorStartTest, TheStartGoesOnToTheNextMemberHoweverSlowTheCutOffOneWas) {
+  Start();
+  Close();
+  // The start is driven from here, as an agent's is, so that time can pass in it.
+  std::optional<WatchRequest> probe;
+  uplinks_->on_request = [&](Line& to, const WatchRequest& request) {
+    age_ = absl::ZeroDuration();
+    if (!request.has_holdfast_mark()) return;
+    to.endpoint == "member0" ? void(probe = request) : RespondToProbe(to, request);
+  };
+  start_empty_ = true;
+  Open({{"/a/", Policy::Latest().ClusterWait(absl::Milliseconds(100))}});
+  scheduler_->Advance(absl::Milliseconds(500));
+  ASSERT_TRUE(probe.has_value());
+  age_ = absl::Seconds(30);
+  RespondToProbe(line(), *probe);
+  scheduler_->Advance(absl::ZeroDuration());
+  EXPECT_EQ(line().endpoint, "member1");
+}
+
 TEST_F(MirrorStartTest, ACachedMistakeDoesNotOutliveItsCorrection) {
   store_["/a/k"] = "typo";
   Start();
