@@ -80,6 +80,8 @@ void SetPaused(Client& client, bool is_paused) {
     is_paused ? mirrors->PauseThreads() : mirrors->ResumeThreads();
 }
 
+void CancelCalls(Client& client) { EngineOf(client).dispatcher().CancelCalls(); }
+
 void InheritCredentialsFrom(Client* parent) {
   Dispatcher::parent = parent != nullptr ? &EngineOf(*parent).dispatcher() : nullptr;
 }

@@ -351,6 +351,13 @@ void hf_set_paused(hf_client* client, int is_paused) {
   hf::internal::SetPaused(*client->client, is_paused != 0);
 }
 
+void hf_cancel_calls(hf_client* client) { hf::internal::CancelCalls(*client->client); }
+
+void hf_mark_frozen(hf_client* client, const char* why) {
+  for (const auto& [prefix, mirror] : client->mirrors)
+    mirror->MarkFrozen(why != nullptr ? why : "");
+}
+
 void hf_mark_supervisor(hf_client* client) {
   for (const auto& [prefix, mirror] : client->mirrors) mirror->MarkSupervisor();
 }

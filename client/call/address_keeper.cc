@@ -3,16 +3,19 @@
 #include <algorithm>
 #include <utility>
 
-#include "absl/strings/match.h"
 #include "absl/synchronization/notification.h"
 #include "base/proto_buffer.h"
 #include "base/steady.h"
+#include "client/call/channel.h"
 #include "client/call/outcome.h"
 #include "client/config/tls_files.h"
-#include "client/reach/fallback_address.h"
+#include "client/reach/host_address.h"
 
 namespace holdfast::internal {
 namespace {
+
+// No event signals that a connection has used an old result, so the keeper polls this often.
+constexpr absl::Duration kKeeperPollInterval = absl::Seconds(1);
 
 // Returns the address and cluster id of the server that sent the reply, or nullopt if the reply
 // does not identify it.
@@ -27,49 +30,52 @@ std::optional<KnownAddress> IdentifyServer(Method method, RpcReply& reply) {
   return KnownAddress{reply.peer, head.header().cluster_id()};
 }
 
-// This relies on the connect timeout being shorter than kRpcDeadline.
-bool NameHasResolved(const RpcReply& reply) {
-  return reply.sent || absl::StrContains(reply.status.error_message(), "failed to connect to all");
-}
-
 bool VerifiesName(const Endpoint& endpoint) {
   return endpoint.tls != nullptr && !endpoint.tls->options().insecure_skip_verify;
 }
 
+bool NeedsDns(const Endpoint& endpoint) { return endpoint.address->host() != "localhost"; }
+
 }  // namespace
 
-bool AddressKeeper::NeedsDns(const Endpoint& endpoint) {
-  if (!endpoint.target.starts_with("dns:")) return false;
-  const std::string host = endpoint.name.substr(0, endpoint.name.rfind(':'));
-  return host != "localhost" && !host.starts_with('[') &&
-         host.find_first_not_of("0123456789.") != std::string::npos;
-}
-
 AddressKeeper::AddressKeeper(const std::vector<Endpoint>& endpoints, EventLoop* loop,
-                             std::string dir, std::function<void(size_t)> on_change)
-    : loop_(*loop), dir_(std::move(dir)), on_change_(std::move(on_change)) {
+                             std::string dir, Callbacks callbacks)
+    : loop_(*loop), dir_(std::move(dir)), callbacks_(std::move(callbacks)) {
+  for (const Endpoint& endpoint : endpoints) {
+    if (endpoint.address == nullptr) continue;
+    addresses_.push_back(endpoint.address);
+    endpoint.address->SetListener([this] {
+      const absl::MutexLock lock(&mutex_);
+      Hurry();
+    });
+  }
   const absl::MutexLock lock(&mutex_);
+  const absl::Duration now = base::SteadyNow();
   for (const Endpoint& endpoint : endpoints) {
     NamedEndpoint& name = names_.emplace_back();
     name.endpoint = endpoint;
-    name.check_at = endpoint.detour != nullptr ? base::SteadyNow() : absl::InfiniteDuration();
-    if (endpoint.detour == nullptr) continue;
-    if (!dir_.empty()) name.known = ReadAddressFile(dir_, endpoint.name);
-    if (timer_ == nullptr) timer_ = loop_.After(absl::ZeroDuration(), [this] { OnTimer(); });
+    if (endpoint.address == nullptr) continue;
+    name.check_at = now;
+    name.successes = endpoint.address->state().successes;
+    if (!dir_.empty() && NeedsDns(endpoint)) name.known = ReadAddressFile(dir_, endpoint.name);
   }
+  if (addresses_.empty()) return;
+  first_wait_ends_at_ = now + kFirstAddressWaitMax;
+  timer_ = loop_.After(absl::ZeroDuration(), [this] { OnTimer(); });
 }
 
 void AddressKeeper::Close() {
+  for (const std::shared_ptr<HostAddress>& address : addresses_) address->SetListener(nullptr);
   std::unique_ptr<ThreadScheduler> writer;
   {
     const absl::MutexLock lock(&mutex_);
     closed_ = true;
-    if (timer_ != nullptr) timer_->Cancel();
+    Hurry();
     for (const NamedEndpoint& name : names_) {
       if (name.by_name.rpc != nullptr) name.by_name.rpc->Cancel();
       if (name.by_address.rpc != nullptr) name.by_address.rpc->Cancel();
     }
-    while (timer_ != nullptr || std::ranges::any_of(names_, &NamedEndpoint::checking))
+    while (timer_ != nullptr || std::ranges::any_of(names_, &NamedEndpoint::has_rpc))
       ended_.Wait(&mutex_);
     writer = std::move(writer_);
   }
@@ -83,49 +89,97 @@ void AddressKeeper::Close() {
 void AddressKeeper::Check(size_t endpoint) {
   const absl::MutexLock lock(&mutex_);
   NamedEndpoint& name = names_[endpoint];
-  if (name.endpoint.detour == nullptr || name.checking() || name.check_at <= name.not_before)
+  if (name.endpoint.address == nullptr || name.checking() || name.check_at <= name.not_before)
     return;
   name.check_at = name.not_before;
-  Update();
+  Hurry();
+}
+
+void AddressKeeper::Hurry() {
+  if (timer_ != nullptr) timer_->Cancel();  // That runs OnTimer, which sets the timer again.
 }
 
 void AddressKeeper::OnTimer() {
-  const absl::MutexLock lock(&mutex_);
-  timer_ = nullptr;
-  Update();
-}
-
-void AddressKeeper::Update() {
-  if (closed_) return ended_.SignalAll();
-  const absl::Duration now = base::SteadyNow();
-  absl::Duration next = now + kRefreshEvery;
-  for (size_t i = 0; i < names_.size(); ++i) {
-    NamedEndpoint& name = names_[i];
-    if (now >= name.try_address_at) {
-      name.try_address_at = absl::InfiniteDuration();
-      StartAttempt(i, Route::kByAddress);
+  std::vector<size_t> changed;
+  bool has_first_addresses = false;
+  {
+    const absl::MutexLock lock(&mutex_);
+    timer_ = nullptr;
+    if (closed_) return ended_.SignalAll();
+    const absl::Duration now = base::SteadyNow();
+    absl::Duration next = now + kKeeperPollInterval;
+    for (size_t i = 0; i < names_.size(); ++i) {
+      if (names_[i].endpoint.address != nullptr) next = std::min(next, Advance(i, now));
     }
-    if (!name.checking() && now >= name.check_at) {
-      name.resolves = name.address_was_quicker = false;
-      if (name.known.has_value()) name.try_address_at = now + kFallbackDelay;
-      StartAttempt(i, Route::kByName);
+    if (first_wait_ends_at_.has_value()) {
+      const absl::Duration end = EndOfFirstWait(now);
+      has_first_addresses = now >= end;
+      first_wait_ends_at_ = has_first_addresses ? std::nullopt : std::optional(end);
+      next = std::min(next, first_wait_ends_at_.value_or(next));
     }
-    next = std::min(next, name.checking() ? name.try_address_at : name.check_at);
-  }
-  if (timer_ == nullptr) {
-    timer_at_ = next;
+    // This comes last, so that every address that has ended the wait is announced before that.
+    for (size_t i = 0; i < names_.size(); ++i) {
+      if (names_[i].endpoint.address == nullptr) continue;
+      const uint64_t version = names_[i].endpoint.address->version();
+      if (std::exchange(names_[i].announced_version, version) != version) changed.push_back(i);
+    }
     timer_ = loop_.After(next - now, [this] { OnTimer(); });
-  } else if (next < timer_at_) {
-    timer_at_ = next;
-    timer_->Cancel();  // Cancelling runs OnTimer soon, which sets the timer again.
   }
+  for (const size_t endpoint : changed) callbacks_.on_change(endpoint);
+  if (has_first_addresses) callbacks_.on_first_addresses();
 }
 
-void AddressKeeper::StartAttempt(size_t endpoint, Route route) {
+absl::Duration AddressKeeper::Advance(size_t endpoint, absl::Duration now) {
   NamedEndpoint& name = names_[endpoint];
-  Endpoint to = name.endpoint;
-  to.detour = std::make_shared<FallbackAddress>();
-  if (route == Route::kByAddress && name.known.has_value()) to.detour->Set(name.known->target);
+  HostAddress& address = *name.endpoint.address;
+  if (address.WantsLookup()) name.check_at = std::min(name.check_at, name.not_before);
+  if (!name.checking() && now >= name.check_at) {
+    name.fall_back_at = now + kFallbackDelay;
+    address.StartLookup();
+  }
+  const HostAddress::State state = address.state();
+  const bool is_waiting = name.fall_back_at != absl::InfiniteDuration();
+  if (state.successes > name.successes && !name.has_rpc()) {
+    // A new result takes precedence, even if no server responds at the new address.
+    name.successes = state.successes;
+    name.fall_back_at = absl::InfiniteDuration();
+    if (NeedsDns(name.endpoint)) {
+      StartAttempt(endpoint, Route::kByName, state.target);
+    } else {
+      EndCheck(name, /*works=*/true);
+    }
+  } else if (is_waiting && (!state.is_looking_up || now >= name.fall_back_at)) {
+    name.fall_back_at = absl::InfiniteDuration();
+    if (name.known.has_value()) {
+      StartAttempt(endpoint, Route::kByAddress, name.known->target);
+    } else {
+      if (!state.is_looking_up) address.SetRemembered("", name.successes);
+      EndCheck(name, /*works=*/false);
+    }
+  }
+  return name.checking() ? name.fall_back_at : name.check_at;
+}
+
+absl::Duration AddressKeeper::EndOfFirstWait(absl::Duration now) {
+  bool has_address = false;
+  bool expects_address = false;
+  for (const NamedEndpoint& name : names_) {
+    const HostAddress* const address = name.endpoint.address.get();
+    const auto state = address != nullptr ? std::optional(address->state()) : std::nullopt;
+    if (!state.has_value() || !state->target.empty()) {
+      has_address = true;
+    } else if (state->is_looking_up || name.checking()) {
+      expects_address = true;
+    }
+  }
+  if (!expects_address) return now;
+  const absl::Duration end = first_wait_ends_at_.value_or(now);
+  return has_address ? std::min(end, now + kOtherAddressesWaitMax) : end;
+}
+
+void AddressKeeper::StartAttempt(size_t endpoint, Route route, const std::string& target) {
+  NamedEndpoint& name = names_[endpoint];
+  const Endpoint to = {.name = name.endpoint.name, .target = target, .tls = name.endpoint.tls};
   name.attempt(route).channel = MakeChannel(to, Dialing::kLessAndLess);
   SendRpc(endpoint, route, VerifiesName(to) ? Method::kHealthCheck : Method::kAuthStatus);
 }
@@ -142,64 +196,42 @@ void AddressKeeper::SendRpc(size_t endpoint, Route route, Method method) {
 
 void AddressKeeper::OnReply(size_t endpoint, Route route, Method method, RpcReply reply) {
   const std::optional<KnownAddress> found = IdentifyServer(method, reply);
-  bool changed = false;
-  {
-    const absl::MutexLock lock(&mutex_);
-    // AuthStatus needs no user, but it needs a leader, and etcd 3.4 lacks it. MemberList needs no
-    // leader, but a Holdfast member with authentication enabled requires a user for it.
-    if (!closed_ && !found.has_value() && reply.sent && method == Method::kAuthStatus) {
-      return SendRpc(endpoint, route, Method::kMemberList);
-    }
-    NamedEndpoint& name = names_[endpoint];
-    name.attempt(route).rpc = nullptr;
-    DropChannel(name.attempt(route).channel);
-    if (!closed_) {
-      changed = route == Route::kByName ? EndByName(name, reply, found) : EndByAddress(name, found);
-    }
-    const absl::Duration now = base::SteadyNow();
-    name.not_before = now + name.interval;
-    if (!name.known.has_value()) {
-      name.check_at = now + kLearnEvery;
-    } else {
-      // Without DNS the address is checked often, because it may get a new owner at any time.
-      const bool by_name = name.resolves && name.endpoint.detour->target().empty();
-      name.check_at = by_name ? now + kRefreshEvery : name.not_before;
-    }
-    Update();
+  const absl::MutexLock lock(&mutex_);
+  // AuthStatus needs no user, but it needs a leader, and etcd 3.4 lacks it. MemberList needs no
+  // leader, but a Holdfast member with authentication enabled requires a user for it.
+  if (!closed_ && !found.has_value() && reply.sent && method == Method::kAuthStatus) {
+    return SendRpc(endpoint, route, Method::kMemberList);
   }
-  if (changed) on_change_(endpoint);
+  NamedEndpoint& name = names_[endpoint];
+  name.attempt(route) = {};
+  if (closed_) return ended_.SignalAll();
+  if (route == Route::kByAddress && name.known.has_value()) {
+    const bool is_same = found.has_value() && (VerifiesName(name.endpoint) ||
+                                               found->cluster_id == name.known->cluster_id);
+    name.endpoint.address->SetRemembered(is_same ? name.known->target : "", name.successes);
+  } else if (found.has_value() && IsIpTarget(found->target)) {
+    Remember(name, *found);
+  }
+  EndCheck(name, route == Route::kByName && found.has_value());
+  Hurry();
 }
 
-bool AddressKeeper::EndByName(NamedEndpoint& name, const RpcReply& reply,
-                              const std::optional<KnownAddress>& found) {
-  // If a slow lookup only confirms the remembered address, callers keep using the address instead
-  // of waiting for DNS.
-  const bool confirmed = name.address_was_quicker && found == name.known;
-  name.interval = found.has_value() && !confirmed ? kCheckIntervalMin
-                                                  : std::min(2 * name.interval, kCheckIntervalMax);
-  name.resolves = NameHasResolved(reply);
-  if (!name.resolves) {
-    if (name.try_address_at != absl::InfiniteDuration()) name.try_address_at = base::SteadyNow();
-    return false;
-  }
-  // A new DNS result takes precedence, even if no server responds at the new address.
-  name.try_address_at = absl::InfiniteDuration();
-  if (found.has_value() && IsIpTarget(found->target)) Remember(name, *found);
-  return !confirmed && name.endpoint.detour->Set("");
-}
-
-bool AddressKeeper::EndByAddress(NamedEndpoint& name, const std::optional<KnownAddress>& found) {
-  const bool same = found.has_value() && name.known.has_value() &&
-                    (VerifiesName(name.endpoint) || found->cluster_id == name.known->cluster_id);
-  name.address_was_quicker = same && !name.resolves;
-  return name.endpoint.detour->Set(name.address_was_quicker ? name.known->target : "");
+void AddressKeeper::EndCheck(NamedEndpoint& name, bool works) {
+  const absl::Duration now = base::SteadyNow();
+  name.interval = works ? kCheckIntervalMin : std::min(2 * name.interval, kCheckIntervalMax);
+  name.not_before = now + name.interval;
+  const HostAddress::State state = name.endpoint.address->state();
+  // Without DNS the address is checked often, because it may get a new owner at any time.
+  name.check_at = state.target.empty() || state.is_remembered ? name.not_before
+                  : works || name.known.has_value()           ? now + kRefreshEvery
+                                                              : now + kLearnEvery;
 }
 
 void AddressKeeper::Remember(NamedEndpoint& name, const KnownAddress& address) {
   if (name.known == address) return;
   name.known = address;
   if (dir_.empty()) return;
-  if (writer_ == nullptr) writer_ = std::make_unique<ThreadScheduler>();
+  if (writer_ == nullptr) writer_ = std::make_unique<ThreadScheduler>("hf-addresses");
   // Errors are ignored: the mirrors report a failing disk, and the address stays in memory.
   writer_->Post([dir = dir_, endpoint = name.endpoint.name, address] {
     WriteAddressFile(dir, endpoint, address).IgnoreError();

@@ -1,15 +1,16 @@
-// Lets a client reach its endpoints while DNS is down. It remembers the IP address at which each
-// endpoint with a DNS name last responded, and sends new connections there while the name does not
-// resolve (docs/internals/client.md, "Remembered addresses").
+// Keeps the addresses of a client's named endpoints current, and lets it reach them while DNS is
+// down. It remembers the IP address at which each last responded, and sends new connections there
+// while the name does not resolve (docs/internals/client.md, "Names and addresses").
 //
-// A check of an endpoint connects by name. If DNS fails or is slow, it also connects to the
-// remembered address. That address is used only if the same server is still there: TLS verifies the
-// name, and without TLS the cluster id must match. A check sends no password and no token.
+// A check of an endpoint looks up its name. If that fails or is slow, it connects to the remembered
+// address. That address is used only if the same server is still there: TLS verifies the name, and
+// without TLS the cluster id must match. A check sends no password and no token.
 //
 // All methods are thread-safe.
 #pragma once
 
 #include <cstddef>
+#include <cstdint>
 #include <functional>
 #include <memory>
 #include <optional>
@@ -31,7 +32,7 @@ namespace holdfast::internal {
 
 class AddressKeeper {
  public:
-  // The remembered address is tried once the name has taken this long.
+  // The remembered address is tried once the lookup has taken this long.
   static constexpr absl::Duration kFallbackDelay = absl::Milliseconds(500);
   // The time limit of each RPC of a check.
   static constexpr absl::Duration kRpcDeadline = absl::Seconds(3);
@@ -40,76 +41,87 @@ class AddressKeeper {
   static constexpr absl::Duration kCheckIntervalMax = absl::Seconds(10);
   // The interval between checks while the name works. They detect a changed address.
   static constexpr absl::Duration kRefreshEvery = absl::Minutes(10);
-  // The interval between checks while no address is known.
+  // The interval between checks while the name resolves, but no server has responded there.
   static constexpr absl::Duration kLearnEvery = absl::Minutes(1);
+  // How long a new client waits for its first address, and then for those of the other endpoints.
+  static constexpr absl::Duration kFirstAddressWaitMax = absl::Seconds(5);
+  static constexpr absl::Duration kOtherAddressesWaitMax = absl::Milliseconds(50);
 
-  // Returns true if the endpoint's host is a DNS name. Such an endpoint needs a FallbackAddress
-  // (Endpoint::detour), the shared object through which this class redirects its new connections.
-  static bool NeedsDns(const Endpoint& endpoint);
+  // Both are called on the loop's thread, without a lock.
+  struct Callbacks {
+    // New connections to the endpoint go to another address.
+    std::function<void(size_t endpoint)> on_change;
+    // The wait for the first addresses is over. It is not called if no endpoint has a name.
+    std::function<void()> on_first_addresses;
+  };
 
-  // Manages the endpoints that have a FallbackAddress, and calls `on_change` on the loop's thread
-  // after it changes one. An endpoint is identified by its index in `endpoints`. The addresses are
-  // saved in the directory `dir`. If that is empty, nothing is stored on disk. `loop` must outlive
-  // this object.
+  // Manages the endpoints that have a HostAddress. An endpoint is identified by its index in
+  // `endpoints`. The addresses are saved in the directory `dir`. If that is empty, nothing is
+  // stored on disk. `loop` must outlive this object.
   AddressKeeper(const std::vector<Endpoint>& endpoints, EventLoop* loop, std::string dir,
-                std::function<void(size_t endpoint)> on_change);
+                Callbacks callbacks);
 
   // Schedules an early check of the endpoint, because a connection to it has failed or is slow.
   void Check(size_t endpoint);
-  // Waits for running checks and disk writes. Call it once before the loop stops, and not on the
-  // loop's thread.
+  // Waits for the RPCs of checks and for disk writes, but not for lookups. Call it once before the
+  // loop stops, and not on the loop's thread.
   void Close();
 
  private:
-  // One connection attempt of a check.
+  // One connection of a check.
   struct Attempt {
     std::shared_ptr<grpc::Channel> channel;
     std::shared_ptr<Rpc> rpc;  // Null once the attempt has ended.
   };
-  enum class Route { kByName, kByAddress };
+  enum class Route : uint8_t { kByName, kByAddress };
   struct NamedEndpoint {
     Endpoint endpoint;
     std::optional<KnownAddress> known;
     Attempt by_name;
     Attempt by_address;
-    // The results of the current check.
-    bool resolves = false;
-    bool address_was_quicker = false;
-    absl::Duration check_at;
+    uint64_t announced_version = 0;  // Of the HostAddress, at the last call of on_change.
+    uint64_t successes = 0;          // The lookups whose result has been handled.
+    // When the current check stops waiting for its lookup. It is infinite if none is waiting.
+    absl::Duration fall_back_at = absl::InfiniteDuration();
+    absl::Duration check_at = absl::InfiniteDuration();
     absl::Duration not_before;
-    absl::Duration try_address_at = absl::InfiniteDuration();
     absl::Duration interval = kCheckIntervalMin;
 
-    bool checking() const { return by_name.rpc != nullptr || by_address.rpc != nullptr; }
+    bool has_rpc() const { return by_name.rpc != nullptr || by_address.rpc != nullptr; }
+    bool checking() const { return has_rpc() || fall_back_at != absl::InfiniteDuration(); }
     Attempt& attempt(Route route) { return route == Route::kByName ? by_name : by_address; }
   };
 
   void OnTimer();
   void OnReply(size_t endpoint, Route route, Method method, RpcReply reply);
-  // Starts the attempts that are due, and sets the timer.
-  void Update() ABSL_EXCLUSIVE_LOCKS_REQUIRED(mutex_);
-  void StartAttempt(size_t endpoint, Route route) ABSL_EXCLUSIVE_LOCKS_REQUIRED(mutex_);
+  // Has OnTimer run soon.
+  void Hurry() ABSL_EXCLUSIVE_LOCKS_REQUIRED(mutex_);
+  // Takes the next step of the endpoint's check, and returns when another one is due.
+  absl::Duration Advance(size_t endpoint, absl::Duration now) ABSL_EXCLUSIVE_LOCKS_REQUIRED(mutex_);
+  // Returns when the wait for the first addresses ends, as far as that is known now.
+  absl::Duration EndOfFirstWait(absl::Duration now) ABSL_EXCLUSIVE_LOCKS_REQUIRED(mutex_);
+  void StartAttempt(size_t endpoint, Route route, const std::string& target)
+      ABSL_EXCLUSIVE_LOCKS_REQUIRED(mutex_);
   void SendRpc(size_t endpoint, Route route, Method method) ABSL_EXCLUSIVE_LOCKS_REQUIRED(mutex_);
-  // These two handle the end of an attempt. `found` identifies the server that responded, if any.
-  // They return true if the FallbackAddress has changed.
-  bool EndByName(NamedEndpoint& name, const RpcReply& reply,
-                 const std::optional<KnownAddress>& found) ABSL_EXCLUSIVE_LOCKS_REQUIRED(mutex_);
-  static bool EndByAddress(NamedEndpoint& name, const std::optional<KnownAddress>& found);
+  // Schedules the next check. `works` says whether the name has led to a server.
+  static void EndCheck(NamedEndpoint& name, bool works);
   void Remember(NamedEndpoint& name, const KnownAddress& address)
       ABSL_EXCLUSIVE_LOCKS_REQUIRED(mutex_);
 
   EventLoop& loop_;
   const std::string dir_;
-  const std::function<void(size_t)> on_change_;
+  const Callbacks callbacks_;
+  std::vector<std::shared_ptr<HostAddress>> addresses_;  // Those that have this as their listener.
 
   absl::Mutex mutex_;
   absl::CondVar ended_;
   std::vector<NamedEndpoint> names_ ABSL_GUARDED_BY(mutex_);
+  // Empty once the wait for the first addresses is over.
+  std::optional<absl::Duration> first_wait_ends_at_ ABSL_GUARDED_BY(mutex_);
   // Writes the address files. It is started by the first change, and each check queues at most one
   // write.
   std::unique_ptr<ThreadScheduler> writer_ ABSL_GUARDED_BY(mutex_);
   std::shared_ptr<EventLoop::Timer> timer_ ABSL_GUARDED_BY(mutex_);
-  absl::Duration timer_at_ ABSL_GUARDED_BY(mutex_);
   bool closed_ ABSL_GUARDED_BY(mutex_) = false;
 };
 

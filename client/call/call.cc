@@ -142,7 +142,9 @@ Call::MaybeVerdict Call::Begin() {
   const Logins* const logins = dispatcher_->logins();
   if (logins != nullptr && !spec_.is_login() && logins->current_token().number == 0)
     return AwaitLogin(0);
-  if (dispatcher_->monitor().choosing() && !next_endpoint_.has_value()) return AwaitFirstChoice();
+  const EndpointMonitor& monitor = dispatcher_->monitor();
+  if (monitor.resolving() || (monitor.choosing() && !next_endpoint_.has_value()))
+    return AwaitFirstChoice();
   return NextTry(now);
 }
 
@@ -173,7 +175,12 @@ Call::MaybeVerdict Call::AwaitLogin(uint64_t refused) {
 
 Call::MaybeVerdict Call::AfterWait() {
   const Instant now = Now();
-  if (login_ == nullptr) return NextTry(now);
+  if (login_ == nullptr) {
+    // Without an address, any try would fail. The last one is made for the sake of its message.
+    const bool waits =
+        attempts_ == 0 && dispatcher_->monitor().resolving() && TimeLeft(now.steady) > kShortestTry;
+    return waits ? AwaitFirstChoice() : NextTry(now);
+  }
   const std::optional<absl::Status> login = *std::exchange(login_, nullptr);
   if (!login.has_value()) return errors_.LoginTooLate();
   if (!login->ok()) {

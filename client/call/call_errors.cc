@@ -203,11 +203,13 @@ absl::Status CallErrors::GaveUp(GiveUpReason why, int attempts, bool skipped) co
 }
 
 absl::Status CallErrors::Cancelled() const {
-  if (spec_.in_doubt())
-    return OutcomeStillUnknown("the client was closed before a response arrived");
-  return StatusOf(absl::StatusCode::kCancelled,
-                  fmt::format("{}: the client was closed before a response arrived.{}",
-                              DescribeCall(), spec_.write ? " It had no effect." : ""));
+  const char* const why = dispatcher_.IsClosing()
+                              ? "the client was closed before a response arrived"
+                              : "it was cancelled, because a fork could wait no longer";
+  if (spec_.in_doubt()) return OutcomeStillUnknown(why);
+  return StatusOf(
+      absl::StatusCode::kCancelled,
+      fmt::format("{}: {}.{}", DescribeCall(), why, spec_.write ? " It had no effect." : ""));
 }
 
 absl::Status CallErrors::OutcomeUnknown(size_t endpoint, std::string_view message) const {

@@ -3,7 +3,7 @@
 #include <algorithm>
 #include <utility>
 
-#include "client/call/rpc.h"
+#include "client/call/channel.h"
 #include "client/config/tls_files.h"
 
 namespace holdfast::internal {
@@ -44,11 +44,6 @@ Connections::Connections(std::vector<Endpoint> endpoints, std::shared_ptr<const 
   }
 }
 
-Connections::~Connections() {
-  const absl::MutexLock lock(&mutex_);
-  for (Slot& slot : slots_) DropChannel(slot.channel);
-}
-
 Connections::Slot Connections::NewSlot(size_t endpoint, bool patient) const {
   const Endpoint& to = endpoints_[endpoint];
   Slot slot{.channel = nullptr, .patient = patient};
@@ -58,7 +53,6 @@ Connections::Slot Connections::NewSlot(size_t endpoint, bool patient) const {
 }
 
 void Connections::Renew(size_t endpoint, bool patient) {
-  DropChannel(slots_[endpoint].channel);
   slots_[endpoint] = NewSlot(endpoint, patient);
 }
 
@@ -106,10 +100,7 @@ std::shared_ptr<grpc::Channel> Connections::ForTry(size_t endpoint) {
   if (!out.has_value() || *out < Redial::kOwnFor || !Rests(slot, now)) return slot.channel;
   if (!redial_.Take(endpoint, now)) {
     // The channel failed when no call was waiting, and gRPC has been retrying it since then.
-    if (slot.patient && HasFailed(*slot.channel)) {
-      DropChannel(slot.channel);
-      Rest(endpoint);
-    }
+    if (slot.patient && HasFailed(*slot.channel)) Rest(endpoint);
     return nullptr;
   }
   // A fresh one connects at once; calls on the old one keep it.
@@ -127,7 +118,6 @@ void Connections::OnTry(size_t endpoint, bool reached) {
     // A new outage of what the last one had made patient: it may be short.
     if (slot.patient) Renew(endpoint, /*patient=*/false);
   } else if (slot.patient && HasFailed(*slot.channel)) {
-    // The attempt has just failed, so gRPC's wait is short. DropChannel would connect once more.
     Rest(endpoint);
   }
 }

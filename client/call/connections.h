@@ -59,7 +59,6 @@ class Redial {
 class Connections {
  public:
   Connections(std::vector<Endpoint> endpoints, std::shared_ptr<const base::Clock> clock);
-  ~Connections();
   Connections(const Connections&) = delete;
   Connections& operator=(const Connections&) = delete;
 
@@ -98,7 +97,6 @@ class Connections {
 
   absl::Duration Now() const { return absl::Nanoseconds(clock_->Sample().boot_ns); }
   Slot NewSlot(size_t endpoint, bool patient) const;
-  // Replaces the endpoint's channel, and leaves no timer of the old one behind.
   void Renew(size_t endpoint, bool patient) ABSL_EXCLUSIVE_LOCKS_REQUIRED(mutex_);
   // Replaces a patient channel that has failed, so that gRPC does not try it again.
   void Rest(size_t endpoint) ABSL_EXCLUSIVE_LOCKS_REQUIRED(mutex_);

@@ -13,8 +13,9 @@
 #include "client/call/exchange_wire.h"
 #include "client/common/claim.h"
 #include "client/common/process.h"
+#include "client/common/threads.h"
 #include "client/config/tls_files.h"
-#include "client/reach/fallback_address.h"
+#include "client/reach/host_address.h"
 
 namespace holdfast::internal {
 namespace {
@@ -65,9 +66,6 @@ std::vector<Endpoint> Shuffled(const ClientOptions& options) {
   for (size_t i = endpoints.size(); i > 1; --i) {
     std::swap(endpoints[i - 1], endpoints[rng.Below(i)]);
   }
-  for (Endpoint& endpoint : endpoints) {
-    if (AddressKeeper::NeedsDns(endpoint)) endpoint.detour = std::make_shared<FallbackAddress>();
-  }
   return endpoints;
 }
 
@@ -97,8 +95,9 @@ std::string ProbeDump(const EndpointMonitor& monitor, const Endpoint& endpoint, 
   if (const auto round_trip = monitor.RoundTrip(index)) {
     out += fmt::format(", round trip {:.1f} ms", absl::ToDoubleMilliseconds(*round_trip));
   }
-  const std::string detour = endpoint.detour != nullptr ? endpoint.detour->target() : "";
-  if (!detour.empty()) out += ", DNS fails: using the remembered address " + detour;
+  if (endpoint.address == nullptr) return out;
+  const HostAddress::State address = endpoint.address->state();
+  if (address.is_remembered) out += ", DNS fails: using the remembered address " + address.target;
   return out;
 }
 
@@ -168,6 +167,11 @@ Dispatcher::Network::Network(const Dispatcher& owner, const ClientOptions& optio
     links.push_back(std::make_unique<ExchangeLink>(&loop));
 }
 
+std::unique_ptr<Dispatcher::Network> Dispatcher::MakeNetwork() const {
+  const SignalsBlocked blocked;
+  return std::make_unique<Network>(*this, network_options_);
+}
+
 Dispatcher::Dispatcher(const ClientOptions& options)
     : process_(ProcessGeneration()),
       policy_(options.retry),
@@ -176,25 +180,34 @@ Dispatcher::Dispatcher(const ClientOptions& options)
       endpoints_(Shuffled(options)),
       stores_(AddressDirOf(options), endpoints_.size()),
       network_options_(NetworkOptionsOf(options)),
-      network_(std::make_unique<Network>(*this, network_options_)) {
+      network_(MakeNetwork()) {
   if (options.credentials.given()) {
     logins_ = std::make_unique<Logins>(this, options.credentials, SeedOf(options));
     if (parent != nullptr && parent->logins_ != nullptr) logins_->InheritSecret(*parent->logins_);
   }
 }
 
-void Dispatcher::Close() {
-  CHECK_MSG(!network_->loop.OnLoopThread(),
-            "a holdfast::Client was destroyed from one of its own callbacks");
+void Dispatcher::CancelCalls() {
+  const SignalsBlocked blocked;
   std::vector<std::shared_ptr<Call>> calls;
   {
-    absl::MutexLock lock(&mutex_);
-    closing_ = true;
-    if (sweep_ != nullptr) sweep_->Cancel();
+    const absl::MutexLock lock(&mutex_);
     std::ranges::copy_if(calls_, std::back_inserter(calls),
                          [](const auto& call) { return call != nullptr; });
   }
   for (const auto& call : calls) call->Cancel();
+}
+
+void Dispatcher::Close() {
+  CHECK_MSG(!network_->loop.OnLoopThread(),
+            "a holdfast::Client was destroyed from one of its own callbacks");
+  const SignalsBlocked blocked;
+  {
+    absl::MutexLock lock(&mutex_);
+    closing_ = true;
+    if (sweep_ != nullptr) sweep_->Cancel();
+  }
+  CancelCalls();
   {
     absl::MutexLock lock(&mutex_);
     while (free_.size() < calls_.size()) empty_.Wait(&mutex_);
@@ -205,13 +218,18 @@ void Dispatcher::Close() {
   network_->loop.Stop();
 }
 
+bool Dispatcher::IsClosing() const {
+  const absl::MutexLock lock(&mutex_);
+  return closing_;
+}
+
 void Dispatcher::Disconnect() {
   Close();
   network_.reset();
 }
 
 void Dispatcher::Reconnect() {
-  network_ = std::make_unique<Network>(*this, network_options_);
+  network_ = MakeNetwork();
   const absl::MutexLock lock(&mutex_);
   closing_ = false;
 }
@@ -228,6 +246,7 @@ absl::Status Dispatcher::AfterFork() {
 void Dispatcher::Start(CallSpec&& spec, Call::Done&& done) {
   // Before any lock: a thread that is not here may have held it.
   if (!InOwnProcess()) return std::move(done)(AfterFork());
+  const SignalsBlocked blocked;
   const auto call =
       std::allocate_shared<Call>(CallAllocator<Call>(), this, std::move(spec), std::move(done));
   bool closing;

@@ -42,6 +42,9 @@ class Dispatcher {
   // the loop's thread.
   void Close();
 
+  // Cancels the calls that are in flight, and does not wait for them.
+  void CancelCalls();
+
   // Like Close, but also releases every object of gRPC. The logins, the counters and the known
   // stores remain. Nothing may use the dispatcher until Reconnect.
   void Disconnect();
@@ -69,6 +72,7 @@ class Dispatcher {
   SeenStores& stores() { return stores_; }
 
   // For Call only.
+  bool IsClosing() const;
   void Forget(const Call& call);
   EventLoop& loop() { return network_->loop; }
   Router& router() { return network_->router; }
@@ -98,6 +102,7 @@ class Dispatcher {
     std::vector<std::unique_ptr<ExchangeLink>> links;
   };
 
+  std::unique_ptr<Network> MakeNetwork() const;
   // One timer looks after all slow calls, because nearly every call ends long before it is slow.
   void ArmSweep() ABSL_EXCLUSIVE_LOCKS_REQUIRED(mutex_);
   void Sweep();
@@ -113,7 +118,7 @@ class Dispatcher {
   std::unique_ptr<Network> network_;  // Null while disconnected.
   std::unique_ptr<Logins> logins_;
 
-  absl::Mutex mutex_;
+  mutable absl::Mutex mutex_;
   absl::CondVar empty_;
   bool closing_ ABSL_GUARDED_BY(mutex_) = false;
   // The calls under way, each in a place of its own that it knows; and the places that are free.

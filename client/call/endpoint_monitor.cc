@@ -5,7 +5,7 @@
 
 #include "base/steady.h"
 #include "client/call/outcome.h"
-#include "client/reach/fallback_address.h"
+#include "client/reach/host_address.h"
 
 namespace holdfast::internal {
 namespace {
@@ -20,15 +20,19 @@ constexpr absl::Duration kLeaderCheckValidFor = absl::Seconds(3);
 EndpointMonitor::EndpointMonitor(Options options)
     : options_(std::move(options)),
       last_response_ns_(options_.endpoints.size()),
-      choosing_(sends_probes() && options_.prefer_nearest),
+      resolving_(std::ranges::any_of(options_.endpoints,
+                                     [](const Endpoint& one) { return one.address != nullptr; })),
+      choosing_(resolving_ || (sends_probes() && options_.prefer_nearest)),
       rng_(options_.seed),
       record_(options_.endpoints.size(), base::SteadyNow(), &rng_),
       probe_channels_(options_.endpoints.size()),
       addresses_(options_.endpoints, options_.loop, options_.address_dir,
-                 [this](size_t endpoint) { OnAddressChanged(endpoint); }) {
+                 {.on_change = [this](size_t endpoint) { OnAddressChanged(endpoint); },
+                  .on_first_addresses = [this] { OnFirstAddresses(); }}) {
   const absl::MutexLock lock(&mutex_);
   // The probes start on the loop's thread, so that opening a client does not wait for them.
-  if (sends_probes()) timer_ = options_.loop->After(absl::ZeroDuration(), [this] { OnTimer(); });
+  if (sends_probes() && timer_ == nullptr)
+    timer_ = options_.loop->After(absl::ZeroDuration(), [this] { OnTimer(); });
 }
 
 void EndpointMonitor::Close() {
@@ -45,7 +49,7 @@ void EndpointMonitor::Close() {
     return channel_state.probe != nullptr || channel_state.leader_check != nullptr;
   };
   while (timer_ != nullptr || std::ranges::any_of(probe_channels_, probing)) ended_.Wait(&mutex_);
-  for (ProbeChannel& channel_state : probe_channels_) DropChannel(channel_state.channel);
+  for (ProbeChannel& channel_state : probe_channels_) channel_state.channel = nullptr;
 }
 
 void EndpointMonitor::AfterFirstChoice(absl::AnyInvocable<void() &&> then) {
@@ -150,8 +154,8 @@ void EndpointMonitor::OnLeaderCheckEnd(size_t endpoint, const grpc::Status& stat
 }
 
 uint64_t EndpointMonitor::AddressVersion(size_t endpoint) const {
-  const std::shared_ptr<FallbackAddress>& detour = options_.endpoints[endpoint].detour;
-  return detour != nullptr ? detour->version() : 0;
+  const std::shared_ptr<HostAddress>& address = options_.endpoints[endpoint].address;
+  return address != nullptr ? address->version() : 0;
 }
 
 absl::Duration EndpointMonitor::UnresponsiveFor(size_t endpoint) const {
@@ -181,6 +185,7 @@ void EndpointMonitor::RecordLastResponse(size_t endpoint) {
 
 void EndpointMonitor::Update() {
   if (closed_) return ended_.SignalAll();
+  if (resolving_) return;
   for (size_t i = 0; i < probe_channels_.size(); ++i) RecordLastResponse(i);
   const absl::Duration now = base::SteadyNow();
   const EndpointFlags due = record_.Advance(now);
@@ -251,7 +256,7 @@ void EndpointMonitor::OnProbeEnd(size_t endpoint, const base::ClockSample& sent,
   {
     const absl::MutexLock lock(&mutex_);
     probe_channels_[endpoint].probe = nullptr;
-    if (!responded) DropChannel(probe_channels_[endpoint].channel);
+    if (!responded) probe_channels_[endpoint].channel = nullptr;
     RecordLastResponse(endpoint);
     if (std::exchange(probe_channels_[endpoint].moved, false)) {
       record_.OnAddressChanged(endpoint, base::SteadyNow());
@@ -263,12 +268,23 @@ void EndpointMonitor::OnProbeEnd(size_t endpoint, const base::ClockSample& sent,
   NotifyFirstChoice();
 }
 
+void EndpointMonitor::OnFirstAddresses() {
+  {
+    const absl::MutexLock lock(&mutex_);
+    resolving_ = false;
+    choosing_ = sends_probes() && options_.prefer_nearest;
+    record_.Restart(base::SteadyNow());
+    if (sends_probes()) Update();
+  }
+  NotifyFirstChoice();
+}
+
 void EndpointMonitor::OnAddressChanged(size_t endpoint) {
   options_.connections->Replace(endpoint);
   if (!sends_probes()) return;
   const absl::MutexLock lock(&mutex_);
   ProbeChannel& channel_state = probe_channels_[endpoint];
-  DropChannel(channel_state.channel);
+  channel_state.channel = nullptr;
   if (channel_state.probe != nullptr) {
     channel_state.moved = true;
     return channel_state.probe->Cancel();

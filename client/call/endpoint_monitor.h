@@ -64,6 +64,9 @@ class EndpointMonitor final : public EndpointAdvice {
   // Waits for the probes to end. Call it once before the loop stops, and not on the loop's thread.
   void Close();
 
+  // Returns true while a new client waits for the addresses of its endpoints. No probe is sent and
+  // no endpoint is chosen until then.
+  bool resolving() const { return resolving_; }
   // Returns true until the initial endpoint has been chosen (ProbeRecord::FirstChoice). That is the
   // first in the list, unless another one responds much sooner.
   bool choosing() const { return choosing_; }
@@ -114,6 +117,7 @@ class EndpointMonitor final : public EndpointAdvice {
   void OnTimer();
   void OnProbeEnd(size_t endpoint, const base::ClockSample& sent, const grpc::Status& status);
   void OnLeaderCheckEnd(size_t endpoint, const grpc::Status& status);
+  void OnFirstAddresses();
   void OnAddressChanged(size_t endpoint);
   void NotifyFirstChoice();
   void RecordLastResponse(size_t endpoint) ABSL_EXCLUSIVE_LOCKS_REQUIRED(mutex_);
@@ -128,6 +132,7 @@ class EndpointMonitor final : public EndpointAdvice {
   const Options options_;
   std::vector<std::atomic<int64_t>> last_response_ns_;  // For each endpoint, by the steady clock.
   std::atomic<uint64_t> unresponsive_ = 0;              // The bits of an EndpointFlags.
+  std::atomic<bool> resolving_;
   std::atomic<bool> choosing_;
 
   mutable absl::Mutex mutex_;
@@ -137,7 +142,8 @@ class EndpointMonitor final : public EndpointAdvice {
   std::vector<ProbeChannel> probe_channels_ ABSL_GUARDED_BY(mutex_);
   size_t in_use_ ABSL_GUARDED_BY(mutex_) = 0;  // The endpoint that calls used at the last update.
   ReturnTimer return_timer_ ABSL_GUARDED_BY(mutex_);
-  // One callback for each call that starts within ProbeRecord::kFirstChoiceMax.
+  // The calls that start within AddressKeeper::kFirstAddressWaitMax and
+  // ProbeRecord::kFirstChoiceMax.
   std::vector<absl::AnyInvocable<void() &&>> waiting_ ABSL_GUARDED_BY(mutex_);
   std::shared_ptr<EventLoop::Timer> timer_ ABSL_GUARDED_BY(mutex_);
   absl::Duration timer_at_ ABSL_GUARDED_BY(mutex_);

@@ -8,6 +8,7 @@
 #include <grpcpp/alarm.h>
 
 #include "base/check.h"
+#include "client/common/threads.h"
 
 namespace holdfast::internal {
 namespace {
@@ -52,7 +53,7 @@ class AlarmTimer : public EventLoop::Timer, public Event {
 
 }  // namespace
 
-EventLoop::EventLoop() : thread_([this] { Loop(); }) {}
+EventLoop::EventLoop() : thread_(StartThread("hf-calls", [this] { Loop(); })) {}
 
 void EventLoop::Loop() {
   void* tag = nullptr;

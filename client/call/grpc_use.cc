@@ -25,9 +25,12 @@
 #include "absl/synchronization/notification.h"
 #include "base/check.h"
 #include "base/strings.h"
+#include "client/call/channel.h"
 #include "client/call/grpc_internals.h"
 #include "client/call/grpc_time.h"
 #include "client/common/process.h"
+#include "client/common/threads.h"
+#include "client/reach/host_address.h"
 #include "etcd/rpc.grpc.pb.h"
 
 namespace holdfast::internal {
@@ -42,12 +45,13 @@ constexpr auto kCallsEndMax = std::chrono::seconds(2);
 // gRPC outlives the last client until its timers have fired and its threads have ended. That
 // usually takes at most 100 ms, and closing the client waits for it.
 constexpr auto kCloseWaitMax = std::chrono::milliseconds(250);
-// The shutdown can take longer: a connection's last timer runs for a second (client/call/rpc.cc),
-// and a new thread in the pool of gRPC 1.51 sleeps for another second. Only a fork needs to wait
-// for that. The limit is for a service that began to use gRPC itself while the client was open.
+// The shutdown can take longer: a connection's last timer runs for a second (channel.cc), and a new
+// thread in the pool of gRPC 1.51 sleeps for another second. Only a fork needs to wait for that.
+// The limit is for a service that began to use gRPC itself while the client was open.
 constexpr auto kForkWaitMax = std::chrono::seconds(3);
-// The limit if the child needs gRPC, which on an overloaded machine ends much later.
-constexpr auto kAnnouncedForkWaitMax = std::chrono::seconds(60);
+// The limit if the child needs gRPC. On an overloaded machine, a slow fork is better than a child
+// that cannot follow the store.
+constexpr auto kAnnouncedForkWaitMax = std::chrono::seconds(10);
 constexpr auto kShutdownPollInterval = std::chrono::milliseconds(1);
 
 using Steady = std::chrono::steady_clock;
@@ -72,6 +76,7 @@ bool AwaitShutdown(const std::atomic<Steady::time_point>& deadline) {
 }
 
 void BeforeFork() {
+  if (has_run) AwaitQuickLookups();
   Steady::time_point deadline = fork_waits_until;
   if (AwaitShutdown(fork_waits_until)) fork_waits_until.compare_exchange_strong(deadline, kNoWait);
   outlived_wait = deadline != kNoWait && IsGrpcRunning();
@@ -127,6 +132,7 @@ class GrpcProcessState {
     alive = true;
     shared_ = IsGrpcRunning();
     maybe_own_ = Steady::now() < fork_waits_until.exchange(kNoWait);
+    const SignalsBlocked blocked;
     FinishAbseilSetup();
     grpc_init();
   }
@@ -138,6 +144,7 @@ class GrpcProcessState {
       const auto calls = std::exchange(calls_, {});
       lock.unlock();
       for (const auto& weak : calls) {
+        const SignalsBlocked blocked;
         if (const auto call = weak.lock()) call->TryCancel();
       }
       lock.lock();
@@ -145,8 +152,7 @@ class GrpcProcessState {
     }
     if (--clients_ > 0) return;
     has_run = true;
-    if (channels_ == 0) threads_ = nullptr;
-    grpc_shutdown();
+    ShutDown();
     if (threads_ == nullptr) {
       const Steady::time_point now = Steady::now();
       const bool fork_waits = shared_ ? maybe_own_ : !AwaitShutdown(now + kCloseWaitMax);
@@ -177,6 +183,13 @@ class GrpcProcessState {
   }
 
  private:
+  void ShutDown() {
+    const SignalsBlocked blocked;
+    FinishClosingChannels(absl::FromChrono(kCallsEndMax));
+    if (channels_ == 0) threads_ = nullptr;
+    grpc_shutdown();
+  }
+
   std::mutex mutex_;
   std::condition_variable calls_end_;
   int clients_ = 0;

@@ -8,6 +8,7 @@
 #include "base/strings.h"
 #include "base/user_text.h"
 #include "client/config/tls_files.h"
+#include "client/reach/host_address.h"
 
 namespace holdfast::internal {
 namespace {
@@ -21,6 +22,13 @@ bool Mentions(std::string_view message, std::initializer_list<std::string_view> 
 bool WasClosedByServer(std::string_view message) {
   return Mentions(message, {"Socket closed", "Connection reset", "Broken pipe", "read failed",
                             "write failed", "Unwrap failed"});
+}
+
+// gRPC 1.51 reports its own time limit only as a failed read or write, without a socket's error.
+bool HasTimedOut(std::string_view message) {
+  return Mentions(message, {"timed out", "Handshake read failed", "Handshake write failed",
+                            "Handshaker shutdown", "handshaker shutdown"}) &&
+         !Mentions(message, {"Socket closed", "Connection reset", "Broken pipe"});
 }
 
 std::string InUtc(absl::Time time) {
@@ -83,6 +91,7 @@ std::optional<std::string> LikelyCause(const Endpoint& endpoint, const TlsMateri
 }  // namespace
 
 std::optional<std::string> ExplainHandshake(const Endpoint& endpoint, std::string_view message) {
+  if (message.starts_with(HostAddress::kNoTargetText)) return std::string(message);
   const bool in_handshake = message.starts_with("failed to connect to all addresses") &&
                             !Mentions(message, {"Failed to connect to remote host"});
   if (endpoint.tls == nullptr) {
@@ -96,6 +105,9 @@ std::optional<std::string> ExplainHandshake(const Endpoint& endpoint, std::strin
   const std::string_view problem = base::Message(files.problem);
   if (files.material == nullptr) return fmt::format("did not connect: {}", problem);
   if (!in_handshake) return std::nullopt;
+  if (HasTimedOut(message)) {
+    return "the TLS handshake timed out: the server, the network or this machine is too slow";
+  }
   const std::optional<std::string> cause = LikelyCause(endpoint, *files.material, message);
   if (!cause.has_value()) return std::nullopt;
   return fmt::format(

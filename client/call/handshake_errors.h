@@ -16,7 +16,8 @@
 
 namespace holdfast::internal {
 
-// `message` is the error message of a failed call. Returns nullopt if it is not about a handshake.
+// `message` is the error message of a failed call. Returns nullopt if it is neither about a
+// handshake nor about a name without an address.
 std::optional<std::string> ExplainHandshake(const Endpoint& endpoint, std::string_view message);
 
 // Returns true if `explained`, a result of ExplainHandshake, describes a TLS handshake on which a

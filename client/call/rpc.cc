@@ -4,12 +4,8 @@
 #include <charconv>
 
 #include <fmt/format.h>
-#include <grpcpp/create_channel.h>
 
-#include "client/call/credentials.h"
-#include "client/call/grpc_internals.h"
 #include "client/call/grpc_time.h"
-#include "client/reach/fallback_address.h"
 #include "protocol/prefix_limits.h"
 #include "protocol/store_family.h"
 
@@ -28,26 +24,6 @@ constexpr char kSessionKey[] = "holdfast-session";
 constexpr char kTokenKey[] = "token";
 constexpr char kMaxAgeKey[] = "holdfast-max-age-ms";
 constexpr char kWhyKey[] = "holdfast-why";
-
-// TCP and HTTP/2 settings together: a host that is silent, or a process that is stopped, is given
-// up after this and the call moves on.
-constexpr int kConnectTimeoutMs = 1000;
-constexpr int kConnectTlsTimeoutMs = 1500;  // three round trips in place of two
-constexpr int kReconnectFirstMs = 50;
-constexpr int kReconnectMaxMs = 3000;
-// gRPC connects by itself for ever once a call has asked for it, whether or not anybody calls any
-// more. Who keeps a connection through long outages wants it rarer, and dials himself when there
-// are calls (connections.h).
-constexpr int kReconnectSeldomMs = 120'000;
-// An attempt in a long outage may take two minutes. The back-off after it is long enough to drop
-// the channel before it connects again, and no longer, because its timer keeps gRPC alive
-// (grpc_use.h).
-constexpr int kPatientConnectTimeoutMs = 120'000;
-constexpr int kPatientReconnectFirstMs = 1000;
-// etcd's servers take offence at pings more often than every 5 s.
-constexpr int kKeepaliveTimeMs = 10'000;
-constexpr int kKeepaliveTimeoutMs = 3000;
-constexpr int kResolveAgainMs = 1000;
 
 std::optional<std::string_view> Find(
     const std::multimap<grpc::string_ref, grpc::string_ref>& metadata, const char* key) {
@@ -123,45 +99,6 @@ std::string EncodeWhy(std::string_view why) {
 
 std::string Stamp::ToText() const {
   return fmt::format("{:x}-{}-{}-{:x}", session, sequence, lowest_unacknowledged, digest);
-}
-
-std::shared_ptr<grpc::Channel> MakeChannel(const Endpoint& endpoint, Dialing dialing) {
-  FinishAbseilSetup();
-  grpc::ChannelArguments args;
-  args.SetInt(GRPC_ARG_ENABLE_RETRIES, 0);
-  // No detour through a proxy from the environment, and no connection shared with another client of
-  // this process, whose back-off would be ours.
-  args.SetInt(GRPC_ARG_ENABLE_HTTP_PROXY, 0);
-  args.SetInt(GRPC_ARG_USE_LOCAL_SUBCHANNEL_POOL, 1);
-  const bool patient = dialing == Dialing::kPatiently;
-  const int timeout_ms = endpoint.tls != nullptr ? kConnectTlsTimeoutMs : kConnectTimeoutMs;
-  // gRPC uses the "min reconnect backoff" as its connect timeout.
-  args.SetInt(GRPC_ARG_MIN_RECONNECT_BACKOFF_MS, patient ? kPatientConnectTimeoutMs : timeout_ms);
-  args.SetInt(GRPC_ARG_INITIAL_RECONNECT_BACKOFF_MS,
-              patient ? kPatientReconnectFirstMs : kReconnectFirstMs);
-  args.SetInt(GRPC_ARG_MAX_RECONNECT_BACKOFF_MS,
-              dialing == Dialing::kByItself ? kReconnectMaxMs : kReconnectSeldomMs);
-  args.SetInt(GRPC_ARG_DNS_MIN_TIME_BETWEEN_RESOLUTIONS_MS, kResolveAgainMs);
-  args.SetInt(GRPC_ARG_KEEPALIVE_TIME_MS, kKeepaliveTimeMs);
-  args.SetInt(GRPC_ARG_KEEPALIVE_TIMEOUT_MS, kKeepaliveTimeoutMs);
-  // By default gRPC stops after two pings without data, and a quiet watch would never notice that
-  // its member is gone. Connections without a call are still not pinged, because etcd forbids it.
-  args.SetInt(GRPC_ARG_HTTP2_MAX_PINGS_WITHOUT_DATA, 0);
-  // Pages bound an answer; a limit here would turn a large one into an error after the fact.
-  args.SetMaxReceiveMessageSize(-1);
-  std::string target = endpoint.detour != nullptr ? endpoint.detour->target() : "";
-  if (target.empty()) {
-    target = endpoint.target;
-  } else {
-    args.SetString(GRPC_ARG_DEFAULT_AUTHORITY, endpoint.name);  // TLS verifies this name.
-  }
-  // Without credentials gRPC makes a channel that dials nothing and fails every call.
-  return grpc::CreateCustomChannel(target, CredentialsFor(endpoint).value_or(nullptr), args);
-}
-
-void DropChannel(std::shared_ptr<grpc::Channel>& channel) {
-  if (channel != nullptr) grpc::experimental::ChannelResetConnectionBackoff(channel.get());
-  channel = nullptr;
 }
 
 void AgeReport::FillClaim(Claim* claim) const {

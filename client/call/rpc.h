@@ -17,6 +17,7 @@
 
 #include "absl/functional/any_invocable.h"
 #include "absl/time/time.h"
+#include "client/call/channel.h"
 #include "client/call/event_loop.h"
 #include "client/common/claim.h"
 #include "client/config/endpoint.h"
@@ -28,19 +29,6 @@
 #include "protocol/store_id.h"
 
 namespace holdfast::internal {
-
-// What a connection does that could not be made.
-enum class Dialing {
-  kByItself,     // tries again by itself: soon at first, every three seconds then
-  kLessAndLess,  // the same, but more and more seldom, up to two minutes
-  kPatiently,    // like kLessAndLess, but an attempt may take two minutes
-};
-// A connection to one endpoint, made on first use.
-std::shared_ptr<grpc::Channel> MakeChannel(const Endpoint& endpoint,
-                                           Dialing dialing = Dialing::kByItself);
-// Resets `channel`, and ends its wait for the next attempt, for which gRPC would stay alive.
-// Ending the wait starts one more attempt, which is abandoned immediately.
-void DropChannel(std::shared_ptr<grpc::Channel>& channel);
 
 // What the server's trailing metadata says about the age of its answer (Freshness 5).
 struct AgeReport {

@@ -2,6 +2,7 @@
 
 #include "base/check.h"
 #include "client/common/process.h"
+#include "client/common/threads.h"
 
 namespace holdfast::internal {
 
@@ -22,7 +23,7 @@ std::shared_ptr<SteadyTimers> SteadyTimers::Shared() {
   return timers;
 }
 
-SteadyTimers::SteadyTimers() : thread_([this] { Loop(); }) {}
+SteadyTimers::SteadyTimers() : thread_(StartThread("hf-timers", [this] { Loop(); })) {}
 
 SteadyTimers::~SteadyTimers() {
   {

@@ -7,9 +7,10 @@ class Client;
 
 namespace holdfast::internal {
 
-// holdfast.h describes these two as hf_set_connected and hf_set_paused.
+// holdfast.h describes these as hf_set_connected, hf_set_paused and hf_cancel_calls.
 void SetConnected(Client& client, bool is_connected);
 void SetPaused(Client& client, bool is_paused);
+void CancelCalls(Client& client);
 
 // Clients that this thread opens from now on inherit the credentials of `parent`, if any.
 void InheritCredentialsFrom(Client* parent);

@@ -25,7 +25,7 @@ uint64_t ProcessGeneration();
 inline constexpr std::string_view kForkAdvice =
     "Fork while the parent has no client open (close it first if necessary), and open a client in "
     "each child; or start children as new programs (exec, posix_spawn). The Python module does "
-    "that by itself, unless follow_forks is off or a call was in flight for too long";
+    "that by itself, unless follow_forks is off";
 
 // ClientOptions::disk_dir says from which variables; empty: none of them is set.
 std::string DefaultCacheDir();

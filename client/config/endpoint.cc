@@ -1,5 +1,6 @@
 #include "client/config/endpoint.h"
 
+#include <arpa/inet.h>
 #include <sys/un.h>
 
 #include <algorithm>
@@ -13,6 +14,7 @@
 #include "base/strings.h"
 #include "base/user_text.h"
 #include "client/config/tls_files.h"
+#include "client/reach/host_address.h"
 
 namespace holdfast::internal {
 namespace {
@@ -30,7 +32,7 @@ bool IsHost(std::string_view host) {
   });
 }
 
-// Left to gRPC to judge in full; this catches what is plainly not an address.
+// This catches only what is plainly not an address.
 bool IsBracketedV6(std::string_view host) {
   if (host.size() < 4 || host.front() != '[' || host.back() != ']') return false;
   host = host.substr(1, host.size() - 2);
@@ -74,7 +76,14 @@ absl::StatusOr<Endpoint> ParseEndpoint(std::string_view text,
   if (error != std::errc() || end != port.data() + port.size() || number < 1 || number > 65535) {
     return Bad(text, "the port is not a number from 1 to 65535");
   }
-  Endpoint endpoint{std::string(address), fmt::format("dns:///{}", address)};
+  Endpoint endpoint{std::string(address), ""};
+  const std::string bare(IsBracketedV6(host) ? host.substr(1, host.size() - 2) : host);
+  in6_addr unused = {};
+  if (inet_pton(IsBracketedV6(host) ? AF_INET6 : AF_INET, bare.c_str(), &unused) == 1) {
+    endpoint.target = TargetOf({bare}, number);
+  } else {
+    endpoint.address = std::make_shared<HostAddress>(bare, number);
+  }
   if (secure) endpoint.tls = tls != nullptr ? tls : std::make_shared<TlsFiles>(TlsOptions());
   return endpoint;
 }

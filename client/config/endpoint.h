@@ -16,14 +16,14 @@ inline constexpr size_t kEndpointsMax = 32;
 // Some of them, by their order in the client.
 using EndpointFlags = std::bitset<kEndpointsMax>;
 
-class FallbackAddress;
+class HostAddress;
 class TlsFiles;
 
 struct Endpoint {
-  std::string name;                                   // "host:port", as error texts show it
-  std::string target;                                 // for gRPC
-  std::shared_ptr<TlsFiles> tls = nullptr;            // null: plain text
-  std::shared_ptr<FallbackAddress> detour = nullptr;  // null: no address is remembered for it
+  std::string name;                                // "host:port", as error texts show it
+  std::string target;                              // for gRPC; empty if the host is a name
+  std::shared_ptr<TlsFiles> tls = nullptr;         // null: plain text
+  std::shared_ptr<HostAddress> address = nullptr;  // null unless the host is a name
 };
 
 // Accepts "host:port", "1.2.3.4:port", "[v6]:port", each with or without "http://" or "https://",

@@ -3,6 +3,8 @@
 #include <algorithm>
 #include <utility>
 
+#include "client/common/threads.h"
+
 namespace holdfast::internal {
 
 DiskKeeper::DiskKeeper(std::shared_ptr<Scheduler> scheduler) : scheduler_(std::move(scheduler)) {}
@@ -25,7 +27,7 @@ size_t DiskKeeper::Add(LastGood* files, Events events) {
 }
 
 void DiskKeeper::Start() {
-  thread_ = std::thread([this] { Loop(); });
+  thread_ = StartThread("hf-disk", [this] { Loop(); });
 }
 
 void DiskKeeper::Write(size_t slot, Generation generation) {

@@ -3,9 +3,12 @@
 #include <chrono>
 #include <utility>
 
+#include "client/common/threads.h"
+
 namespace holdfast::internal {
 
-ThreadScheduler::ThreadScheduler() : thread_([this] { Loop(); }) {}
+ThreadScheduler::ThreadScheduler(const char* name)
+    : thread_(StartThread(name, [this] { Loop(); })) {}
 
 void ThreadScheduler::Stop() {
   {

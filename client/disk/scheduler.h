@@ -53,7 +53,7 @@ class Scheduler {
 
 class ThreadScheduler : public Scheduler {
  public:
-  ThreadScheduler();
+  explicit ThreadScheduler(const char* name = "hf-feed");
   // REQUIRES: Stop() was called. May happen on any thread: the last RPC that knows of it lets go.
   ~ThreadScheduler() override = default;
 

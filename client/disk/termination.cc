@@ -10,6 +10,8 @@
 #include <cstring>
 #include <system_error>
 
+#include "client/common/threads.h"
+
 namespace holdfast::internal {
 namespace {
 
@@ -53,6 +55,9 @@ void AwaitTerminationDelays(pid_t self) {
 
 // Only what is safe in a signal handler: atomics, futex, getpid, poll, unlink, sigaction, raise.
 void OnTermination(int signal) {
+  // A handler of the service has replaced this one, and calls it as its predecessor.
+  struct sigaction installed = {};
+  if (sigaction(signal, nullptr, &installed) != 0 || installed.sa_handler != OnTermination) return;
   const int saved = errno;
   AwaitTerminationDelays(getpid());
   RemovedAtTermination::RemoveAll();
@@ -98,7 +103,7 @@ TerminationDelay::TerminationDelay(std::function<void()> on_signal) {
     termination_delays.count = 0;  // Those were the parent's.
   ++termination_delays.count;
   try {
-    thread_ = std::thread([this, on_signal = std::move(on_signal)] {
+    thread_ = StartThread("hf-termination", [this, on_signal = std::move(on_signal)] {
       std::atomic<int32_t>& changes = termination_delays.changes;
       for (int32_t seen = changes; !is_ending_; seen = changes) {
         if (IsWaiting()) return on_signal();

@@ -6,7 +6,8 @@
 // SIGTERM, SIGINT or SIGHUP has its default action, a handler removes this process's trial
 // records, and then lets the kernel do what it would have done.
 //
-// The handler first waits for the mirrors to report the exit, if the cluster would miss them.
+// The handler first waits for the mirrors to report the exit, if the cluster would miss them. It
+// does nothing if it is called by a handler that has replaced it.
 //
 // SIGKILL cannot be told from a crash.
 #pragma once

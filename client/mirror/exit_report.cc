@@ -10,6 +10,7 @@
 #include "client/call/grpc_use.h"
 #include "client/call/rpc.h"
 #include "client/common/process.h"
+#include "client/common/threads.h"
 #include "client/disk/orderly_exit.h"
 #include "holdfast/rollouts.grpc.pb.h"
 
@@ -35,6 +36,7 @@ void SendExitReport(int code, void* /*argument*/) {
       report->process != ProcessGeneration() || std::chrono::steady_clock::now() > report->until ||
       !GrpcUse::Check().ok())
     return;
+  const SignalsBlocked blocked;
   const GrpcUse grpc;
   grpc::ClientContext context;
   context.set_deadline(GrpcDeadlineIn(kExitReportTimeout));

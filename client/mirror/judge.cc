@@ -9,6 +9,7 @@
 
 #include "base/check.h"
 #include "base/strings.h"
+#include "client/common/threads.h"
 
 namespace holdfast::internal {
 namespace {
@@ -93,7 +94,7 @@ void Judge::Start(uint64_t build, const std::vector<Policy::ValidatorTerms>& val
   state_->job = std::move(job);
   state_->wake.notify_one();
   if (state_->thread.joinable()) return;
-  state_->thread = std::thread([state = state_] {
+  state_->thread = StartThread("hf-validation", [state = state_] {
     std::unique_lock lock(state->mutex);
     for (;;) {
       state->wake.wait(lock, [&] { return state->stop || state->job.has_value(); });

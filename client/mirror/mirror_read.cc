@@ -17,6 +17,10 @@
 namespace holdfast::internal {
 namespace {
 
+// Where a revocation matters, a frozen mirror serves data up to this age. That is enough for a
+// child that handles one request.
+constexpr absl::Duration kFrozenAgeMax = absl::Seconds(5);
+
 std::string AgeText(absl::Duration age) {
   return age == absl::InfiniteDuration()
              ? "of unknown age"
@@ -45,6 +49,12 @@ absl::Duration MirrorReader::AgeOf(const Claim& claim) const {
   return claim.extra + base::Elapsed(claim.at, options_.clock->Sample(), options_.max_clock_slow);
 }
 
+void MirrorReader::MarkFrozen(std::string_view why) {
+  const auto* const text = new std::string(why);
+  const std::string* none = nullptr;
+  if (!frozen_why_.compare_exchange_strong(none, text)) delete text;
+}
+
 absl::StatusOr<bool> MirrorReader::MayServe(const VersionInfo& info) const {
   const Policy& policy = options_.policy;
   if (!info.usable) {
@@ -60,6 +70,16 @@ absl::StatusOr<bool> MirrorReader::MayServe(const VersionInfo& info) const {
         fmt::format("\"{}\": nothing to serve: the store has not been reached yet, and there is "
                     "neither a usable disk cache nor a default (see the client's state dump)",
                     base::Printable(options_.prefix))));
+  }
+  if (const std::string* const why = frozen_why_.load(std::memory_order_acquire);
+      why != nullptr && (policy.rule() == Policy::Rule::kFailClosed || adopted_) &&
+      AgeOf(info.claim) > kFrozenAgeMax) {
+    absl::Status status = absl::FailedPreconditionError(
+        fmt::format("\"{}\": the data is {}, and may lack a revocation, because this process gets "
+                    "no updates: {}",
+                    base::Printable(options_.prefix), AgeText(AgeOf(info.claim)), *why));
+    SetBestAvailable(status, FreshnessOf(info));
+    return status;
   }
   if (policy.rule() != Policy::Rule::kFailClosed && policy.rule() != Policy::Rule::kFailOpen) {
     return true;

@@ -122,6 +122,8 @@ class MirrorReader {
   // Returns true if the mirror has deleted its data because the store denied access for too long
   // (Policy::ForgetWhenDenied), until it serves the store's records again.
   bool forgotten() const { return forgotten_; }
+  // Implements hf_mark_frozen. It takes no lock, so a forked child may call it.
+  void MarkFrozen(std::string_view why);
   // Returns true if the mirror should have a disk cache, but cannot write one.
   bool disk_failing() const { return disk_failing_; }
   // Returns the id of the rollout whose change the mirror is validating or serving, or 0.
@@ -165,7 +167,7 @@ class MirrorReader {
   };
 
   explicit MirrorReader(Options options);
-  ~MirrorReader() = default;
+  ~MirrorReader() { delete frozen_why_.load(); }
 
   VersionInfo Info() const;
   absl::Duration AgeOf(const Claim& claim) const;
@@ -209,6 +211,7 @@ class MirrorReader {
   std::atomic<Link> link_ = Link::kConnecting;
   std::atomic<bool> forgotten_ = false;
   std::atomic<bool> adopted_ = false;
+  std::atomic<const std::string*> frozen_why_ = nullptr;  // Owned. It is set at most once.
   std::atomic<bool> has_started_ = false;
   std::atomic<bool> disk_failing_ = false;
   Gauges gauges_;

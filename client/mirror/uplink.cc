@@ -35,6 +35,7 @@ constexpr int64_t kPageKeys = 1000;
 constexpr absl::Duration kUnaryDeadline = absl::Seconds(5);
 // The response to a check-in may carry a change of some MiB over a slow link.
 constexpr absl::Duration kCheckInDeadline = absl::Seconds(14);
+constexpr int kSlownessMax = 4;
 constexpr size_t kSaidMax = 300;
 
 absl::Status ToStatus(const grpc::Status& status, const Endpoint& from) {
@@ -406,14 +407,22 @@ class LoadCall : public grpc::ClientReadReactor<v1::LoadResponse>,
 class GrpcUplink : public Uplink {
  public:
   GrpcUplink(std::shared_ptr<Scheduler> scheduler, const Endpoint& endpoint, uint64_t connection,
-             std::weak_ptr<UplinkSink> sink)
+             std::weak_ptr<UplinkSink> sink, std::shared_ptr<int> slowness)
       : scheduler_(std::move(scheduler)),
         connection_(connection),
         sink_(std::move(sink)),
-        channel_(WithCallbackThreads(MakeChannel(endpoint))),
+        slowness_(std::move(slowness)),
+        times_out_at_(scheduler_->Now() + ConnectTimeoutOf(endpoint) * *slowness_),
+        channel_(WithCallbackThreads(MakeChannel(endpoint, Dialing::kByItself, *slowness_))),
         stubs_(std::make_shared<Stubs>(endpoint, channel_)) {}
 
   ~GrpcUplink() override {
+    // A starved process may never finish a TLS handshake in the usual time.
+    if (GrpcUplink::answered()) {
+      *slowness_ = 1;
+    } else if (stubs_->endpoint.tls != nullptr && scheduler_->Now() >= times_out_at_) {
+      *slowness_ = std::min(2 * *slowness_, kSlownessMax);
+    }
     if (watch_ != nullptr) watch_->Cancel();
     for (const auto& load : loads_) {
       if (const auto call = load.lock()) call->Cancel();
@@ -502,6 +511,8 @@ class GrpcUplink : public Uplink {
   const std::shared_ptr<Scheduler> scheduler_;
   const uint64_t connection_;
   const std::weak_ptr<UplinkSink> sink_;
+  const std::shared_ptr<int> slowness_;
+  const absl::Duration times_out_at_;
   const std::shared_ptr<grpc::Channel> channel_;
   const std::shared_ptr<Stubs> stubs_;
   AuthToken token_;
@@ -516,10 +527,13 @@ class GrpcUplinks : public UplinkFactory {
   explicit GrpcUplinks(std::shared_ptr<Scheduler> scheduler) : scheduler_(std::move(scheduler)) {}
   std::unique_ptr<Uplink> Connect(const Endpoint& endpoint, uint64_t connection,
                                   std::weak_ptr<UplinkSink> sink) override {
-    return std::make_unique<GrpcUplink>(scheduler_, endpoint, connection, std::move(sink));
+    return std::make_unique<GrpcUplink>(scheduler_, endpoint, connection, std::move(sink),
+                                        slowness_);
   }
 
  private:
+  // The factor by which the next connection may exceed the usual time limit.
+  const std::shared_ptr<int> slowness_ = std::make_shared<int>(1);
   const std::shared_ptr<Scheduler> scheduler_;
 };
 

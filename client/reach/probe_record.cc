@@ -24,7 +24,14 @@ absl::Duration NearEnoughToStay(absl::Duration best) {
 }  // namespace
 
 ProbeRecord::ProbeRecord(size_t endpoints, absl::Duration now, base::Rng* rng)
-    : rng_(*rng), opened_(now), entries_(endpoints) {
+    : rng_(*rng), entries_(endpoints) {
+  Restart(now);
+}
+
+void ProbeRecord::Restart(absl::Duration now) {
+  opened_ = now;
+  first_response_.reset();
+  entries_.assign(entries_.size(), Entry());
   for (Entry& entry : entries_) entry.since = entry.due = entry.measure_at = now;
 }
 

@@ -46,6 +46,8 @@ class ProbeRecord {
   // `endpoints` is the number of endpoints. The first probe of every endpoint is due at `now`.
   // `rng` must outlive this object.
   ProbeRecord(size_t endpoints, absl::Duration now, base::Rng* rng);
+  // Forgets all probes, as if the client had been opened at `now`.
+  void Restart(absl::Duration now);
 
   // Reports that a request has been waiting for the endpoint since `since`.
   void OnRequestWaiting(size_t endpoint, absl::Duration since, absl::Duration now);
@@ -113,7 +115,7 @@ class ProbeRecord {
   void OnUnresponsive(Entry& entry, absl::Duration now);
 
   base::Rng& rng_;
-  const absl::Duration opened_;
+  absl::Duration opened_;
   std::vector<Entry> entries_;
   std::optional<FirstResponse> first_response_;
 };

@@ -1,11 +1,11 @@
-// Tests how a client remembers the addresses of its endpoints for use when DNS fails. No lookup
-// leaves the machine. To simulate a successful lookup, a test uses a gRPC target that holds the
-// address. To simulate a failure, it uses a target whose name server is a closed loopback port.
+// Tests how a client resolves the names of its endpoints, and remembers their addresses for use
+// when DNS fails. A function stands in for the resolver, so no lookup leaves the machine.
 #include "client/call/address_keeper.h"
 
 #include <atomic>
 #include <filesystem>
 #include <fstream>
+#include <functional>
 #include <memory>
 #include <string>
 
@@ -13,8 +13,9 @@
 #include <grpcpp/server_builder.h>
 #include <gtest/gtest.h>
 
+#include "absl/synchronization/notification.h"
 #include "client/config/tls_files.h"
-#include "client/reach/fallback_address.h"
+#include "client/reach/host_address.h"
 #include "etcd/rpc.grpc.pb.h"
 #include "tests/client/fake_server.h"
 #include "tests/client/tls_fixture.h"
@@ -24,6 +25,7 @@ namespace holdfast::test {
 namespace {
 
 using internal::AddressKeeper;
+using internal::HostAddress;
 using internal::KnownAddress;
 
 class MemberLister : public etcdserverpb::Cluster::Service {
@@ -44,27 +46,40 @@ class AddressKeeperTest : public WithTlsFiles {
  protected:
   AddressKeeperTest() {
     grpc::ServerBuilder builder;
-    int port = 0;
-    builder.AddListeningPort("127.0.0.1:0", grpc::InsecureServerCredentials(), &port);
+    builder.AddListeningPort("127.0.0.1:0", grpc::InsecureServerCredentials(), &port_);
     builder.RegisterService(&lister_);
     server_ = builder.BuildAndStart();
-    address_ = fmt::format("ipv4:127.0.0.1:{}", port);
+    address_ = fmt::format("ipv4:127.0.0.1:{}", port_);
   }
   ~AddressKeeperTest() override {
     if (keeper_ != nullptr) keeper_->Close();
     loop_.Stop();
   }
 
-  static std::string FailingDns() { return "dns://" + DeadEndpoint() + "/member.test:1"; }
+  static HostAddress::Resolver FailingDns() {
+    return [](const std::string&) { return absl::NotFoundError("no such name"); };
+  }
+  static HostAddress::Resolver WorkingDns() {
+    return [](const std::string&) { return std::vector<std::string>{"127.0.0.1"}; };
+  }
   // Replaces the keeper, as a restart of the process would.
-  void Restart(const std::string& target) {
+  void Restart(HostAddress::Resolver resolver) {
     if (keeper_ != nullptr) keeper_->Close();
-    endpoint_.target = target;
-    endpoint_.detour = std::make_shared<internal::FallbackAddress>();
-    keeper_ = std::make_unique<AddressKeeper>(std::vector{endpoint_}, &loop_, dir_, [](size_t) {});
+    has_first_addresses_ = false;
+    endpoint_.address = std::make_shared<HostAddress>("member.test", port_, std::move(resolver));
+    keeper_ = std::make_unique<AddressKeeper>(
+        std::vector{endpoint_}, &loop_, dir_,
+        AddressKeeper::Callbacks{.on_change = [](size_t) {},
+                                 .on_first_addresses = [this] { has_first_addresses_ = true; }});
   }
   bool EventuallyUses(const std::string& target) {
-    return Eventually([&] { return endpoint_.detour->target() == target; });
+    return Eventually([&] { return endpoint_.address->state().target == target; });
+  }
+  static grpc::Status Get(const internal::Endpoint& endpoint) {
+    grpc::ClientContext context;
+    etcdserverpb::RangeResponse response;
+    return etcdserverpb::KV::NewStub(internal::MakeChannel(endpoint))
+        ->Range(&context, {}, &response);
   }
   std::optional<KnownAddress> OnDisk() { return internal::ReadAddressFile(dir_, endpoint_.name); }
   void SaveAddress(const KnownAddress& address) {
@@ -73,16 +88,18 @@ class AddressKeeperTest : public WithTlsFiles {
 
   MemberLister lister_;
   std::unique_ptr<grpc::Server> server_;
+  int port_ = 0;
   std::string address_;
+  std::atomic<bool> has_first_addresses_ = false;
   internal::Endpoint endpoint_{.name = "member.test:1", .target = ""};
   internal::EventLoop loop_;
   std::unique_ptr<AddressKeeper> keeper_;
 };
 
 TEST_F(AddressKeeperTest, UsesTheAddressAfterARestartUntilItHasANewOwner) {
-  Restart(address_);
+  Restart(WorkingDns());
   ASSERT_TRUE(Eventually([&] { return OnDisk() == KnownAddress{address_, 7}; }));
-  EXPECT_EQ(endpoint_.detour->version(), 0U);
+  EXPECT_FALSE(endpoint_.address->state().is_remembered);
   Restart(FailingDns());
   ASSERT_TRUE(EventuallyUses(address_));
   lister_.cluster_id = 8;
@@ -94,12 +111,12 @@ TEST_F(AddressKeeperTest, NeverUsesAnAddressOfAnotherCluster) {
   SaveAddress({address_, 8});
   Restart(FailingDns());
   ASSERT_TRUE(Eventually([&] { return lister_.calls >= 2; }));
-  EXPECT_EQ(endpoint_.detour->version(), 0U);
+  EXPECT_EQ(endpoint_.address->version(), 0U);
 }
 
 TEST_F(AddressKeeperTest, ASuccessfulLookupReplacesTheAddress) {
   SaveAddress({"ipv4:" + DeadEndpoint(), 3});
-  Restart(address_);
+  Restart(WorkingDns());
   EXPECT_TRUE(Eventually([&] { return OnDisk() == KnownAddress{address_, 7}; }));
 }
 
@@ -117,10 +134,7 @@ TEST_F(AddressKeeperTest, TlsVerifiesTheNameAtTheAddress) {
   // The certificate lists the address, but not this name.
   internal::Endpoint other = endpoint_;
   other.name = "member.test:1";
-  grpc::ClientContext context;
-  etcdserverpb::RangeResponse response;
-  const grpc::Status status =
-      etcdserverpb::KV::NewStub(internal::MakeChannel(other))->Range(&context, {}, &response);
+  const grpc::Status status = Get(other);
   EXPECT_NE(status.error_message().find("member.test"), std::string::npos)
       << status.error_message();
   EXPECT_EQ(server.calls(), 0);
@@ -141,11 +155,55 @@ TEST_F(AddressKeeperTest, ADamagedFileIsIgnored) {
   EXPECT_EQ(OnDisk(), std::nullopt);
 }
 
-TEST_F(AddressKeeperTest, OnlyHostNamesNeedDns) {
-  for (const char* text : {"10.0.0.1:1", "[::1]:1", "localhost:1", "unix:///run/a"}) {
-    EXPECT_FALSE(AddressKeeper::NeedsDns(*internal::ParseEndpoint(text))) << text;
+TEST_F(AddressKeeperTest, ASilentResolverDelaysNeitherTheRememberedAddressNorTheEnd) {
+  SaveAddress({address_, 7});
+  const auto responds = std::make_shared<absl::Notification>();
+  Restart([responds](const std::string& host) {
+    responds->WaitForNotification();
+    return WorkingDns()(host);
+  });
+  ASSERT_TRUE(Eventually([&] { return has_first_addresses_.load(); }));
+  EXPECT_TRUE(EventuallyUses(address_));
+  std::exchange(keeper_, nullptr)->Close();
+  responds->Notify();
+  EXPECT_TRUE(Eventually([&] { return !endpoint_.address->state().is_remembered; }));
+}
+
+TEST_F(AddressKeeperTest, ACallToANameWithoutAnAddressFailsWithTheReason) {
+  Restart(FailingDns());
+  ASSERT_TRUE(Eventually([&] { return has_first_addresses_.load(); }));
+  const grpc::Status status = Get(endpoint_);
+  EXPECT_EQ(status.error_code(), grpc::StatusCode::UNAVAILABLE);
+  EXPECT_EQ(status.error_message(), "DNS resolution failed for member.test: no such name");
+}
+
+// The old address may respond as another server, so no failure would prompt a lookup.
+TEST_F(AddressKeeperTest, ANewConnectionHasTheNameLookedUpAgain) {
+  const auto has_moved = std::make_shared<std::atomic<bool>>(false);
+  Restart([has_moved](const std::string&) {
+    return std::vector<std::string>{*has_moved ? "127.0.0.2" : "127.0.0.1"};
+  });
+  ASSERT_TRUE(Eventually([&] { return OnDisk().has_value(); }));
+  *has_moved = true;
+  EXPECT_TRUE(Eventually([&] {
+    Get(endpoint_);
+    return endpoint_.address->state().target == fmt::format("ipv4:127.0.0.2:{}", port_);
+  }));
+}
+
+TEST_F(AddressKeeperTest, ANameMayHaveAddressesOfBothFamiliesInAnyOrder) {
+  endpoint_.address = std::make_shared<HostAddress>(
+      "member.test", port_, [is_first = true](const std::string&) mutable {
+        std::vector<std::string> addresses = {"::1", "127.0.0.1"};
+        if (!std::exchange(is_first, false)) std::swap(addresses[0], addresses[1]);
+        return addresses;
+      });
+  for (int lookup = 0; lookup < 2; ++lookup) {
+    endpoint_.address->StartLookup();
+    endpoint_.address->AwaitLookup(absl::InfiniteDuration());
   }
-  EXPECT_TRUE(AddressKeeper::NeedsDns(*internal::ParseEndpoint("https://1a.example:1")));
+  EXPECT_EQ(endpoint_.address->version(), 1U);
+  EXPECT_EQ(Get(endpoint_).error_code(), grpc::StatusCode::UNIMPLEMENTED) << "it was reached";
 }
 
 }  // namespace

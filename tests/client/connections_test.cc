@@ -128,7 +128,7 @@ class CountingSocket {
 TEST(Connections, WhatWasDialedForACallRestsAfterwards) {
   CountingSocket socket;
   auto clock = std::make_shared<base::FakeClock>();
-  Connections connections({{socket.endpoint(), "dns:///" + socket.endpoint()}}, clock);
+  Connections connections({{socket.endpoint(), "ipv4:" + socket.endpoint()}}, clock);
   const auto failed = [&](const std::shared_ptr<grpc::Channel>& channel) {
     return channel->GetState(false) == GRPC_CHANNEL_TRANSIENT_FAILURE;
   };
@@ -165,7 +165,7 @@ TEST(Connections, AChannelThatWasDialedForACallIsDroppedWhenItFails) {
     SCOPED_TRACE(call_waits ? "a call waits" : "no call waits");
     const CountingSocket socket;
     auto clock = std::make_shared<base::FakeClock>();
-    Connections connections({{socket.endpoint(), "dns:///" + socket.endpoint()}}, clock);
+    Connections connections({{socket.endpoint(), "ipv4:" + socket.endpoint()}}, clock);
     const auto fails = [](const std::shared_ptr<grpc::Channel>& channel) {
       const auto deadline = std::chrono::system_clock::now() + std::chrono::minutes(1);
       while (true) {

@@ -332,8 +332,11 @@ TEST(Endpoint, AcceptsTheFormsThatPeopleWrite) {
     const auto endpoint = ParseEndpoint(text);
     ASSERT_TRUE(endpoint.ok()) << endpoint.status();
     EXPECT_EQ(endpoint->name, name);
-    EXPECT_EQ(endpoint->target, "dns:///" + name);
+    EXPECT_NE(endpoint->target.empty(), endpoint->address == nullptr) << name;
   }
+  EXPECT_EQ(ParseEndpoint("10.0.0.1:1")->target, "ipv4:10.0.0.1:1");
+  EXPECT_EQ(ParseEndpoint("[::1]:1")->target, "ipv6:[::1]:1");
+  EXPECT_EQ(ParseEndpoint("1a.example:1")->target, "");
   for (const char* bad : {"", " ", "a", "a:", ":2379", "a:0", "a:65536", "a:23x", "ftp://a:2379",
                           "http://", "a b:1", "::1:2379", "a:2379/path", "a:-1", "[zz]:1"}) {
     const auto endpoint = ParseEndpoint(bad);

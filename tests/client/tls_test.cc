@@ -15,6 +15,7 @@
 #include "client/config/tls_files.h"
 #include "holdfast/client.h"
 #include "tests/client/fake_server.h"
+#include "tests/client/silent_server.h"
 #include "tests/client/tls_fixture.h"
 
 namespace holdfast::test {
@@ -226,6 +227,18 @@ TEST_P(TlsCallTest, ARejectedCertificateIsNamed) {
   EXPECT_THAT(WriteError(*Open()), HasSubstr("not valid before"));
   tls_ = {.ca_file = ca_.ca_file()};
   EXPECT_THAT(WriteError(*Open()), HasSubstr("none is configured"));
+}
+
+TEST_P(TlsCallTest, ASlowHandshakeIsNotBlamedOnTheCertificate) {
+  const SilentServer silent;
+  const auto client = Client::Open({.endpoints = {"https://" + silent.endpoint()},
+                                    .retry = {.max_attempts = 1},
+                                    .exactly_once = false,
+                                    .batch_stream = GetParam(),
+                                    .tls = tls_});
+  const absl::Status status = (*client)->Put("k", "v", {.deadline = absl::Minutes(1)}).status();
+  EXPECT_THAT(status.ToString(), HasSubstr("handshake timed out"));
+  EXPECT_THAT(status.ToString(), ::testing::Not(HasSubstr("certificate")));
 }
 
 TEST_P(TlsCallTest, ARenewalEndsALongOutageAtOnce) {

@@ -5,15 +5,17 @@ clients_test.py BUILD_DIR [TEST...]     (built: holdfastd, holdfastctl, holdfast
 """
 
 import statistics
+import subprocess
+from pathlib import Path
 
 from harness.waiting import PATIENCE
 from providers import client_scenarios as scenarios
 from providers.case import STEADY_ELECTION_TIMEOUT_MS, ProvidersTest, main
 from providers.client_scenarios import WITH_CLIENT_SITES
 from providers.clients import MIRRORED_PREFIX, Agent, Library, Watch
-from providers.network import FAR
+from providers.network import FAR, host_name
 from providers.resolver import Dns
-from providers.waiting import errors, wait_for
+from providers.waiting import CallFailed, errors, wait_for
 
 MIRRORED_KEY = MIRRORED_PREFIX + "key"
 # A client that does not probe a frozen member waits 10 s or more for it. A client that does needs
@@ -130,6 +132,30 @@ class Names(ProvidersTest):
         self.network.resolver.state = Dns.HANGS
         self.check_served(Library(self.build, self.cluster, "D", mirror=True),
                           Agent(self.build, self.cluster, "E"))
+
+    def test_new_clients_need_no_dns_for_names_in_the_hosts_file(self):
+        hosts = Path("/etc/hosts")  # The sandbox has its own.
+        self.addCleanup(hosts.write_text, before := hosts.read_text())
+        hosts.write_text(before + "".join(f"{self.network.address(site)} {host_name(site)}\n"
+                                          for site in self.cluster.sites))
+        self.network.resolver.state = Dns.HANGS
+        self.check_served(Library(self.build, self.cluster, "D", mirror=True),
+                          Agent(self.build, self.cluster, "E"))
+        for command in (["member", "list"], ["status"], ["history", "/config/"]):
+            ctl = self.network.spawn(
+                "D", [self.build / "bin/holdfastctl", "--endpoints",
+                      ",".join(self.cluster.endpoints()), *command],
+                stdout=subprocess.PIPE, stderr=subprocess.STDOUT, text=True)
+            output = ctl.communicate(timeout=PATIENCE)[0]
+            self.assertEqual(ctl.returncode, 0, output)
+
+    def test_a_new_client_names_silent_dns_and_recovers(self):
+        self.network.resolver.state = Dns.HANGS
+        library = Library(self.build, self.cluster, "D")
+        with self.assertRaisesRegex(CallFailed, "DNS resolution failed for .*has not responded"):
+            library.get("key", deadline=1)
+        self.network.resolver.state = Dns.WORKS
+        wait_for("a put of the library", lambda: library.put("key") is None)
 
     def check_served(self, library, agent):
         wait_for("a put of the library", lambda: library.put("key") is None)

@@ -93,7 +93,7 @@ EndpointStatus AskOne(const std::string& text, const Common& common) {
   etcdserverpb::StatusResponse response;
   Freshness told;
   ReleaseInfo info;
-  const Route route = {*endpoint, internal::MakeChannel(*endpoint)};
+  const Route route = ConnectTo(*endpoint, common.timeout);
   Login login(common.credentials);
   const absl::Status status = login.Call(route, common.timeout, [&](grpc::ClientContext* context) {
     const base::ClockSample before = base::RealClock::Get()->Sample();
@@ -161,7 +161,7 @@ std::vector<Answer> AskEach(const Common& common,
 
 absl::Status AskEndpoint(const Common& common, const internal::Endpoint& endpoint,
                          absl::Duration timeout, const ChannelCall& call) {
-  const Route route = {endpoint, internal::MakeChannel(endpoint)};
+  const Route route = ConnectTo(endpoint, timeout);
   return Login(common.credentials).Call(route, timeout, std::bind_front(call, route.channel));
 }
 
@@ -173,8 +173,8 @@ absl::Status SendOnce(const Common& common, const std::vector<std::string>& endp
   for (const std::string& text : endpoints) {
     const auto endpoint = EndpointOf(text, common.tls);
     if (!endpoint.ok()) return endpoint.status();
-    const Route route = {*endpoint, internal::MakeChannel(*endpoint)};
     const absl::Duration share = common.timeout / static_cast<int64_t>(endpoints.size());
+    const Route route = ConnectTo(*endpoint, share);
     if (!Connects(*route.channel, share)) {
       const std::string cause = WhyNoConnection(route, share);
       tried.push_back(endpoint->name + (cause.empty() ? "" : ": " + cause));

@@ -13,12 +13,15 @@
 #include "client/common/claim.h"
 #include "client/config/endpoint.h"
 #include "client/ctl/remote/first_to_connect.h"
+#include "client/reach/host_address.h"
 #include "etcd/auth.grpc.pb.h"
 #include "holdfast/access.grpc.pb.h"
 
 namespace holdfast::ctl {
 namespace {
 
+// How long a lookup is waited for if there may be another address to connect to.
+constexpr absl::Duration kLookupWaitWithAddress = absl::Milliseconds(250);
 constexpr char kStateKey[] = "holdfastctl/state";  // it need not exist
 constexpr absl::Duration kReconnect = absl::Milliseconds(200);
 // Leases of one keep-alive stream that are sent before their answers are read.
@@ -67,6 +70,14 @@ absl::StatusOr<internal::Endpoint> EndpointOf(const std::string& text, const Tls
   return internal::ParseEndpoint(text, std::make_shared<internal::TlsFiles>(tls));
 }
 
+Route ConnectTo(const internal::Endpoint& endpoint, absl::Duration timeout) {
+  if (endpoint.address != nullptr) {
+    endpoint.address->StartLookup();
+    endpoint.address->AwaitLookup(timeout);
+  }
+  return {endpoint, internal::MakeChannel(endpoint)};
+}
+
 void Route::Address(const internal::AuthToken& token, grpc::ClientContext& context) const {
   internal::AddToken(token, context);
   internal::AddSeenStores(stores, context);
@@ -81,6 +92,7 @@ absl::StatusOr<std::unique_ptr<Remote>> Remote::Open(const std::vector<std::stri
   for (const std::string& text : endpoints) {
     const auto endpoint = internal::ParseEndpoint(text, files);
     if (!endpoint.ok()) return endpoint.status();
+    if (endpoint->address != nullptr) endpoint->address->StartLookup();
     remote->routes_.push_back(
         {.endpoint = *endpoint, .stores = &remote->stores_, .index = remote->routes_.size()});
   }
@@ -88,7 +100,7 @@ absl::StatusOr<std::unique_ptr<Remote>> Remote::Open(const std::vector<std::stri
   return remote;
 }
 
-Route Remote::RouteTo(size_t endpoint) const {
+Route Remote::RouteTo(size_t endpoint, absl::Duration lookup_wait) const {
   const std::lock_guard lock(mutex_);
   Route& route = routes_[endpoint];
   const bool connected = route.channel != nullptr &&
@@ -97,6 +109,17 @@ Route Remote::RouteTo(size_t endpoint) const {
     const auto newest = route.endpoint.tls->Read().material;
     if (std::exchange(route.made_with, newest) != newest) route.channel = nullptr;
   }
+  if (route.endpoint.address != nullptr && !connected) {
+    internal::HostAddress& address = *route.endpoint.address;
+    address.NoteConnecting();
+    if (address.WantsLookup()) address.StartLookup();
+    const bool has_address = !address.state().target.empty();
+    address.AwaitLookup(has_address ? std::min(lookup_wait, kLookupWaitWithAddress) : lookup_wait);
+    // A channel without an address is replaced for the sake of its error message.
+    const uint64_t version = address.version();
+    if (std::exchange(route.address_version, version) != version || !has_address)
+      route.channel = nullptr;
+  }
   if (route.channel == nullptr) route.channel = internal::MakeChannel(route.endpoint);
   return route;
 }
@@ -104,7 +127,8 @@ Route Remote::RouteTo(size_t endpoint) const {
 size_t Remote::Preferred() const {
   std::call_once(chosen_, [this] {
     std::vector<std::shared_ptr<grpc::Channel>> channels(routes_.size());
-    for (size_t i = 0; i < channels.size(); ++i) channels[i] = RouteTo(i).channel;
+    for (size_t i = 0; i < channels.size(); ++i)
+      channels[i] = RouteTo(i, kLookupWaitWithAddress).channel;
     preferred_ = FirstToConnect(channels);
   });
   return preferred_.load();
@@ -114,7 +138,11 @@ std::vector<Route> Remote::routes() const {
   std::vector<Route> all;
   const size_t first = Preferred();
   for (size_t i = 0; i < routes_.size(); ++i) {
-    all.push_back(RouteTo((first + i) % routes_.size()));
+    // The others are needed only if the first fails, so a slow lookup does not hold it up.
+    const bool has_route = !all.empty() && all.front().channel->GetState(
+                                               /*try_to_connect=*/false) == GRPC_CHANNEL_READY;
+    all.push_back(
+        RouteTo((first + i) % routes_.size(), has_route ? absl::ZeroDuration() : timeout_));
   }
   return all;
 }
@@ -130,7 +158,7 @@ absl::Status Remote::CallAt(const Route& route, absl::Duration timeout, const Ch
 }
 
 absl::Status Remote::Once(const ChannelCall& call) {
-  return CallAt(RouteTo(Preferred()), timeout_, call);
+  return CallAt(RouteTo(Preferred(), timeout_), timeout_, call);
 }
 
 absl::Status Remote::Try(const ChannelCall& call) {
@@ -139,7 +167,7 @@ absl::Status Remote::Try(const ChannelCall& call) {
   const size_t first = Preferred();
   for (size_t i = 0; i < routes_.size(); ++i) {
     const size_t at = (first + i) % routes_.size();
-    const Route route = RouteTo(at);
+    const Route route = RouteTo(at, timeout_);
     absl::Status status = CallAt(route, share, call);
     if (stores_.OnError(at, base::Message(status))) status = CallAt(route, share, call);
     if (!absl::IsUnavailable(status) && !absl::IsDeadlineExceeded(status)) {

@@ -46,11 +46,15 @@ struct Route {
   std::shared_ptr<grpc::Channel> channel = nullptr;
   std::shared_ptr<const internal::TlsMaterial> made_with = nullptr;
   const internal::SeenStores* stores = nullptr;  // Those of its Remote.
+  uint64_t address_version = 0;                  // Of the HostAddress, when the channel was made.
   size_t index = 0;                              // Its place among the endpoints of that Remote.
 
   // Tells the member who is calling, and which stores the caller has seen.
   void Address(const internal::AuthToken& token, grpc::ClientContext& context) const;
 };
+
+// Returns a route with a new channel. It waits up to `timeout` for the address of a name.
+Route ConnectTo(const internal::Endpoint& endpoint, absl::Duration timeout);
 
 using ChannelCall =
     std::function<grpc::Status(const std::shared_ptr<grpc::Channel>&, grpc::ClientContext*)>;
@@ -137,7 +141,8 @@ class Remote {
   Remote(const Credentials& credentials, size_t endpoints)
       : stores_("", endpoints), login_(credentials) {}
   // A channel without a connection is made anew when the TLS files have changed.
-  Route RouteTo(size_t endpoint) const;
+  // It waits for the address of a name until the lookup has run for `lookup_wait`.
+  Route RouteTo(size_t endpoint, absl::Duration lookup_wait) const;
   absl::Status CallAt(const Route& route, absl::Duration timeout, const ChannelCall& call);
   // The endpoint that answered last. The first use chooses one with FirstToConnect.
   size_t Preferred() const;

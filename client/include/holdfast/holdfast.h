@@ -239,6 +239,12 @@ HF_API void hf_add_orderly_exit_code(int code);
  * client is disconnected, only its mirrors, live values, accounts and watches may be used. */
 HF_API void hf_set_connected(hf_client* client, int is_connected);
 HF_API void hf_set_paused(hf_client* client, int is_paused);
+/* Cancels the calls that are in flight, so that the client can be disconnected. They fail with
+ * HF_CANCELLED, or with an unknown outcome if they are writes that may have been sent. */
+HF_API void hf_cancel_calls(hf_client* client);
+/* Declares that a child is left with this inherited client, which gets no updates. Its fail-closed
+ * reads and account checks then fail once the data is 5 s old, and their errors include `why`. */
+HF_API void hf_mark_frozen(hf_client* client, const char* why);
 /* Declares that this process only forks the workers that use the data. Its own reads and callbacks
  * then do not count as a trial of a staged change. */
 HF_API void hf_mark_supervisor(hf_client* client);
