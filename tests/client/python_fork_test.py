@@ -14,55 +14,13 @@ import sys
 import unittest
 from pathlib import Path
 
-BUILD, SOURCE = (Path(argument).resolve() for argument in sys.argv[1:3])
-os.environ.update(HOLDFAST_LIBRARY=str(BUILD / "client/libholdfast.so"),
-                  PYTHONPATH=str(SOURCE / "client/python"), PYTHONDONTWRITEBYTECODE="1")
-os.environ["PYTHONWARNINGS"] = "ignore:This process:DeprecationWarning"  # Of threads at a fork.
-sys.path.insert(0, os.environ["PYTHONPATH"])
-
-import holdfast  # noqa: E402
-from harness.members import Cluster  # noqa: E402
-from harness.programs import NEW  # noqa: E402
-from harness.waiting import PATIENCE, WaitTimeout, eventually  # noqa: E402
+from harness.waiting import PATIENCE, WaitTimeout, eventually
+from python_programs import BUILD, Base, needs
 
 # These timeouts keep a child waiting for its client even on a busy machine.
 LONG_WAITS = f"""
 holdfast._session.CATCH_UP_SECONDS = holdfast._session.FIRST_READ_WAIT_SECONDS = {PATIENCE / 2}
 """
-
-
-def needs(module):
-    return unittest.skipUnless(importlib.util.find_spec(module), f"{module} is not installed")
-
-
-class Base(Cluster):
-    def setUp(self):
-        super().setUp()
-        [self.member] = self.found(NEW)
-        self.writer = self.enterContext(holdfast.Client(endpoints=[self.member.client]))
-        self.writer.put("/c/a", "0")
-
-    def preamble(self, fields="", more=""):
-        return f"""import holdfast, multiprocessing, os, queue, sys, threading, time
-client = holdfast.Client(endpoints=["{self.member.client}"], disk_dir="cache", {more}
-                         prefixes=[dict(prefix="/c/", hold_if_deletes=1, {fields})])
-mirror, value = client.mirror("/c/"), client.live("/c/a", int)
-def write(key, text): mirror.wait_for(client.put(key, text).token, {PATIENCE})
-def in_child(work):
-    if (child := os.fork()) == 0:
-        work(); sys.stdout.flush(); os._exit(0)
-    assert os.waitpid(child, 0)[1] == 0
-"""
-
-    def python(self, program, given="", status=0):
-        done = subprocess.run([sys.executable, "-c", program], cwd=self.folder, input=given,
-                              capture_output=True, text=True, timeout=2 * PATIENCE, check=False)
-        self.assertEqual(done.returncode, status, done.stderr)
-        self.log = done.stderr
-        return done.stdout.split()
-
-    def assert_no_crash(self):
-        self.assertEqual(list((self.folder / "cache").glob("*.trial-*")), [])
 
 
 class Forks(Base):
@@ -244,6 +202,12 @@ async def run():
     await (await asyncio.create_subprocess_exec("echo", "ran")).wait()
 asyncio.run(run())""")
 
+    @needs("uvloop")
+    def test_a_fork_under_uvloop_is_followed(self):
+        self.assertEqual(self.python("import asyncio, uvloop; uvloop.install()\n" + self.preamble() + """
+async def run(): in_child(lambda: (write("/c/a", "1"), print(value.value)))
+asyncio.run(run())"""), ["1"])
+
     def test_parent_and_child_keep_a_mark(self):
         self.assertEqual(self.python(self.preamble() + """
 mirror.mark_good(mirror.get("/c/a").freshness().revision); write("/c/a", "1")
@@ -276,6 +240,20 @@ def idle():
 def use(): return value.value, told.get()
 with multiprocessing.get_context("fork").Pool(1) as pool:
     write("/c/a", "1"); print(pool.apply(idle), pool.apply(use)[1])"""), ["True", "1"])
+        self.assertEqual(self.log.count("in_pools=True"), 1, self.log)
+
+    def test_a_callback_says_whether_it_runs_in_the_workers_of_a_pool(self):
+        for option, seen in (("True", "1"), ("False", "0")):
+            self.writer.put("/c/a", "0")
+            self.assertEqual(self.python(self.preamble() + f"""
+told = queue.SimpleQueue(); value.on_change(told.put, in_pools={option}); told.get()
+def look():
+    if {option}: return told.get()
+    while value.value != 1: time.sleep(0.01)
+    return len(client._session.subscriptions) + told.qsize()
+with multiprocessing.get_context("fork").Pool(1) as pool:
+    write("/c/a", "1"); print(pool.apply(look))"""), [seen])
+            self.assertEqual(self.log, "")
 
     def test_a_child_without_a_cache_keeps_the_revocations_of_a_rejected_update(self):
         fields = "memory_only=True, policy='fail-closed', max_age='1h'"
@@ -331,6 +309,38 @@ while _thread._count(): time.sleep(0.01)""")
 other = holdfast.Client(endpoints=["{self.member.client}"], follow_forks=False)
 in_child(lambda: (value.value, value.value))""")
         self.assertEqual(self.log.count("gets no updates"), 1, self.log)
+
+    def test_a_child_that_gets_no_updates_fails_closed(self):
+        ctl = [BUILD / "bin/holdfastctl", "--endpoints", self.member.client, "accounts"]
+        subprocess.run([*ctl, "add", "ann", "--no-password"], check=True, capture_output=True)
+        key = subprocess.check_output([*ctl, "key", "ann"], text=True).strip()
+        self.assertEqual(self.python(self.preamble() + f"""
+strict = holdfast.Client(endpoints=["{self.member.client}"], prefixes=[
+    dict(prefix=prefix, policy="fail-closed", max_age="24h", memory_only=True)
+    for prefix in ("/accounts/", "/c/")])
+accounts = holdfast.Accounts(strict, "/accounts/")
+other = holdfast.Client(endpoints=["{self.member.client}"], follow_forks=False)
+def until_it_fails(read):
+    try:
+        while True: read(); time.sleep(0.05)
+    except holdfast.Error as error: print(error.code, "follow_forks=False" in str(error))
+in_child(lambda: (until_it_fails(lambda: accounts.check_api_key("{key}")),
+                  until_it_fails(lambda: strict.mirror("/c/").get("/c/a")), print(value.value)))"""),
+                         ["FAILED_PRECONDITION", "True"] * 2 + ["0"])
+
+    def test_a_fork_cancels_a_call_that_takes_too_long(self):
+        self.assertEqual(self.python(self.preamble() + f"""
+holdfast._fork.FORK_WAIT_SECONDS = 0.1
+def call():
+    try: client.get("/c/a", deadline=3600)
+    except holdfast.Error as error: print(error.code, "fork" in str(error), flush=True)
+client.get("/c/a"); os.kill({self.member.process.pid}, 19)
+(thread := threading.Thread(target=call)).start()
+while not client._session._opened.calls: time.sleep(0.001)
+if (child := os.fork()) == 0:
+    os.kill({self.member.process.pid}, 18); write("/c/a", "1"); os._exit(value.value)
+thread.join(); print(os.waitstatus_to_exitcode(os.waitpid(child, 0)[1]))"""),
+                         ["CANCELLED", "True", "1"])
 
     def check_green_callbacks(self, patch):
         self.assertEqual(self.python(patch + "\n" + self.preamble() + """
