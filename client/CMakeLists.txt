@@ -51,7 +51,8 @@ add_library(holdfast_client STATIC
   mirror/mirror_check_in.cc mirror/rollout_participant.cc mirror/quarantine.cc
   mirror/core/change_guards.cc mirror/core/core_cache.cc mirror/core/core_trials.cc
   mirror/core/track_rejected.cc mirror/core/mirror_core.cc mirror/core/overrides.cc
-  mirror/core/versions.cc mirror/core/withdrawal.cc
+  mirror/core/versions.cc mirror/core/withdrawal.cc mirror/core/core_overrides.cc
+  disk/live_value_file.cc mirror/last_valid_records.cc mirror/live_handle.cc
   disk/decision_file.cc disk/orderly_exit.cc mirror/core/core_start.cc mirror/mirror_open.cc
   status/cache_listing.cc status/mirror_log.cc mirror/mirror_metrics.cc mirror/mirror_fork.cc
   mirror/exit_report.cc

@@ -725,11 +725,11 @@ Mirror* Client::mirror(std::string_view key_or_prefix) const {
   return mirror == nullptr ? nullptr : mirror->handle();
 }
 
-absl::StatusOr<std::shared_ptr<internal::LiveCore>> Client::OpenLive(std::string_view key,
-                                                                     ParseAny parse) {
+absl::StatusOr<std::shared_ptr<internal::LiveCore>> Client::OpenLive(
+    std::string_view key, ParseAny parse, internal::LiveCore::Any default_value) {
   if (!impl_->InOwnProcess()) return internal::Dispatcher::AfterFork();
   internal::MirrorImpl* mirror = impl_->FindMirror(key);
-  if (mirror != nullptr) return mirror->OpenLive(key, parse);
+  if (mirror != nullptr) return mirror->OpenLive(key, parse, std::move(default_value));
   return absl::FailedPreconditionError(base::ToAbsl(fmt::format(
       "\"{}\" is not under a mirrored prefix: add its prefix to ClientOptions::prefixes",
       base::Printable(key))));

@@ -5,6 +5,7 @@
 #include <algorithm>
 #include <cstdlib>
 #include <cstring>
+#include <functional>
 #include <memory>
 #include <optional>
 #include <string>
@@ -37,12 +38,23 @@ struct hf_snapshot {
   hf::Freshness fresh;
 };
 
+namespace holdfast::c_bridge {
+
+struct LiveBytes {
+  std::string bytes;
+  bool is_default = false;
+};
+
+}  // namespace holdfast::c_bridge
+
+using hf::c_bridge::LiveBytes;
+
 struct hf_live {
-  hf::Live<std::string> live;
+  hf::Live<LiveBytes> live;
 };
 
 struct hf_value {
-  std::shared_ptr<const std::string> value;
+  std::shared_ptr<const LiveBytes> value;
 };
 
 namespace {
@@ -223,6 +235,24 @@ absl::Status AddValidator(const hf_validator& validator, hf::ClientOptions* opti
   return absl::InvalidArgumentError(hf::base::ToAbsl(fmt::format(
       "a validator is given for \"{}\", which is not one of the configuration's prefixes",
       hf::base::Printable(View(validator.prefix)))));
+}
+
+std::function<absl::StatusOr<LiveBytes>(std::string_view)> LiveParser(
+    int (*check)(void* context, hf_bytes value, char* why, size_t why_size), void* context) {
+  return [check, context](std::string_view value) -> absl::StatusOr<LiveBytes> {
+    char why[kWhySize] = "";
+    if (check != nullptr && check(context, Bytes(value), why, sizeof(why)) != 0) {
+      why[sizeof(why) - 1] = '\0';
+      return Refused(why);
+    }
+    return LiveBytes{.bytes = std::string(value)};
+  };
+}
+
+hf_code ReturnLive(absl::StatusOr<hf::Live<LiveBytes>> live, hf_live** out, hf_error** error) {
+  if (!live.ok()) return Fail(live.status(), error);
+  *out = new hf_live{*std::move(live)};
+  return HF_OK;
 }
 
 }  // namespace
@@ -678,18 +708,18 @@ int hf_mirror_forgotten(const hf_mirror* mirror) {
 hf_code hf_live_open(hf_client* client, hf_bytes key,
                      int (*check)(void* context, hf_bytes value, char* why, size_t why_size),
                      void* context, hf_live** out, hf_error** error) {
-  auto live = client->client->Open<std::string>(
-      View(key), [check, context](std::string_view value) -> absl::StatusOr<std::string> {
-        char why[kWhySize] = "";
-        if (check != nullptr && check(context, Bytes(value), why, sizeof(why)) != 0) {
-          why[sizeof(why) - 1] = '\0';
-          return Refused(why);
-        }
-        return std::string(value);
-      });
-  if (!live.ok()) return Fail(live.status(), error);
-  *out = new hf_live{*std::move(live)};
-  return HF_OK;
+  return ReturnLive(client->client->Open<LiveBytes>(View(key), LiveParser(check, context)), out,
+                    error);
+}
+
+hf_code hf_live_open_with_default(hf_client* client, hf_bytes key, hf_bytes default_value,
+                                  int (*check)(void* context, hf_bytes value, char* why,
+                                               size_t why_size),
+                                  void* context, hf_live** out, hf_error** error) {
+  return ReturnLive(client->client->Open<LiveBytes>(
+                        View(key), LiveParser(check, context),
+                        {.bytes = std::string(View(default_value)), .is_default = true}),
+                    out, error);
 }
 
 hf_value* hf_live_value(const hf_live* live) { return new hf_value{*live->live}; }
@@ -714,14 +744,15 @@ hf_freshness hf_live_freshness(const hf_live* live) { return ToC(live->live.fres
 void hf_live_on_change(const hf_live* live, void (*changed)(void* context, hf_bytes value),
                        void* context) {
   // The handle is the same value's, however often it is copied.
-  hf::Live<std::string> copy = live->live;
-  copy.OnChange([changed, context](std::shared_ptr<const std::string> value) {
-    changed(context, Bytes(*value));
+  hf::Live<LiveBytes> copy = live->live;
+  copy.OnChange([changed, context](const std::shared_ptr<const LiveBytes>& value) {
+    changed(context, Bytes(value->bytes));
   });
 }
 
 void hf_live_free(hf_live* live) { delete live; }
-hf_bytes hf_value_bytes(const hf_value* value) { return Bytes(*value->value); }
+hf_bytes hf_value_bytes(const hf_value* value) { return Bytes(value->value->bytes); }
+int hf_value_is_default(const hf_value* value) { return value->value->is_default ? 1 : 0; }
 void hf_value_free(hf_value* value) { delete value; }
 
 }  // extern "C"

@@ -75,6 +75,8 @@ absl::StatusOr<CacheFiles> ListCacheFiles(const std::string& dir, std::string_vi
       files.trials.emplace_back(name);
     } else if (rest.starts_with("begin-")) {
       files.beginnings.emplace_back(name);
+    } else if (rest.starts_with("live-")) {
+      files.live_values.emplace_back(name);
     } else if (auto generation = ParseGeneration(name.substr(0, dot), rest)) {
       files.generations.push_back(*std::move(generation));
     }
@@ -95,6 +97,7 @@ absl::Status RemoveGenerations(const std::string& dir, std::string_view stem) {
       status.Update(DiskError("remove", path, errno));
   };
   remove(fmt::format("{}.part", stem));
+  for (const std::string& name : files->live_values) remove(name);
   for (GenerationName name : files->generations) {
     // Another process may end its probation meanwhile.
     for (const bool good : {false, true}) {

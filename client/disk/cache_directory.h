@@ -2,6 +2,7 @@
 //
 //   STEM.000000000012.good       a generation; .unproven until its probation is over
 //   STEM.claim                   the newest claim for the newest generation
+//   STEM.live-HASH               the last valid record of one live value
 //   STEM.lock                    whose holder writes generations and claims
 //   STEM.part                    a generation that is being written
 //   STEM.trial-TOKEN             what the process TOKEN has on trial; locked while it lives
@@ -32,10 +33,12 @@ struct CacheFiles {
   std::vector<GenerationName> generations;  // newest first; by stem before that
   std::vector<std::string> trials;          // file names
   std::vector<std::string> beginnings;
+  std::vector<std::string> live_values;
 };
 // `stem` empty: of all prefixes. Errors: the directory's.
 absl::StatusOr<CacheFiles> ListCacheFiles(const std::string& dir, std::string_view stem);
-// Sound or not, and the one that is half written. Not OK: one is left.
+// Removes all cache files, even damaged or incomplete ones, and the files of live values. Returns
+// an error if one is left.
 absl::Status RemoveGenerations(const std::string& dir, std::string_view stem);
 
 }  // namespace holdfast::internal

@@ -5,6 +5,7 @@
 #include <algorithm>
 #include <utility>
 
+#include "client/disk/live_value_file.h"
 #include "client/disk/slot_file.h"
 
 namespace holdfast::internal {
@@ -92,7 +93,16 @@ std::vector<Entry> CachedRecordsOf(const std::string& dir, const std::string& pr
     const auto found = std::ranges::find(file->entries, key, &Entry::key);
     if (found != file->entries.end()) records.push_back(*found);
   }
+  if (std::optional<Entry> saved = LiveValueFile(dir, CacheStem(prefix), key).Read(store))
+    InsertByRevision(*std::move(saved), &records);
   return records;
+}
+
+void InsertByRevision(Entry record, std::vector<Entry>* records) {
+  const auto at = std::ranges::find_if(*records, [&record](const Entry& other) {
+    return other.mod_revision <= record.mod_revision;
+  });
+  records->insert(at, std::move(record));
 }
 
 absl::Status ApplyJournal(Journal& journal, Loaded* loaded) {

@@ -41,9 +41,12 @@ class CacheReader {
   absl::Time latest_wall_ = absl::InfinitePast();
 };
 
-// Returns the records of `key` in the cache files of this prefix and store, the newest first.
+// Returns the records of `key` in the cache files and the live value file of this prefix and store,
+// the newest first.
 std::vector<Entry> CachedRecordsOf(const std::string& dir, const std::string& prefix,
                                    const protocol::StoreId& store, std::string_view key);
+// Adds `record` to such a list of one key's records, before the first that is not newer.
+void InsertByRevision(Entry record, std::vector<Entry>* records);
 
 // Brings `loaded` up to the journal's newest snapshot.
 absl::Status ApplyJournal(Journal& journal, Loaded* loaded);

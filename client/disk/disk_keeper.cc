@@ -44,6 +44,18 @@ void DiskKeeper::NoteClaim(size_t slot, GenerationInfo info) {
   wake_.notify_one();
 }
 
+void DiskKeeper::SaveLiveValues(size_t slot, const protocol::StoreId& store,
+                                std::vector<Entry> records) {
+  const std::lock_guard lock(mutex_);
+  for (Entry& record : records) {
+    Entry& waiting = slots_[slot]->live_values[record.key];
+    waiting = std::move(record);
+  }
+  slots_[slot]->store_of_live_values = store;
+  work_ = true;
+  wake_.notify_one();
+}
+
 void DiskKeeper::SetFollowsStore(size_t slot, bool follows_store) {
   const std::lock_guard lock(mutex_);
   if (!std::exchange(slots_[slot]->follows_store, follows_store) || follows_store) return;
@@ -76,6 +88,7 @@ void DiskKeeper::ForgetSuspects(size_t slot) {
 void DiskKeeper::RemoveAll(size_t slot) {
   std::lock_guard lock(mutex_);
   slots_[slot]->generation.reset();
+  slots_[slot]->live_values.clear();
   slots_[slot]->remove_all = true;
   work_ = true;
   wake_.notify_one();
@@ -117,6 +130,7 @@ void DiskKeeper::Loop() {
     absl::Duration due = scheduler_->Now() + absl::Hours(1);
     for (const auto& slot : slots_) {
       if (slot->generation.has_value()) due = std::min(due, slot->next_write);
+      if (!slot->live_values.empty()) due = std::min(due, slot->next_live_write);
     }
     const absl::Duration wait = std::max(due - scheduler_->Now(), absl::Milliseconds(1));
     is_idle_ = true;
@@ -151,6 +165,8 @@ void DiskKeeper::Serve(Slot& slot, std::unique_lock<std::mutex>& lock, bool all)
     generation = {};  // its records go outside the lock
     lock.lock();
   }
+  if (!slot.live_values.empty() && (all || scheduler_->Now() >= slot.next_live_write))
+    WriteLiveValues(slot, lock);
   const auto claim = std::exchange(slot.claim, std::nullopt);
   const auto good = std::exchange(slot.good, std::nullopt);
   const bool forget = std::exchange(slot.forget_suspects, false);
@@ -162,6 +178,18 @@ void DiskKeeper::Serve(Slot& slot, std::unique_lock<std::mutex>& lock, bool all)
   if (good.has_value()) slot.files->MarkGood(*good).IgnoreError();
   if (forget) slot.files->ForgetSuspects().IgnoreError();
   if (!keeps_lock) slot.files->ReleaseLock();
+  lock.lock();
+}
+
+void DiskKeeper::WriteLiveValues(Slot& slot, std::unique_lock<std::mutex>& lock) {
+  const auto records = std::exchange(slot.live_values, {});
+  const protocol::StoreId store = slot.store_of_live_values;
+  lock.unlock();
+  absl::Status status;
+  for (const auto& [key, record] : records) status.Update(slot.files->SaveLiveValue(store, record));
+  slot.next_live_write = scheduler_->Now() + kWriteEvery;
+  if (!status.ok())
+    scheduler_->Post([events = slot.events, status] { events->live_value_not_saved(status); });
   lock.lock();
 }
 

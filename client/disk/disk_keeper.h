@@ -8,6 +8,7 @@
 
 #include <condition_variable>
 #include <cstdint>
+#include <map>
 #include <memory>
 #include <mutex>
 #include <optional>
@@ -35,6 +36,7 @@ class DiskKeeper {
   struct Events {
     absl::AnyInvocable<void(uint64_t build, uint64_t revision, const absl::Status&)> written;
     absl::AnyInvocable<void(absl::StatusOr<LastGood::Override>)> override_changed;
+    absl::AnyInvocable<void(const absl::Status&)> live_value_not_saved;
   };
 
   explicit DiskKeeper(std::shared_ptr<Scheduler> scheduler);
@@ -53,6 +55,8 @@ class DiskKeeper {
   };
   void Write(size_t slot, Generation generation);
   void NoteClaim(size_t slot, GenerationInfo info);
+  // Saves the last valid records of live values. Like cache files, they are written at intervals.
+  void SaveLiveValues(size_t slot, const protocol::StoreId& store, std::vector<Entry> records);
   // A mirror that does not follow the store keeps the writer's lock only while it writes, because
   // other processes may have newer data.
   void SetFollowsStore(size_t slot, bool follows_store);
@@ -74,15 +78,19 @@ class DiskKeeper {
     std::optional<Generation> generation;
     std::optional<GenerationInfo> claim;
     std::optional<uint64_t> good;
+    std::map<std::string, Entry> live_values;  // By key.
+    protocol::StoreId store_of_live_values;
     bool forget_suspects = false;
     bool remove_all = false;
     bool follows_store = true;
     // The thread's own.
     absl::Duration next_write;
+    absl::Duration next_live_write;
   };
   void Loop();
   // What is due of a slot; `all`: whether it is due or not.
   void Serve(Slot& slot, std::unique_lock<std::mutex>& lock, bool all);
+  void WriteLiveValues(Slot& slot, std::unique_lock<std::mutex>& lock);
   void PollOverride(Slot& slot);
 
   const std::shared_ptr<Scheduler> scheduler_;

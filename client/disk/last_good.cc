@@ -19,6 +19,7 @@
 #include "client/disk/cache_directory.h"
 #include "client/disk/cache_reader.h"
 #include "client/disk/generation_file.h"
+#include "client/disk/live_value_file.h"
 #include "client/disk/slot_file.h"
 #include "client/disk/stored_claim.h"
 #include "client/disk/trial_file.h"
@@ -100,6 +101,13 @@ class LastGoodImpl : public LastGood {
     const absl::StatusOr<RecordLog::Content> content = override_of_agent_.Read();
     if (!content.ok()) return content.status();
     return content->records.empty() ? "" : content->records.front();
+  }
+  absl::Status SaveLiveValue(const protocol::StoreId& store, const Entry& record) override {
+    return LiveValueFile(place_.dir, place_.stem, record.key).Write(store, record);
+  }
+  std::vector<Entry> RecordsOf(const protocol::StoreId& store,
+                               std::string_view key) const override {
+    return CachedRecordsOf(place_.dir, options_.prefix, store, key);
   }
   absl::Status MarkGood(uint64_t revision) override;
   absl::Status ForgetSuspects() override;

@@ -25,6 +25,7 @@
 #include <memory>
 #include <optional>
 #include <string>
+#include <string_view>
 #include <vector>
 
 #include "absl/functional/function_ref.h"
@@ -165,6 +166,12 @@ class LastGood {
   // The agent's override, as a serialized LoadHead.Override. Empty: there is none. Any one thread.
   virtual absl::Status NoteOverrideOfAgent(const std::string& bytes) = 0;
   virtual absl::StatusOr<std::string> ReadOverrideOfAgent() const = 0;
+  // Saves the last valid record of a live value, whether or not this process is the writer.
+  virtual absl::Status SaveLiveValue(const protocol::StoreId& store, const Entry& record) = 0;
+  // Returns all records of `key` from this store that the directory has, the newest first. Any
+  // thread may call it, beside the other methods.
+  virtual std::vector<Entry> RecordsOf(const protocol::StoreId& store,
+                                       std::string_view key) const = 0;
   // Generations that this process wrote or loaded, of this incarnation and up to this revision, are
   // good. Trials are NoteTrial's.
   virtual absl::Status MarkGood(uint64_t revision) = 0;

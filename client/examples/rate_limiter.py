@@ -35,7 +35,7 @@ async def serve(endpoints: str, key: str, cache: str) -> None:
     prefix = key[:key.rindex("/") + 1]
     async with await AsyncClient.open(endpoints=endpoints.split(","), disk_dir=cache,
                                       prefixes=[{"prefix": prefix}], on_rejected=report) as client:
-        limits = await client.live(key, parse_limits)
+        limits = await client.live(key, parse_limits, default=Limits(rps=100))
         async for update in client.watch(key):
             print(f"revision {update.revision}: {limits.value.rps} requests a second", flush=True)
 

@@ -25,7 +25,7 @@ bool LiveKeys::Add(const std::shared_ptr<LiveSlot>& live, const MirrorSnapshot& 
   // Drops the slots that no user holds any more.
   if (!validating) std::erase_if(slots_, [](const auto& known) { return known.use_count() == 1; });
   live->is_from_store = ContentOf(served, live->key) == live->content;
-  const bool stands_in = live->default_value != nullptr || live->is_from_cache_file;
+  const bool stands_in = live->default_value != nullptr || live->stand_in != nullptr;
   if (!live->is_from_store && !stands_in && served.Find(live->key)) return false;
   slots_.push_back(live);
   RebuildValues(served);

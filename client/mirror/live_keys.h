@@ -20,6 +20,7 @@
 #include "absl/functional/function_ref.h"
 #include "client/mirror/judge.h"
 #include "client/mirror/published.h"
+#include "holdfast/freshness.h"
 #include "holdfast/snapshot.h"
 #include "protocol/record_digest.h"
 
@@ -41,13 +42,26 @@ struct LiveSlot {
   AnyValue before_trial;  // Null if there was no such trial.
   // False while a default stands in for the store's value, which is not parsed yet.
   bool is_from_store = true;
-  bool is_from_cache_file = false;     // Its first value stands in for an invalid one.
   Published value;                     // The same value as `latest`, for readers on any thread.
   std::atomic<bool> was_read = false;  // Since the last trial was published.
   // The value that a Policy::FailOpenAfter serves once the data is too old. May be null.
   AnyValue default_value;
+  // The default that it was opened with, if any. It is null under a fail-closed policy, where the
+  // deletion of the key may be a revocation.
+  AnyValue own_default;
+  // The first value, if that stands in for a missing or invalid one, and where it comes from.
+  AnyValue stand_in;
+  Source stand_in_source = Source::kDisk;
   // Change callbacks. Scheduler thread only.
   std::vector<absl::AnyInvocable<void(AnyValue)>> changed;
+};
+
+// A live value whose key does not exist.
+struct MissingLiveKey {
+  // What follows from that, from the least to the most serious.
+  enum class Outcome { kNone, kUsesDefault, kKeepsValue, kCannotRestart };
+  Outcome outcome = Outcome::kNone;
+  std::string key;
 };
 
 // The parsed values that are published with one version of the records.

@@ -92,7 +92,8 @@ bool MirrorCallbacks::Register(const std::shared_ptr<LiveSlot>& live,
 absl::Status MirrorCallbacks::CheckKeepsLiveKeys(const ProposedChange& change) const {
   absl::Status status;
   live_keys_.ForEach([&](const LiveSlot& live) {
-    if (change.accept || !std::ranges::binary_search(change.keys.deleted, live.key)) return;
+    if (change.accept || live.own_default != nullptr) return;
+    if (!std::ranges::binary_search(change.keys.deleted, live.key)) return;
     status = absl::FailedPreconditionError(
         "it deletes " + base::EscapeForMessage(live.key) +
         ", which a new process needs as a live value: add --accept if that is intended");
@@ -117,13 +118,18 @@ bool MirrorCallbacks::HasListener() const {
   return has_one;
 }
 
-std::string MirrorCallbacks::FirstKeyMissingIn(const MirrorSnapshot& served,
-                                               const MirrorSnapshot& head) const {
-  std::string missing;
+MissingLiveKey MirrorCallbacks::WorstKeyMissingIn(const MirrorSnapshot& served,
+                                                  const MirrorSnapshot& head) const {
+  using Outcome = MissingLiveKey::Outcome;
+  MissingLiveKey worst;
   live_keys_.ForEach([&](const LiveSlot& live) {
-    if (missing.empty() && !served.Find(live.key) && !head.Find(live.key)) missing = live.key;
+    Outcome outcome = Outcome::kCannotRestart;
+    if (live.own_default != nullptr)
+      outcome = live.latest == live.own_default ? Outcome::kUsesDefault : Outcome::kKeepsValue;
+    if (outcome > worst.outcome && !served.Find(live.key) && !head.Find(live.key))
+      worst = {outcome, live.key};
   });
-  return missing;
+  return worst;
 }
 
 void MirrorCallbacks::Notify(const effect::Notify& change) {

@@ -55,6 +55,11 @@ class MirrorCallbacks {
   bool Register(const std::shared_ptr<LiveSlot>& live, const MirrorSnapshot& published,
                 bool from_callback);
 
+  // Visits the live values that the service still holds.
+  void ForEachLiveValue(absl::FunctionRef<void(LiveSlot&)> visit) const {
+    live_keys_.ForEach(visit);
+  }
+
   // Returns an error if `change` deletes the key of a live value, without which no process starts.
   absl::Status CheckKeepsLiveKeys(const ProposedChange& change) const;
   // Call this when a trial is published, because earlier reads of live values have not seen it.
@@ -64,8 +69,8 @@ class MirrorCallbacks {
   void RecordUsedKeys(TrialUse* use) const;
   // Returns whether a callback is waiting for changes.
   bool HasListener() const;
-  // Returns the key of a live value that both snapshots lack, or an empty string.
-  std::string FirstKeyMissingIn(const MirrorSnapshot& served, const MirrorSnapshot& head) const;
+  // Returns the most serious case of a live value whose key both snapshots lack.
+  MissingLiveKey WorstKeyMissingIn(const MirrorSnapshot& served, const MirrorSnapshot& head) const;
 
   // Adds a callback that Notify calls for each change of the content.
   void Add(Mirror::Changed changed) { changed_.push_back(std::move(changed)); }

@@ -19,8 +19,11 @@ void MirrorImpl::AttachDisk(DiskKeeper* keeper) {
     if (!file.ok()) return self->TellDiskProblem(file.status());
     self->Step([&] { self->core_.OnOwnOverride(*std::move(file)); });
   };
+  const auto live_value_not_saved = [weak = weak_from_this()](const absl::Status& status) {
+    if (const auto self = weak.lock()) self->TellDiskProblem(status);
+  };
   keeper_ = keeper;
-  slot_ = keeper->Add(files_.get(), {written, override_changed});
+  slot_ = keeper->Add(files_.get(), {written, override_changed, live_value_not_saved});
 }
 
 void MirrorImpl::TellDiskProblem(const absl::Status& status) {
@@ -80,6 +83,7 @@ void MirrorImpl::Run(const effect::ForgetCrashes&) {
 }
 
 void MirrorImpl::Run(const effect::RemoveCache&) {
+  last_valid_.Clear();
   if (keeper_ != nullptr) keeper_->RemoveAll(slot_);
 }
 

@@ -44,11 +44,12 @@ void MirrorImpl::Step(absl::FunctionRef<void()> event) {
   do {
     while (std::optional<Effect> effect = core_.TakeEffect())
       std::visit([this](auto& one) { Run(one); }, *effect);
-    CatchUpLiveValues();
+    UncoverInvalidValues();
+    if (!core_.has_effects()) CatchUpLiveValues();
   } while (core_.has_effects());
   is_stepping_ = false;
   WriteCacheFile();
-  if (!has_started_ && core_.HasStarted()) {
+  if (!has_started_ && core_.HasStarted() && to_uncover_.empty()) {
     has_started_ = true;
     WakeWaiters();
   }
@@ -104,6 +105,7 @@ void MirrorImpl::NoteUse() {
 
 void MirrorImpl::Run(const effect::Validate& request) {
   CatchUpLiveValues();
+  UncoverInvalidValues();
   const ProposedChange* const trial = core_.head().trial.get();
   const absl::Status can_start =
       trial != nullptr ? callbacks_.CheckKeepsLiveKeys(*trial) : absl::OkStatus();
@@ -133,6 +135,7 @@ void MirrorImpl::Publish(const MirrorSnapshot& records, VersionInfo info) {
   if (info.trial != nullptr) info.trial_use = trial_use_;
   store_.Publish(records, info);
   if (options_.tap != nullptr) options_.tap->OnPublished(records, info);
+  if (info.usable && info.lives != nullptr) RememberLiveValues({records, info.hidden}, info.store);
   WakeWaiters();
 }
 
@@ -286,7 +289,9 @@ void MirrorImpl::SetDenied(const absl::Status& why) {
 void MirrorImpl::FillCheckIn(v1::MirrorCheckIn* out) {
   Step([this] { NoteUse(); });
   core_.FillCheckIn(out);
-  if (core_.has_records()) out->set_deleted_live_key(DeletedLiveKey());
+  const MissingLiveKey missing = missing_live_key();
+  if (core_.has_records() && missing.outcome == MissingLiveKey::Outcome::kCannotRestart)
+    out->set_deleted_live_key(missing.key);
   const absl::Duration now = options_.scheduler->Now();
   out->set_up_ms(static_cast<uint64_t>(absl::ToInt64Milliseconds(now - started_at_)));
   const bool is_read = now - read_at_ <= std::min(kIdleAfter, (now - started_at_) / 2);

@@ -20,6 +20,7 @@
 #include "client/disk/disk_keeper.h"
 #include "client/disk/last_good.h"
 #include "client/mirror/core/mirror_core.h"
+#include "client/mirror/last_valid_records.h"
 #include "client/mirror/mirror_callbacks.h"
 #include "client/mirror/mirror_reader.h"
 #include "holdfast/live.h"
@@ -44,6 +45,7 @@ class MirrorImpl : public MirrorReader, public std::enable_shared_from_this<Mirr
   void LoadFromDisk(const LastGood::Options& options, const std::vector<Endpoint>& endpoints);
   // Call it before LoadFromDisk. `parent` must be retired, or have been paused for the fork.
   void InheritMarks(const MirrorImpl& parent) { core_.InheritMarks(parent.core_.quarantine()); }
+  void InheritLiveValues(const MirrorImpl& parent) { last_valid_ = parent.last_valid_; }
   // Call it after LoadFromDisk. Without a copy from there, it starts from the data of the retired
   // mirror. If that is only newer, Begin takes it as an update, so that a quarantine holds.
   void Succeed(const MirrorImpl& predecessor);
@@ -62,7 +64,8 @@ class MirrorImpl : public MirrorReader, public std::enable_shared_from_this<Mirr
 
   Mirror* handle() { return &handle_; }
   static MirrorImpl* Behind(Mirror* mirror) { return mirror->impl_; }
-  absl::StatusOr<std::shared_ptr<LiveCore>> OpenLive(std::string_view key, const ParseAny& parse);
+  absl::StatusOr<std::shared_ptr<LiveCore>> OpenLive(std::string_view key, const ParseAny& parser,
+                                                     AnyValue default_value = nullptr);
   void OnChange(Mirror::Changed changed);
   void MarkGood(uint64_t revision);
   void MarkAccepted(uint64_t revision);
@@ -89,8 +92,8 @@ class MirrorImpl : public MirrorReader, public std::enable_shared_from_this<Mirr
   MirrorTap* tap() const { return options_.tap; }
   std::string problem() const;
   uint64_t override_of_agent() const { return core_.override_of_agent(); }
-  std::string DeletedLiveKey() const {
-    return callbacks_.FirstKeyMissingIn(published_, core_.head().records);
+  MissingLiveKey missing_live_key() const {
+    return callbacks_.WorstKeyMissingIn(published_, core_.head().records);
   }
   bool CanTryAtStart() const { return core_.CanTryAtStart(); }
   bool validating() const { return core_.is_validating(); }
@@ -99,6 +102,7 @@ class MirrorImpl : public MirrorReader, public std::enable_shared_from_this<Mirr
   bool awaits_acceptance() const { return core_.AwaitsApproval(); }
   // These change when there is a reason to report, or to check in, at once.
   uint64_t refusals_seen() const { return core_.rejection().change_count(); }
+  uint64_t live_values_opened() const { return live_values_opened_; }
   uint64_t rollout_news() const { return core_.rollout_change_count(); }
   void FillReport(v1::PrefixReport* report) const;
   void FillCheckIn(v1::MirrorCheckIn* out);
@@ -167,14 +171,28 @@ class MirrorImpl : public MirrorReader, public std::enable_shared_from_this<Mirr
   void Run(const effect::RequestBookmarks& hurry) { RequestBookmarks(hurry.revision); }
   void Publish(const MirrorSnapshot& records, VersionInfo info);
   void CatchUpLiveValues();
-  std::shared_ptr<LiveSlot> MakeSlot(const Entry& entry, const ParseAny& parse,
+
+  // Live values: mirror_live.cc.
+  struct LiveRequest {
+    std::string_view key;
+    ParseAny parse;
+    AnyValue default_value;  // May be null.
+    bool needs_key = true;   // Whether the key must exist.
+  };
+  // `record` is the one that `value` was parsed from, or null for the request's default.
+  std::shared_ptr<LiveSlot> MakeSlot(const LiveRequest& request, const Entry* record,
                                      AnyValue value) const;
   bool RejectsTrial(std::string_view key, std::string_view why);
   bool Register(const std::shared_ptr<LiveSlot>& live);
-  // Returns a registered slot, or null. It may also make the mirror serve other data.
-  std::shared_ptr<LiveSlot> TryAlternative(std::string_view key, const ParseAny& parse);
-  // Returns a registered slot with the last valid value that a cache file has, or null.
-  std::shared_ptr<LiveSlot> TryCacheFiles(std::string_view key, const ParseAny& parse);
+  // These return a registered slot, or null. They may also make the mirror serve other data.
+  // `is_invalid` says that the served data has the key, with a value that the parser rejects.
+  std::shared_ptr<LiveSlot> TryAlternative(const LiveRequest& request);
+  std::shared_ptr<LiveSlot> TryStandIn(const LiveRequest& request, bool is_invalid);
+  // Returns the store's records of the key that the mirror and its cache have, the newest first.
+  std::vector<Entry> KnownRecordsOf(std::string_view key);
+  void UncoverInvalidValues();
+  void Uncover(const LiveSlot& live);
+  void RememberLiveValues(const StoreRecords& served, const protocol::StoreId& store);
 
   // The disk: mirror_disk.cc.
   void Run(const effect::RecordProbation& record);
@@ -201,6 +219,10 @@ class MirrorImpl : public MirrorReader, public std::enable_shared_from_this<Mirr
   MirrorCore core_;
   MirrorCallbacks callbacks_;
   MirrorSnapshot published_;
+  LastValidRecords last_valid_;
+  // The new live values whose parsers reject the served data, until no validator is running.
+  std::vector<std::shared_ptr<LiveSlot>> to_uncover_;
+  uint64_t live_values_opened_ = 0;
   std::shared_ptr<TrialUse> trial_use_;  // Of the newest trial, until it is over.
   const absl::Duration started_at_ = options_.scheduler->Now();
   absl::Duration read_at_ = -absl::InfiniteDuration();

@@ -1,22 +1,22 @@
-// The part of MirrorImpl that opens live values, and the handle through which the service reads
-// one.
+// The part of MirrorImpl that opens live values (docs/use/mirrors.md, "Startup").
+#include <algorithm>
 #include <exception>
 #include <memory>
 #include <optional>
+#include <utility>
 #include <vector>
 
 #include <fmt/format.h>
 
 #include "base/strings.h"
 #include "client/disk/cache_reader.h"
+#include "client/mirror/live_handle.h"
 #include "client/mirror/mirror_impl.h"
 
 namespace holdfast::internal {
 namespace {
 
 constexpr int kOpenLiveTries = 20;
-// For this long after the start, a live value may begin with a value from an older cache file.
-constexpr absl::Duration kLateStart = absl::Minutes(1);
 
 // Says why a read may differ from what the cluster has.
 const char* OriginOf(const Freshness& read) {
@@ -25,125 +25,56 @@ const char* OriginOf(const Freshness& read) {
   return read.source() == Source::kDisk ? " (in the disk cache)" : "";
 }
 
+// `why` is the parser's error if the key exists, and otherwise NotFound.
+absl::Status LiveOpenError(std::string_view key, bool exists, const absl::Status& why,
+                           const Freshness& read) {
+  return {why.code(),
+          exists ? fmt::format("{}{}: {}", base::Printable(key), OriginOf(read), base::Message(why))
+                 : fmt::format("\"{}\" does not exist, as of revision {}{}", base::Printable(key),
+                               read.revision(), OriginOf(read))};
+}
+
 }  // namespace
 
-class MirrorImpl::LiveImpl : public LiveCore {
- public:
-  LiveImpl(std::shared_ptr<MirrorImpl> mirror, std::shared_ptr<LiveSlot> slot)
-      : mirror_(std::move(mirror)), slot_(std::move(slot)) {}
-
-  Any Current() const override {
-    mirror_->NoteRead();
-    if (!slot_->was_read.load(std::memory_order_relaxed)) slot_->was_read = true;
-    return slot_->value.Load();
-  }
-
-  absl::StatusOr<Aged> Read() const override {
-    Aged now;
-    bool exists = false;
-    const auto visitor = [&](const EntryView* entry, const VersionInfo* info) {
-      exists = entry != nullptr;
-      if (info != nullptr) now.incarnation = info->store.incarnation;
-      if (exists) now.value = info == nullptr ? slot_->default_value : info->lives->Of(slot_.get());
-    };
-    absl::StatusOr<Freshness> fresh = mirror_->VisitWith(slot_->key, visitor);
-    if (!fresh.ok()) return fresh.status();
-    if (!exists) {
-      return absl::NotFoundError(base::ToAbsl(
-          fmt::format("\"{}\" does not exist {}", base::Printable(slot_->key),
-                      fresh->superseded() ? "in the served data, and the mirror rejects newer data"
-                                          : "any more")));
-    }
-    if (now.value == nullptr && slot_->is_from_cache_file) {
-      now.value = Current();
-      fresh = mirror_->FreshnessWithoutAge(Source::kDisk);
-    }
-    if (now.value == nullptr && slot_->default_value != nullptr) {
-      now.value = slot_->default_value;
-      fresh = mirror_->FreshnessWithoutAge(Source::kDefault);
-    }
-    if (now.value == nullptr) {
-      return absl::FailedPreconditionError(base::ToAbsl(fmt::format(
-          "\"{}\": the policy's default cannot be parsed", base::Printable(slot_->key))));
-    }
-    now.fresh = *std::move(fresh);
-    return now;
-  }
-
-  // Returns the freshness of the value that Current() returns, without applying the policy.
-  Freshness fresh() const override {
-    Freshness fresh;
-    mirror_->store_.Visit(slot_->key, [&](const EntryView* entry, const VersionInfo& info) {
-      const bool default_stands_in = entry != nullptr && slot_->default_value != nullptr &&
-                                     !slot_->is_from_cache_file &&
-                                     info.lives->Of(slot_.get()) == nullptr;
-      if (info.layer != nullptr && info.layer->file.Names(slot_->key)) {
-        fresh = mirror_->FreshnessWithoutAge(Source::kOverride, &info);
-      } else if (!info.usable || default_stands_in) {
-        fresh = mirror_->FreshnessWithoutAge(Source::kDefault);
-      } else if (slot_->is_from_cache_file && info.lives->Of(slot_.get()) == nullptr) {
-        fresh = mirror_->FreshnessWithoutAge(Source::kDisk);
-      } else if (entry == nullptr) {
-        fresh = mirror_->FreshnessWithoutAge(info.claim.source, &info);
-      } else {
-        fresh =
-            mirror_->FreshnessOf(info, info.trial != nullptr && info.trial->keys.Names(slot_->key));
-      }
-    });
-    return fresh;
-  }
-
-  void OnChange(absl::AnyInvocable<void(Any)> changed) override {
-    mirror_->options_.scheduler->Post([slot = slot_, changed = std::move(changed)]() mutable {
-      slot->changed.push_back(std::move(changed));
-    });
-  }
-
- private:
-  const std::shared_ptr<MirrorImpl> mirror_;
-  const std::shared_ptr<LiveSlot> slot_;
-};
-
 absl::StatusOr<std::shared_ptr<LiveCore>> MirrorImpl::OpenLive(std::string_view key,
-                                                               const ParseAny& parser) {
-  const ParseAny parse = [parser](std::string_view text) {
-    return RejectIfThrows([&] { return parser(text); });
-  };
+                                                               const ParseAny& parser,
+                                                               AnyValue default_value) {
+  const bool needs_key = default_value == nullptr || policy().rule() == Policy::Rule::kFailClosed;
+  const LiveRequest request = {
+      key, [parser](std::string_view text) { return RejectIfThrows([&] { return parser(text); }); },
+      std::move(default_value), needs_key};
   for (int i = 0; i < kOpenLiveTries; ++i) {
     const bool was_read = liveness_.was_read;  // Opening a live value is no use of it.
     std::optional<Entry> entry;
-    absl::StatusOr<Freshness> read = Visit(key, [&entry](const EntryView* found) {
+    const absl::StatusOr<Freshness> read = Visit(key, [&entry](const EntryView* found) {
       if (found != nullptr) entry = found->ToEntry();
     });
-    if (!read.ok()) return read.status();
+    if (!read.ok() && needs_key) return read.status();
     liveness_.was_read = was_read;
     // Parses on the caller's thread, so that a slow parser does not delay the mirror's updates.
     std::exception_ptr thrown;
     absl::StatusOr<AnyValue> value =
         entry.has_value() ? RejectIfThrows([&] { return parser(entry->value); }, &thrown)
-                          : absl::NotFoundError("");
+                          : absl::NotFoundError("a new process needs it as a live value");
     if (!value.ok()) {
-      if (RejectsTrial(key, entry.has_value() ? base::Message(value.status())
-                                              : "a new process needs it as a live value"))
-        continue;
-      auto live = TryAlternative(key, parse);
-      if (live == nullptr && entry.has_value()) live = TryCacheFiles(key, parse);
+      const bool is_invalid = entry.has_value();
+      if ((is_invalid || needs_key) && RejectsTrial(key, base::Message(value.status()))) continue;
+      auto live = read.ok() ? TryAlternative(request) : nullptr;
+      if (live == nullptr && (is_invalid || !needs_key)) live = TryStandIn(request, is_invalid);
       if (live != nullptr) return std::make_shared<LiveImpl>(shared_from_this(), std::move(live));
       if (thrown != nullptr) std::rethrow_exception(thrown);
-      const char* const source = OriginOf(*read);
-      return absl::Status(
-          value.status().code(),
-          entry.has_value()
-              ? fmt::format("{}{}: {}", base::Printable(key), source, base::Message(value.status()))
-              : fmt::format("\"{}\" does not exist, as of revision {}{}", base::Printable(key),
-                            read->revision(), source));
+      return read.ok() ? LiveOpenError(key, is_invalid, value.status(), *read) : read.status();
     }
-    auto live = MakeSlot(*entry, parse, *std::move(value));
+    auto live = MakeSlot(request, &*entry, *std::move(value));
+    // A key that only a trial has added returns to the default if the trial is withdrawn.
+    if (read->trial()) live->before_trial = live->own_default;
     bool registered = false;
     if (!RunAndWait([&] { registered = Register(live); }))
       return absl::CancelledError("the client is being destroyed");
     if (registered) return std::make_shared<LiveImpl>(shared_from_this(), std::move(live));
   }
+  if (auto live = needs_key ? nullptr : TryStandIn(request, /*is_invalid=*/false))
+    return std::make_shared<LiveImpl>(shared_from_this(), std::move(live));
   return absl::AbortedError(base::ToAbsl(
       fmt::format("\"{}\" changes faster than it can be parsed", base::Printable(key))));
 }
@@ -157,21 +88,26 @@ bool MirrorImpl::RejectsTrial(std::string_view key, std::string_view why) {
   return rejects;
 }
 
-std::shared_ptr<LiveSlot> MirrorImpl::MakeSlot(const Entry& entry, const ParseAny& parse,
+std::shared_ptr<LiveSlot> MirrorImpl::MakeSlot(const LiveRequest& request, const Entry* record,
                                                AnyValue value) const {
-  auto live = std::make_shared<LiveSlot>(entry.key, parse, std::move(value),
-                                         protocol::DigestOfContent(entry.key, entry.value));
-  if (const std::optional<EntryView> fallback = defaults_.Find(entry.key))
-    live->default_value = parse(fallback->value).value_or(nullptr);
+  const protocol::RecordDigest content = record != nullptr
+                                             ? protocol::DigestOfContent(record->key, record->value)
+                                             : protocol::RecordDigest();
+  auto live = std::make_shared<LiveSlot>(request.key, request.parse, std::move(value), content);
+  if (const std::optional<EntryView> fallback = defaults_.Find(request.key))
+    live->default_value = request.parse(fallback->value).value_or(nullptr);
+  if (!request.needs_key) live->own_default = request.default_value;
   return live;
 }
 
-std::shared_ptr<LiveSlot> MirrorImpl::TryAlternative(std::string_view key, const ParseAny& parse) {
+std::shared_ptr<LiveSlot> MirrorImpl::TryAlternative(const LiveRequest& request) {
   if (IsInForkedChild() || options_.scheduler->OnThread()) return nullptr;
+  const std::string_view key = request.key;
   std::optional<MirrorCore::Alternative> other;
   RunAndWait([&] { other = core_.AlternativeFor(key); });
-  if (!other.has_value()) return nullptr;
-  absl::StatusOr<AnyValue> value = parse(other->entry.value);
+  // With a default, the service starts without the update that is held back.
+  if (!other.has_value() || (other->is_held && !request.needs_key)) return nullptr;
+  absl::StatusOr<AnyValue> value = request.parse(other->entry.value);
   if (!value.ok()) return nullptr;
   if (other->is_held) {  // A guess must not keep the service from starting.
     RunAndWait([this] {
@@ -180,12 +116,13 @@ std::shared_ptr<LiveSlot> MirrorImpl::TryAlternative(std::string_view key, const
     });
     WaitStarted(policy().startup_wait());
   }
-  std::shared_ptr<LiveSlot> live = MakeSlot(other->entry, parse, *std::move(value));
+  std::shared_ptr<LiveSlot> live = MakeSlot(request, &other->entry, *std::move(value));
   bool registered = false;
   RunAndWait([&] {
     // A live value outlasts the deletion of its key, so that needs no older data.
     const bool exists = published_.Find(key).has_value();
     if (exists && !other->is_held) Step([&] { core_.ReturnToCache(key); });
+    if (!exists && !other->is_held) last_valid_.Add(other->entry);
     registered = (exists || !other->is_held) && Register(live);
     Step([this] { core_.OnNewParser(); });
     NoteCaughtUp();
@@ -194,39 +131,112 @@ std::shared_ptr<LiveSlot> MirrorImpl::TryAlternative(std::string_view key, const
   return registered ? live : nullptr;
 }
 
-std::shared_ptr<LiveSlot> MirrorImpl::TryCacheFiles(std::string_view key, const ParseAny& parse) {
-  if (started_from_.empty() || IsInForkedChild() ||
-      options_.scheduler->Now() > started_at_ + kLateStart) {
-    return nullptr;
+std::vector<Entry> MirrorImpl::KnownRecordsOf(std::string_view key) {
+  std::optional<Entry> served;
+  std::optional<Entry> remembered;
+  RunAndWait([&] {
+    if (const auto record = core_.served().store_records().Find(key)) served = record->ToEntry();
+    remembered = last_valid_.Find(key);
+  });
+  // The deletion of the key may be a revocation.
+  if (!served.has_value() && policy().rule() == Policy::Rule::kFailClosed) return {};
+  const VersionInfo info = Info();
+  std::vector<Entry> records;
+  if (files_ != nullptr && info.usable) records = files_->RecordsOf(info.store, key);
+  if (remembered.has_value()) InsertByRevision(*std::move(remembered), &records);
+  if (served.has_value()) records.insert(records.begin(), *std::move(served));
+  const auto repeated = std::ranges::unique(records, {}, &Entry::value);
+  records.erase(repeated.begin(), repeated.end());
+  return records;
+}
+
+std::shared_ptr<LiveSlot> MirrorImpl::TryStandIn(const LiveRequest& request, bool is_invalid) {
+  if (IsInForkedChild()) return nullptr;
+  const std::vector<Entry> records = KnownRecordsOf(request.key);
+  if (records.empty() && policy().rule() == Policy::Rule::kFailClosed) return nullptr;
+  const Entry* record = nullptr;
+  AnyValue value;
+  for (auto next = records.begin(); next != records.end() && value == nullptr; ++next) {
+    value = request.parse(next->value).value_or(nullptr);
+    if (value != nullptr) record = &*next;
   }
-  // A value from a cache file has no age, so a policy with an age limit cannot serve it.
-  const bool has_no_limit = policy().rule() == Policy::Rule::kFailStatic;
-  std::vector<Entry> stand_ins;
-  if (has_no_limit) stand_ins = CachedRecordsOf(started_from_, prefix(), Info().store, key);
-  if (const auto fallback = defaults_.Find(key);
-      fallback && policy().rule() == Policy::Rule::kFailOpen)
-    stand_ins.push_back(fallback->ToEntry());
-  for (const Entry& entry : stand_ins) {
-    absl::StatusOr<AnyValue> value = parse(entry.value);
-    if (!value.ok()) continue;
-    std::shared_ptr<LiveSlot> live = MakeSlot(entry, parse, *std::move(value));
-    live->is_from_cache_file = has_no_limit;
-    const bool registered = RunAndWait([&] {
-      Register(live);
-      disk_notice_ = fmt::format("{} was invalid, so it began with {}", base::Printable(key),
-                                 has_no_limit ? "an older value" : "its default");
-    });
-    return registered ? live : nullptr;
+  if (value == nullptr) value = request.default_value;
+  if (const std::optional<EntryView> fallback = defaults_.Find(request.key);
+      value == nullptr && fallback &&
+      (policy().rule() == Policy::Rule::kFailOpen || !Info().usable))
+    value = request.parse(fallback->value).value_or(nullptr);
+  if (value == nullptr) return nullptr;
+  std::shared_ptr<LiveSlot> live = MakeSlot(request, record, value);
+  live->stand_in = std::move(value);
+  live->stand_in_source = record != nullptr ? Source::kDisk : Source::kDefault;
+  bool must_wait = false;
+  const bool registered = RunAndWait([&] {
+    if (record != nullptr) last_valid_.Add(*record);
+    if (is_invalid) core_.NoteServedIsInvalid();
+    if (is_invalid) to_uncover_.push_back(live);
+    Register(live);
+    if (!is_invalid) return;
+    disk_notice_ = fmt::format("{} was invalid, so it began with {}", base::Printable(request.key),
+                               record != nullptr ? "its last valid value" : "its default");
+    Step([] {});
+    must_wait = !to_uncover_.empty() && !options_.scheduler->OnThread();
+  });
+  // No plain read after this call may return an overridden value that the parser has rejected.
+  if (must_wait && RunAndWait([this] { NoteCaughtUp(); })) WaitStarted(policy().startup_wait());
+  return registered ? live : nullptr;
+}
+
+// A validator must never be called concurrently.
+void MirrorImpl::UncoverInvalidValues() {
+  if (to_uncover_.empty() || callbacks_.IsBusy()) return;
+  for (const auto& live : std::exchange(to_uncover_, {})) {
+    if (!live->is_from_store) Uncover(*live);
   }
-  return nullptr;
+}
+
+// Stops serving the override's value of this key, if there is one. The data beneath has not been
+// validated without it, so the validators run here, as they do for a cache file at the start.
+void MirrorImpl::Uncover(const LiveSlot& live) {
+  const auto passes = [this](const Version& data) {
+    const bool is_empty = data.revision == 0 && data.layer == nullptr;
+    return is_empty || Judge::Run(0, policy().validators(), {}, {}, data.shown()).status.ok();
+  };
+  const auto has_value = [&live](const Version& data) {
+    return ContentOf(data.records, live.key) == live.content;
+  };
+  std::optional<MirrorCore::Uncovered> data = core_.WithoutOverrideOf(live.key);
+  if (!data.has_value()) return;
+  if (data->cached.has_value() && !passes(*data->cached)) data->cached.reset();
+  const bool is_valid = passes(data->served);
+  // The store's value is invalid too, which may be why somebody has overridden it.
+  const bool needs_cache =
+      data->served.records.Find(live.key).has_value() && !(is_valid && has_value(data->served));
+  if (needs_cache && data->cached.has_value() && has_value(*data->cached) &&
+      data->cached->SameHistory(data->served)) {
+    core_.ReturnToCache(live.key);
+    data = core_.WithoutOverrideOf(live.key);
+  } else if (!is_valid) {
+    return;
+  }
+  if (data.has_value()) core_.ServeUncovered(*data);
+  Step([this] { core_.OnNewParser(); });
 }
 
 bool MirrorImpl::Register(const std::shared_ptr<LiveSlot>& live) {
   if (!callbacks_.Register(live, published_, is_stepping_)) return false;  // It changed meanwhile.
+  ++live_values_opened_;
   Publish(published_, store_.info());
   // If its default was read because the data is too old, the data must be parsed as well.
   if (!live->is_from_store) Step([this] { core_.OnNewParser(); });
   return true;
+}
+
+void MirrorImpl::RememberLiveValues(const StoreRecords& served, const protocol::StoreId& store) {
+  callbacks_.ForEachLiveValue(
+      [&](const LiveSlot& live) { last_valid_.AddIfParsed(served, live.key, live.content); });
+  if (keeper_ == nullptr) return;
+  std::vector<Entry> unsaved = last_valid_.TakeUnsaved(store, options_.scheduler->Now());
+  if (!unsaved.empty()) keeper_->SaveLiveValues(slot_, store, std::move(unsaved));
 }
 
 }  // namespace holdfast::internal

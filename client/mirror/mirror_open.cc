@@ -26,8 +26,10 @@ absl::Status MirrorSet::Open() {
         if (const auto self = weak.lock()) self->Hurry(self->feeds_[index], revision);
       });
     });
-    if (const auto parent = Predecessors::Of(feed.mirror->prefix()))
+    if (const auto parent = Predecessors::Of(feed.mirror->prefix())) {
       feed.mirror->InheritMarks(*parent);
+      feed.mirror->InheritLiveValues(*parent);
+    }
     const Policy& policy = feed.mirror->policy();
     if (policy.memory_only()) continue;
     // Whatever is wrong with the disk, the store may be there, and the service goes on.

@@ -52,8 +52,12 @@ void FillOutage(const Policy& policy, absl::Duration age, v1::PrefixReport::Outa
 
 std::string MirrorImpl::problem() const {
   if (tap() != nullptr) return tap()->Problem();
-  const std::string key = core_.has_records() ? DeletedLiveKey() : "";
-  return key.empty() ? "" : "it cannot restart without the deleted key " + base::Printable(key);
+  const MissingLiveKey missing = core_.has_records() ? missing_live_key() : MissingLiveKey();
+  if (missing.outcome == MissingLiveKey::Outcome::kCannotRestart)
+    return "it cannot restart without the deleted key " + base::Printable(missing.key);
+  if (missing.outcome == MissingLiveKey::Outcome::kKeepsValue)
+    return "it keeps the last value of the deleted key " + base::Printable(missing.key);
+  return "";  // A key that has a default need never be written.
 }
 
 void MirrorImpl::FillReport(v1::PrefixReport* report) const {

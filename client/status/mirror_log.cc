@@ -31,6 +31,14 @@ void WriteLogLine(std::string_view prefix, std::string_view text) {
   [[maybe_unused]] const ssize_t written = write(target.fd, line.data(), line.size());
 }
 
+std::string_view DescribeMissingKey(MissingLiveKey::Outcome outcome) {
+  if (outcome == MissingLiveKey::Outcome::kCannotRestart)
+    return "keeps the last value of a deleted key, which a restart will not have";
+  return outcome == MissingLiveKey::Outcome::kKeepsValue
+             ? "keeps the last value of a deleted key"
+             : "uses the default of a live value whose key does not exist";
+}
+
 }  // namespace
 
 void SetLogDescriptor(int descriptor) {
@@ -59,9 +67,9 @@ void MirrorLog::Update(const MirrorImpl& mirror, bool has_observer, std::string_
   report(mirror.disk_notice(), "reports from its disk cache", mirror.disk_notice(), "");
   report(status.denied.ok() ? "" : "denied", "is denied access", base::Message(status.denied),
          "has access again");
-  const std::string deleted =
-      status.fresh.source() == Source::kDefault ? "" : mirror.DeletedLiveKey();
-  report(deleted, "keeps the last value of a deleted key, which a restart will not have", deleted,
+  const MissingLiveKey missing =
+      status.fresh.source() == Source::kDefault ? MissingLiveKey() : mirror.missing_live_key();
+  report(missing.key, DescribeMissingKey(missing.outcome), missing.key,
          "has the keys of all live values again");
   const std::optional<RejectionCause> hold = mirror.rejection_cause();
   report(hold ? hold->ReasonName() : "",

@@ -529,6 +529,28 @@ TEST_F(CApi, ALiveValueIsAlwaysThere) {
   hf_live_free(live);
 }
 
+TEST_F(CApi, ALiveValueHasItsDefaultUntilItsKeyExists) {
+  store_.Put("/c/a", "1");
+  Open();
+  hf_live* live = nullptr;
+  ASSERT_EQ(hf_live_open_with_default(client_, hf_str("/c/new"), hf_str("7"), nullptr, nullptr,
+                                      &live, nullptr),
+            HF_OK);
+  hf_value* value = nullptr;
+  hf_freshness fresh = {};
+  ASSERT_EQ(hf_live_read(live, &value, &fresh, nullptr), HF_OK);
+  EXPECT_EQ(Str(hf_value_bytes(value)), "7");
+  EXPECT_EQ(hf_value_is_default(value), 1);
+  EXPECT_EQ(fresh.source, HF_DEFAULT);
+  hf_value_free(value);
+  AwaitRevision(store_.Put("/c/new", "7"));
+  value = hf_live_value(live);
+  EXPECT_EQ(Str(hf_value_bytes(value)), "7");
+  EXPECT_EQ(hf_value_is_default(value), 0);
+  hf_value_free(value);
+  hf_live_free(live);
+}
+
 TEST_F(CApi, AClosedPolicyRefusesWhatIsTooOld) {
   store_.Put("/c/a", "1");
   store_.SetAge(absl::Hours(5));

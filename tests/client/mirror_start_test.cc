@@ -1,59 +1,13 @@
 // Tests what a mirror serves at its start, and after the changes of an absence (G17).
 #include <gmock/gmock.h>
 
-#include <sys/mman.h>
-#include <unistd.h>
-
-#include <array>
-#include <thread>
-
-#include "client/status/mirror_log.h"
-#include "tests/client/accept_fixture.h"
+#include "tests/client/start_fixture.h"
 
 namespace holdfast::test {
 namespace {
 
-class MirrorStartTest : public AcceptTest {
+class MirrorStartTest : public StartTest {
  protected:
-  MirrorStartTest() {
-    EnableDiskCache();
-    with_defaults_ = false;
-    store_ = {{"/a/k", "1"}, {"/a/other", "1"}};
-    scheduler_->StandStillWhile([this] { return set_ != nullptr && mirror().validating(); });
-  }
-
-  // Starts a process, without letting any time pass.
-  void Start(const Policy& policy = Policy::Latest()) {
-    if (set_ != nullptr) Close();
-    Open({{"/a/", policy}});
-    scheduler_->Advance(absl::ZeroDuration());
-  }
-
-  void ChangeWhileAway(const Records& changes) {
-    Close();
-    ++revision_;
-    for (const auto& [key, value] : changes) store_[key] = value;
-    std::erase_if(store_, [](const auto& record) { return record.second.empty(); });
-  }
-
-  // Returns the first value of a live value that rejects "typo", or "error".
-  std::string OpenLive(const std::string& key) {
-    absl::StatusOr<std::shared_ptr<internal::LiveCore>> live;
-    done_ = false;
-    std::thread opener([&] {
-      live =
-          mirror().OpenLive(key, [](std::string_view text) -> absl::StatusOr<internal::AnyValue> {
-            if (text == "typo") return absl::InvalidArgumentError("not a number");
-            return std::make_shared<std::string>(text);
-          });
-      done_ = true;
-    });
-    while (!done_) scheduler_->Drain();
-    opener.join();
-    scheduler_->Advance(absl::ZeroDuration());
-    return live.ok() ? *std::static_pointer_cast<const std::string>((*live)->Current()) : "error";
-  }
-
   // Delivers revisions together, as a watch does after an absence.
   void Replay(const std::vector<Records>& revisions) {
     for (const Records& changes : revisions) Send(changes);
@@ -246,16 +200,7 @@ TEST_F(MirrorStartTest, TheLogNamesAProblemOnceAMinuteAndSaysWhenItEnds) {
   using testing::HasSubstr;
   Start(Policy::Latest().MaxBytes(1000));
   internal::MirrorLog log;
-  const auto logged = [&] {
-    const int file = memfd_create("log", 0);
-    internal::SetLogDescriptor(file);
-    log.Update(mirror(), /*has_observer=*/false, "refused", scheduler_->Now());
-    internal::SetLogDescriptor(STDERR_FILENO);
-    std::array<char, 4096> text = {};
-    EXPECT_GE(pread(file, text.data(), text.size() - 1, 0), 0);
-    close(file);
-    return std::string(text.data());
-  };
+  const auto logged = [&] { return Logged(log); };
   EXPECT_EQ(logged(), "");
   Commit({{"/a/large", ValueOfSize(2000)}});
   EXPECT_THAT(logged(), HasSubstr("holds revision"));

@@ -390,6 +390,30 @@ TEST_F(MirrorTrial, ALiveValueCountsWhenItIsReadAndMustNotBeDeleted) {
   EXPECT_THAT(ReportedTrial().why(), HasSubstr("needs as a live value"));
 }
 
+TEST_F(MirrorTrial, ALiveValueWithADefaultMayBeDeletedAndOutlastsNoTrial) {
+  Begin();
+  const auto open = [&](const char* key) {
+    const auto parse = [](std::string_view text) -> absl::StatusOr<internal::AnyValue> {
+      return internal::AnyValue(std::make_shared<std::string>(text));
+    };
+    const auto fallback = std::make_shared<std::string>("default");
+    return OnAnotherThread([&] { return mirror().OpenLive(key, parse, fallback); }).value();
+  };
+  const auto text_of = [](const std::shared_ptr<internal::LiveCore>& live) {
+    return *std::static_pointer_cast<const std::string>(live->Current());
+  };
+  const auto deleted = open("/a/k");
+  const auto early = open("/a/added");
+  Offer({{"/a/added", "new"}, {"/a/k", ""}});
+  const auto late = open("/a/added");
+  EXPECT_EQ(text_of(open("/a/k")), "old");
+  EXPECT_EQ(Value("/a/k"), "none");
+  EXPECT_EQ(text_of(early) + text_of(late), "newnew");
+  EndRollout();
+  EXPECT_EQ(text_of(early) + text_of(late), "defaultdefault");
+  EXPECT_EQ(text_of(deleted), "old");
+}
+
 TEST_F(MirrorTrial, ItReportsWhichKeysTheServiceHasNotUsed) {
   GuardedTest::Begin();
   Offer({{"/a/k", "new"}, {"/a/other", "new"}});

@@ -180,6 +180,23 @@ class Values(Base):
         gc.collect()
         self.assertIsNone(other())
 
+    def test_a_live_value_with_a_default_always_opens(self) -> None:
+        received: queue.SimpleQueue[object] = queue.SimpleQueue()
+        self.write(Op.put("/c/other", "x"))
+        limit, optional = (self.client.live("/c/a", int, default=one) for one in (7, None))
+        limit.on_change(received.put)
+        self.assertEqual((limit.value, limit.get(), optional.value), (7, 7, None))
+        self.assertEqual((limit.freshness().source, received.get(timeout=PATIENCE)), ("default", 7))
+        self.assertRaises(holdfast.Error, self.client.live, "/c/a", int)
+        self.write(Op.put("/c/a", "1"))
+        self.assertEqual((limit.value, optional.value, received.get(timeout=PATIENCE)), (1, 1, 1))
+        self.write(Op.delete("/c/a"))
+        self.assertEqual(limit.get(), 1)
+        self.client.close()
+        with holdfast.Client(**self.config) as restarted:
+            self.assertEqual(restarted.live("/c/a", int, default=7).value, 1)
+            self.assertEqual(restarted.live("/c/other", int, default=7).value, 7)
+
     def test_repeated_calls_share_a_live_value_or_cause_a_warning(self):
         parsed = []
 
@@ -281,6 +298,7 @@ class Asyncio(Base):
                 reads = await asyncio.gather(*(client.get("/c/a") for _ in range(200)))
                 self.assertEqual({one.as_int() for one in reads}, {1})
                 self.assertEqual((await client.live("/c/a", int)).value, 1)
+                self.assertEqual((await client.live("/c/none", int, default=7)).value, 7)
                 ended = asyncio.ensure_future(anext(watch, "ended"))
             self.assertEqual(await ended, "ended")
             with self.assertRaisesRegex(ValueError, "closed"):

@@ -61,6 +61,13 @@ def child():
 write("/c/b", ""); write("/c/a", "1"); in_child(child)
 in_child(lambda: (print(value.value), write("/c/a", "2"), print(value.value)))"""), ["1", "1", "2"])
 
+    def test_a_child_prefers_the_last_value_of_a_deleted_key_to_the_default(self) -> None:
+        self.assertEqual(self.python(self.preamble("memory_only=True") + """
+limit = client.live("/c/limit", int, default=7)
+def child(): write("/c/b", ""); print(limit.value, limit.get())
+in_child(child); write("/c/limit", "1")
+mirror.wait_for(client.delete("/c/limit").token, 60); in_child(child)"""), ["7", "7", "1", "1"])
+
     def test_a_fork_in_an_outage_loses_no_data(self):
         for fields in ("", "memory_only=True, startup_wait='100ms'"):
             self.assertEqual(self.python(self.preamble(fields) + f"""

@@ -92,22 +92,26 @@ class Client {
   // none. Lives as long as the client.
   Mirror* mirror(std::string_view key_or_prefix) const;
 
-  // A typed value that stays parsed: see holdfast/live.h. From now on `parse` judges each new value
-  // of the key too: a set in which it fails is refused, and the value before it stays.
-  // FAILED_PRECONDITION: the key is of no mirrored prefix. NOT_FOUND: it does not exist.
-  // Otherwise what `parse` said of the value that is there now.
+  // Opens a live value, which is a typed value that stays parsed (holdfast/live.h). From now on,
+  // the mirror rejects an update in which `parse` fails for the key. If the key is missing or
+  // invalid now, the value starts with the last valid one that the disk cache has, or else with
+  // `default_value`.
+  //
+  // Returns FAILED_PRECONDITION if the key is under no mirrored prefix. Under a fail-closed policy,
+  // it also returns NOT_FOUND if the key does not exist, and the errors of Mirror::Get.
+  template <class T>
+  absl::StatusOr<Live<T>> Open(std::string_view key,
+                               std::function<absl::StatusOr<T>(std::string_view)> parse,
+                               T default_value) {
+    return OpenParsed<T>(key, std::move(parse),
+                         std::make_shared<const T>(std::move(default_value)));
+  }
+  // The same without a default. It also returns NOT_FOUND if the key does not exist, the errors of
+  // Mirror::Get, and the error of `parse` if no valid value is known.
   template <class T>
   absl::StatusOr<Live<T>> Open(std::string_view key,
                                std::function<absl::StatusOr<T>(std::string_view)> parse) {
-    auto core = OpenLive(key,
-                         [parse = std::move(parse)](
-                             std::string_view bytes) -> absl::StatusOr<internal::LiveCore::Any> {
-                           absl::StatusOr<T> value = parse(bytes);
-                           if (!value.ok()) return value.status();
-                           return std::make_shared<const T>(*std::move(value));
-                         });
-    if (!core.ok()) return core.status();
-    return Live<T>(*std::move(core));
+    return OpenParsed<T>(key, std::move(parse), nullptr);
   }
 
   // Of the mirrored prefix that the key lies in; kConnecting if there is none.
@@ -141,8 +145,22 @@ class Client {
   friend internal::Engine& internal::EngineOf(Client& client);
   class Impl;
   using ParseAny = std::function<absl::StatusOr<internal::LiveCore::Any>(std::string_view)>;
-  absl::StatusOr<std::shared_ptr<internal::LiveCore>> OpenLive(std::string_view key,
-                                                               ParseAny parse);
+  absl::StatusOr<std::shared_ptr<internal::LiveCore>> OpenLive(
+      std::string_view key, ParseAny parse, internal::LiveCore::Any default_value);
+  template <class T>
+  absl::StatusOr<Live<T>> OpenParsed(std::string_view key,
+                                     std::function<absl::StatusOr<T>(std::string_view)> parse,
+                                     internal::LiveCore::Any default_value) {
+    const auto parse_any = [parse = std::move(parse)](
+                               std::string_view bytes) -> absl::StatusOr<internal::LiveCore::Any> {
+      absl::StatusOr<T> value = parse(bytes);
+      if (!value.ok()) return value.status();
+      return std::make_shared<const T>(*std::move(value));
+    };
+    auto core = OpenLive(key, parse_any, std::move(default_value));
+    if (!core.ok()) return core.status();
+    return Live<T>(*std::move(core));
+  }
   explicit Client(std::unique_ptr<Impl> impl);
   std::unique_ptr<Impl> impl_;
 };

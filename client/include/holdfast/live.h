@@ -1,9 +1,10 @@
 // A typed value that is always there: parsed once per change, read without waiting.
 //
-// Open live values right after Client::Open: for a second, a value that is missing or invalid in
-// the cluster is taken from the disk cache instead.
+// Give it a default, so that it opens even if its key is deleted or invalid. Open it within a
+// second after Client::Open: until then, the whole mirror can return to valid data from its disk
+// cache.
 //
-//   auto limits = *client->Open<Limits>("/config/edge/limits", ParseLimits);
+//   auto limits = *client->Open<Limits>("/config/edge/limits", ParseLimits, {.max_rps = 100});
 //   if ((*limits)->max_rps < rps) Shed();   // store up or down: the same line, the same cost
 #pragma once
 
@@ -52,8 +53,11 @@ class Live {
   std::shared_ptr<const T> operator*() const {
     return std::static_pointer_cast<const T>(core_->Current());
   }
-  // Applies the prefix's policy to the age that the value has now; errors as Mirror::Get, and
-  // NOT_FOUND once the key is gone (`*live` keeps its last value).
+  // Applies the prefix's policy to the age that the value has now. It has the errors of
+  // Mirror::Get. Once the key is gone, it returns NOT_FOUND if the value has no default or the
+  // policy is fail-closed (`*live` keeps its last value). A value that stands in for a missing or
+  // invalid one has no age, so a fail-open policy gives the default instead, and a fail-closed one
+  // an error.
   absl::StatusOr<std::shared_ptr<const T>> Get() const {
     absl::StatusOr<internal::LiveCore::Aged> now = core_->Read();
     if (!now.ok()) return now.status();

@@ -229,9 +229,9 @@ void MirrorCore::ExamineAgain() {
 
 void MirrorCore::Reject(const Version& version, const RejectionCause& cause) {
   if (WithdrawsKeys() && version.SameHistory(served())) {
-    const bool is_the_cause = !rejection_.is_active() && version.layer == served().layer &&
-                              version.change_before_last <= served().revision &&
-                              !absl::IsDeadlineExceeded(cause.why);
+    const bool is_the_cause =
+        !rejection_.is_active() && !served_is_invalid_ && version.layer == served().layer &&
+        version.change_before_last <= served().revision && !absl::IsDeadlineExceeded(cause.why);
     Journal(withdrawal_.WithdrawChanges(served(), version, is_the_cause));
   }
   Reject(version.records.revision(), cause);
@@ -284,6 +284,7 @@ void MirrorCore::Accept(const Version& version) {
   }
   EndWithdrawals(version);
   versions_.Serve(version);
+  served_is_invalid_ = false;
   if (is_another_history) LeaveServedHistory();
   if (const std::optional<Claim>& claim = proofs_.OfCandidate(version.build)) {
     proofs_.ImproveServed(*claim, env_.clock);

@@ -175,6 +175,20 @@ class MirrorCore {
   // Serves the cached data again because of this key, if possible. Call OnNewParser afterwards.
   void ReturnToCache(std::string_view key);
 
+  // These take a value out of the served override, after a new parser has rejected it. They are in
+  // core_overrides.cc. The head keeps the whole override, so it is rejected as it would have been
+  // if the parser had come first.
+
+  struct Uncovered {
+    Version served;
+    std::optional<Version> cached;  // The data that the grace period keeps, if any.
+  };
+  // Returns the data with the store's own record of `key`, or nullopt if that is served already.
+  std::optional<Uncovered> WithoutOverrideOf(std::string_view key);
+  // Serves the last result of WithoutOverrideOf, which the shell has validated. No other event may
+  // come in between. Call OnNewParser afterwards.
+  void ServeUncovered(const Uncovered& data);
+
   // Events from the connection to the cluster.
 
   // Receives the override of the agent that feeds this mirror. It precedes the records of a load,
@@ -217,6 +231,9 @@ class MirrorCore {
   // Reports that a live value (a key that is kept parsed) was registered whose parser has not seen
   // the head.
   void OnNewParser();
+  // Reports that a new parser rejects the served version, so that no later change is taken for the
+  // cause of the rejection. It produces no effects.
+  void NoteServedIsInvalid() { served_is_invalid_ = true; }
   // Ends the probation of the served version, if it has reached `revision`.
   void MarkGood(uint64_t revision);
   // Lets changes up to `revision` pass the guards, and any rejection that is due to a crash or
@@ -381,6 +398,7 @@ class MirrorCore {
   std::deque<Effect> effects_;
   State state_ = State::kEmpty;
   bool has_cache_ = false;
+  bool served_is_invalid_ = false;
   Counts counts_;
 
   Versions versions_;

@@ -114,6 +114,23 @@ MirrorSnapshot Versions::BuildWithoutTrial() {
   return committed;
 }
 
+Version Versions::BuildWithoutOverrideOf(const Version& earlier, std::string_view key) {
+  const auto rest = std::make_shared<HiddenRecords>(*earlier.hidden);
+  const auto uncovered = std::make_shared<HiddenRecords>();
+  uncovered->insert(rest->extract(std::string(key)));
+  Override file = earlier.layer->file;
+  std::erase_if(file.put, [key](const Entry& entry) { return entry.key == key; });
+  std::erase(file.deleted, key);
+  Version result = earlier;
+  result.records = BuildBeforeHead({earlier.records, uncovered});
+  result.hidden = nullptr;
+  result.layer = nullptr;
+  if (rest->empty()) return result;
+  result.hidden = rest;
+  result.layer = std::make_shared<OverrideLayer>(OverrideLayer{file, overlay_.DefaultsWith(file)});
+  return result;
+}
+
 void Versions::ExtendServed(uint64_t revision) {
   served_.revision = std::max(served_.revision, revision);
 }
@@ -158,7 +175,7 @@ void Versions::ServeAgain(const Version& earlier) {
 
 // Versions are published in the order of their chain, so both `older` and the head are built again
 // at its end. The cost depends on how much they differ.
-void Versions::ServeInstead(const StoreRecords& older) {
+MirrorSnapshot Versions::BuildBeforeHead(const StoreRecords& older) {
   CHECK(!has_unbuilt_changes_);
   const StoreRecords head = {head_.records};
   std::set<std::string> keys;
@@ -173,14 +190,19 @@ void Versions::ServeInstead(const StoreRecords& older) {
       const std::optional<EntryView> entry = model.Find(key);
       entry.has_value() ? store_->Put(*entry) : store_->Delete(key);
     }
-    ++head_.build;
     return store_->Build(model.shown.revision());
   };
-  served_.records = build_like(older);
-  served_.build = head_.build;
+  MirrorSnapshot built = build_like(older);
+  head_.records = build_like(head);
+  return built;
+}
+
+void Versions::ServeInstead(const StoreRecords& older) {
+  served_.records = BuildBeforeHead(older);
+  served_.build = ++head_.build;
   served_.hidden = nullptr;
   served_.trial = nullptr;
-  head_.records = build_like(head);
+  ++head_.build;
 }
 
 // Versions are freed in the order of their chain, so the served one keeps all later ones.

@@ -19,6 +19,7 @@
 #include <optional>
 #include <set>
 #include <string>
+#include <string_view>
 #include <vector>
 
 #include "client/disk/last_good.h"
@@ -75,6 +76,9 @@ class Versions {
 
   // Returns the head's records without the trial. REQUIRES: the head is built, and has a trial.
   MirrorSnapshot BuildWithoutTrial();
+  // Returns `earlier` with the cluster's record of `key` in place of that of its override. The rest
+  // of the override stays. REQUIRES: the head is built, and the override of `earlier` has the key.
+  Version BuildWithoutOverrideOf(const Version& earlier, std::string_view key);
 
   // The following methods change the served version.
 
@@ -98,6 +102,7 @@ class Versions {
   void Compact();
 
  private:
+  MirrorSnapshot BuildBeforeHead(const StoreRecords& older);
   void ServeInstead(const StoreRecords& older);
 
   VersionStore* const store_;
