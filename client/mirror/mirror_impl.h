@@ -233,8 +233,7 @@ class MirrorImpl : public MirrorReader, public std::enable_shared_from_this<Mirr
   std::unique_ptr<LastGood> files_;  // Null if there is no disk cache.
   DiskKeeper* keeper_ = nullptr;     // Also null after Close.
   size_t slot_ = 0;
-  std::string started_from_;         // The directory, if the mirror has started with a cache file.
-  std::optional<Export> inherited_;  // From Succeed until Begin.
+  std::optional<Export> inherited_;           // From Succeed until Begin.
   std::function<Claim()> estimate_age_;       // Of the loaded copy. May be null.
   bool follows_crashed_trial_ = false;        // Constant after the start.
   std::vector<std::string> rollout_records_;  // Of crashes that blame only a proposed change.

@@ -95,7 +95,6 @@ void MirrorImpl::LoadFromDisk(const LastGood::Options& options,
     estimate_age_ = loaded->claim_now;
   }
   Step([&] { core_.StartWithCacheFile(*loaded, bare); });
-  started_from_ = options.dir;
   if (disk_failing_) core_.OnWriteFailed();  // The next attempt shows whether that has ended.
   if (loaded->passed_over.empty()) return;
   TellDiskProblem(absl::DataLossError(
