@@ -85,7 +85,7 @@ add_library(holdfast_server STATIC
   tls/auto_tls.cc tls/browser_rules.cc tls/exposure.cc tls/member_tls.cc
   http/client_port.cc http/descriptor_plan.cc http/health.cc
   ui/client_census.cc ui/overview_service.cc ui/page_files.cc ui/shared_rounds.cc
-  ui/write_status.cc ui/checkup.cc ui/client_diagnosis.cc ui/diagnosis.cc
+  ui/deleted_live_keys.cc ui/write_status.cc ui/checkup.cc ui/client_diagnosis.cc ui/diagnosis.cc
   request/client_access.cc request/slow_requests.cc
   start/backup_reader.cc start/fatal.cc start/first_identity.cc start/force_new_cluster.cc
   start/identity.cc start/join.cc start/repair.cc start/restore_import.cc start/thread_policy.cc

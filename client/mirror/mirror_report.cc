@@ -2,12 +2,15 @@
 // in the response.
 #include <algorithm>
 #include <cmath>
+#include <map>
+#include <string_view>
 #include <utility>
 
 #include "base/strings.h"
 #include "base/version.h"
 #include "client/disk/cache_directory.h"
 #include "client/mirror/mirror_set.h"
+#include "protocol/live_key_limit.h"
 
 namespace holdfast::internal {
 namespace {
@@ -46,6 +49,20 @@ void FillOutage(const Policy& policy, absl::Duration age, v1::PrefixReport::Outa
   if (age > kReportedAgeStep)
     outage->set_age_ms(
         absl::ToInt64Milliseconds(std::min(absl::Ceil(age, kReportedAgeStep), policy.max_age())));
+}
+
+void FillLiveKeys(const MirrorCallbacks& callbacks, v1::PrefixReport* report) {
+  std::map<std::string_view, bool> is_needed;
+  callbacks.ForEachLiveValue(
+      [&](const LiveSlot& live) { is_needed[live.key] |= live.own_default == nullptr; });
+  size_t bytes = 0;
+  for (const auto& [key, needed] : is_needed) {
+    bytes += key.size();
+    if (bytes > protocol::kReportedLiveKeyBytesMax) return;
+    v1::PrefixReport::LiveKey& one = *report->add_live_keys();
+    one.set_key(std::string(key));
+    one.set_is_needed(needed);
+  }
 }
 
 }  // namespace
@@ -87,6 +104,7 @@ void MirrorImpl::FillReport(v1::PrefixReport* report) const {
   report->set_disk_failing(disk_failing());
   report->set_denied(!now.denied.ok());
   report->set_overridden(now.overridden);
+  FillLiveKeys(callbacks_, report);
   FillOutage(policy(), now.fresh.MaxAge(), report->mutable_outage());
   report->mutable_outage()->set_strict(tap() != nullptr && tap()->IsStrict());
   v1::PrefixReport::Limits& limits = *report->mutable_limits();
@@ -110,6 +128,7 @@ void MirrorSet::ReportIfDue(absl::Duration now) {
     if (!GetsNoUpdates(*feed.mirror) && std::exchange(feed.stale_reported, false))
       next_report_ = std::min(next_report_, now + Jittered(kReportsSpread));
     has_news = has_news || feed.refusals_reported != feed.mirror->refusals_seen() ||
+               feed.live_values_reported != feed.mirror->live_values_opened() ||
                feed.problem_reported != feed.mirror->problem() ||
                feed.troubles_reported != TroublesOf(*feed.mirror);
     // Members must learn soon that these keys cannot be staged (Rollout S12).
@@ -151,6 +170,7 @@ void MirrorSet::Report() {
     feed.problem_reported = feed.mirror->problem();
     feed.troubles_reported = TroublesOf(*feed.mirror);
     sent.set_problem(feed.problem_reported);
+    feed.live_values_reported = feed.mirror->live_values_opened();
     feed.refusals_reported = feed.mirror->refusals_seen();
     feed.revocations_reported = feed.live && feed.mirror->keeps_revocations();
   }

@@ -184,6 +184,7 @@ class MirrorSet : public UplinkSink, public std::enable_shared_from_this<MirrorS
     bool live = false;     // one has come
     std::optional<absl::Duration> old_since;
     uint64_t refusals_reported = 0;
+    uint64_t live_values_reported = 0;
     uint64_t report_revision = 0;  // as in the last BookmarkExtension
     uint64_t reported = 0;         // the revision that this connection has reported as served
     std::string problem_reported;

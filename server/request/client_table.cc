@@ -8,6 +8,7 @@
 
 #include "base/strings.h"
 #include "base/user_text.h"
+#include "protocol/live_key_limit.h"
 
 namespace holdfast::server {
 namespace {
@@ -34,6 +35,16 @@ void CutText(std::string* text, size_t max) {
   for (char& c : *text) {
     if (c < ' ' || c > '~') c = '?';
   }
+}
+
+void CutLiveKeys(v1::PrefixReport* report) {
+  auto& keys = *report->mutable_live_keys();
+  int kept = 0;
+  for (size_t bytes = 0; kept < keys.size(); ++kept) {
+    bytes += std::max<size_t>(keys[kept].key().size(), 1);
+    if (bytes > protocol::kReportedLiveKeyBytesMax) break;
+  }
+  keys.DeleteSubrange(kept, keys.size() - kept);
 }
 
 size_t LinkIndex(std::string_view link) {
@@ -65,6 +76,7 @@ absl::Status ClientTable::Take(v1::ReportRequest report, std::string_view peer) 
     CutText(prefix.mutable_hold(), kLinkBytesMax);
     CutText(prefix.mutable_refused_why(), kTextBytesMax);
     CutText(prefix.mutable_problem(), kTextBytesMax);
+    CutLiveKeys(&prefix);
   }
   while (std::cmp_greater(report.never_stale_size(), kPrefixesMax))
     report.mutable_never_stale()->RemoveLast();

@@ -215,6 +215,7 @@ v1::ReportRequest CommonPartOf(const v1::ReportRequest& report) {
     mirror.clear_records();
     mirror.clear_bytes();
     mirror.clear_limits();
+    mirror.clear_live_keys();
   }
   return common;
 }

@@ -12,6 +12,7 @@
 #include "base/strings.h"
 #include "base/version.h"
 #include "server/peers/peers.h"
+#include "server/ui/deleted_live_keys.h"
 #include "server/ui/write_status.h"
 #include "wire/etcd/etcd_errors.h"
 #include "wire/grpc/grpc_status.h"
@@ -129,12 +130,14 @@ absl::Status OverviewService::CollectWriteStatus(const Caller& caller, const v1:
   }
   raft::v1::GlanceRequest request;
   request.set_write(query.SerializeAsString());
+  request.set_with_live_keys(true);
   v1::WriteStatus all;
   const auto replies =
       waits_.Await<absl::StatusOr<Peers::Replies<raft::v1::GlanceReply>>>([&](auto on_replies) {
         member_.peers->AskAll(kAskOverview, request,
                               query.prompt() ? kQueryTimeout : kQuickQueryTimeout, on_replies);
         all = LocalWriteStatus(member_, *options_.client_table, query);
+        AddLocalLiveKeys(member_, *options_.client_table, query, &all);
       });
   if (!replies.ok()) return replies.status();
   for (const auto& [id, reply] : *replies) {
@@ -143,6 +146,7 @@ absl::Status OverviewService::CollectWriteStatus(const Caller& caller, const v1:
     all.add_unknown(fmt::format("{}: {}", member ? member->name : fmt::format("{:x}", id.value),
                                 reply.ok() ? "it runs an older release" : "it did not respond"));
   }
+  MergeLiveKeys(permissions, &all);
   *result = MergeWriteStatus(member_, permissions, query, std::move(all));
   return absl::OkStatus();
 }
@@ -237,8 +241,10 @@ void OverviewService::HandlePeerQuery(const PeerCallRef& call,
     v1::WriteQuery query;
     if (!request.has_write() || !query.ParseFromString(request.write()))
       return kAskOverview.Respond(call, LocalStatus(request.with_clients()));
+    v1::WriteStatus served = LocalWriteStatus(member_, *options_.client_table, query);
+    if (request.with_live_keys()) AddLocalLiveKeys(member_, *options_.client_table, query, &served);
     raft::v1::GlanceReply reply;
-    reply.set_served(LocalWriteStatus(member_, *options_.client_table, query).SerializeAsString());
+    reply.set_served(served.SerializeAsString());
     kAskOverview.Respond(call, reply);
   });
   if (!posted.ok()) call->Finish(posted);

@@ -112,6 +112,10 @@ bool MayTripGuard(const storage::MvccStore::View& view, const MirrorGroup& group
 
 }  // namespace
 
+std::string DescribeClient(const v1::ReportRequest& client, const std::string& peer) {
+  return (client.name().empty() ? "unnamed" : client.name()) + " at " + peer;
+}
+
 v1::WriteStatus LocalWriteStatus(const MemberContext& member, ClientTable& clients,
                                  const v1::WriteQuery& query) {
   const auto matches = [&query](const std::string& prefix) { return WritesUnder(query, prefix); };
@@ -128,8 +132,7 @@ v1::WriteStatus LocalWriteStatus(const MemberContext& member, ClientTable& clien
     if (one.state() == v1::WriteStatus::HELD && !ApprovalsByRules(*member.machine, mirror).empty())
       one.set_is_approved(true);
     MirrorGroup& group = JoinGroup(one, groups);
-    if (group.example().empty())
-      group.set_example((client.name().empty() ? "unnamed" : client.name()) + " at " + peer);
+    if (group.example().empty()) group.set_example(DescribeClient(client, peer));
     group.add_ids(Fnv1a(client.client_id() + mirror.prefix()));
     group.add_heard_ms_ago(static_cast<uint32_t>(absl::ToInt64Milliseconds(ago)));
   });

@@ -1,6 +1,8 @@
 // Finds out what the connected mirrors have done with a write (OverviewRequest.write). Each member
-// groups its own mirrors, and the member that was asked merges the groups. Both functions block.
+// groups its own mirrors, and the member that was asked merges the groups. Those two block.
 #pragma once
+
+#include <string>
 
 #include "holdfast/overview.pb.h"
 #include "server/request/admission.h"
@@ -8,6 +10,9 @@
 #include "server/rpc/member_context.h"
 
 namespace holdfast::server {
+
+// Returns the name and the address of a client, as an example for an operator.
+std::string DescribeClient(const v1::ReportRequest& client, const std::string& peer);
 
 v1::WriteStatus LocalWriteStatus(const MemberContext& member, ClientTable& clients,
                                  const v1::WriteQuery& query);

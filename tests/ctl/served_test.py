@@ -26,12 +26,13 @@ class Served(Changes):
             revision = self.put(prefix + key, "on")
         self.await_applied(revision, *self.members)
 
-    def service(self, prefix="/c/", client=None, live=None, **policy):
+    def service(self, prefix="/c/", client=None, live=None, default=None, **policy):
         """Starts a process with a mirror, by default on the last member."""
         options = dict(name="shop", endpoints=[self.members[-1].client], disk_dir="cache",
                        prefixes=[dict(prefix=prefix, startup_wait="60s", **policy)]) | (client or {})
+        options_of_live = {} if default is None else {"default": default}
         self.write("service.py", f"import holdfast\nclient = holdfast.Client(**{options!r})\n"
-                                 f"live = {live!r} and client.live({live!r}, int)\n"
+                                 f"live = {live!r} and client.live({live!r}, int, **{options_of_live!r})\n"
                                  "from harness.waiting import eventually\n"
                                  f"eventually(lambda: client.mirror({prefix!r}).status()['link'] == 'live')\n"
                                  "print('ready', flush=True)\ninput()".encode())
@@ -85,6 +86,39 @@ class Served(Changes):
         self.assertIn(why, self.told("del /c/n --wait-served", NOT_SERVED))
         self.assertIn(f"({why})", self.ctl("clients"))
         self.assertIn("served by 1 of 1", self.told("put /c/n 2 --wait-served"))
+
+    def test_the_deletion_of_a_live_value_causes_a_warning(self) -> None:
+        self.serve(3)
+        self.fill()
+        for key in ("/c/needed", "/c/x/limit"):
+            self.put(key, "1")
+        self.service(live="/c/needed", policy="latest")
+        self.service(live="/c/x/limit", default=7, policy="latest")
+        self.service(live="/c/x/absent", default=7, policy="latest")
+        self.endpoints = self.members[-1].url  # The command skips other members if they are slow.
+        self.assertIn("served by 3 of 3", self.told("put /c/needed 2 --wait-served"))
+        self.assertEqual(self.told("del /c/a") + self.told("put /c/needed 3"), "")
+        self.assertEqual(self.ctl("del /c/needed"), "1\n")
+        self.assertRegex(self.said, r"^holdfastctl: warning: .*\(shop at .* key /c/needed .* cannot start.*\n$")
+        self.assertEqual(self.told("del /c/needed"), "")
+        deletion = self.json("del /c/x/ --prefix")
+        self.assertEqual(deletion["deleted"], 1)
+        self.assertRegex(self.said, r"^holdfastctl: warning: .* key /c/x/limit .* get its default.*\n$")
+        query = json.dumps({"write": {"ranges": [{"key": b64("/c/x/limit"), "deletes": True}], "deleted_keys": 1,
+                                      "revision": deletion["header"]["revision"], "prompt": True}})
+        eventually(lambda: b64("/c/x/limit") in str(http(self.members[0].url, "POST", "/v3/holdfast/overview", query)),
+                   "the key in another member's response")
+
+    def test_only_root_learns_which_service_has_a_live_value(self) -> None:
+        self.serve()
+        self.enable()
+        self.ctl(f"{ROOT} role grant-permission app write blind/ --prefix")
+        for key in ("app/n", "blind/n"):
+            self.ctl(f"{ROOT} put {key} 1")
+            self.service(key[:-1], {"credentials": {"user": "root", "password": "sesame-r"}}, live=key, policy="latest")
+            self.ctl(f"{ROOT} put {key} 2 --wait-served")
+        self.assertIn("a connected service holds the deleted key app/n", self.told(f"{ANN} del app/n"))
+        self.assertEqual(self.told(f"{ANN} del blind/ --prefix"), "")
 
     def test_mirrors_without_guards_cause_no_warning(self):
         self.serve()
@@ -181,7 +215,7 @@ class Served(Changes):
 
     def test_etcd_and_wrong_usage(self):
         self.serve(program="etcd")
-        self.assertEqual(self.told("put k v"), "")
+        self.assertEqual(self.told("put k v") + self.told("del k"), "")
         self.assertIn("the write is committed", self.told("put k v --wait-served", NOT_SERVED))
         self.ctl("put k v --wait-served=soon", USAGE)
 

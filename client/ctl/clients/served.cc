@@ -33,6 +33,7 @@ v1::WriteQuery QueryOfWrites(const std::vector<Op>& writes, uint64_t revision) {
     v1::WriteQuery::Range& range = *query.add_ranges();
     range.set_key(op.query().key);
     range.set_range_end(op.query().range_end);
+    range.set_deletes(op.kind() == Op::Kind::kDelete);
     if (op.kind() == Op::Kind::kPut)
       query.set_written_bytes(query.written_bytes() + range.key().size() + op.value().size());
   }
@@ -41,6 +42,7 @@ v1::WriteQuery QueryOfWrites(const std::vector<Op>& writes, uint64_t revision) {
   if (ranges.size() > kQueriedRangesMax && std::all_of(ranges.begin(), ranges.end(), is_key)) {
     std::sort(ranges.begin(), ranges.end(), [](auto& a, auto& b) { return a.key() < b.key(); });
     ranges[0].set_range_end(ranges.rbegin()->key() + '\0');
+    ranges[0].set_deletes(std::ranges::any_of(ranges, &v1::WriteQuery::Range::deletes));
     ranges.DeleteSubrange(1, ranges.size() - 1);
   }
   return query;
@@ -106,6 +108,17 @@ std::string MirrorGroupText(const Common& common, const WriteStatus::Group& grou
                                         : "ask an administrator to accept the mirrored prefix");
 }
 
+std::string DeletedLiveKeyText(const WriteStatus::LiveKey& live) {
+  const std::string example =
+      live.example().empty() ? "" : fmt::format(" ({})", base::EscapeForMessage(live.example()));
+  return fmt::format(
+      "a connected service{} holds the deleted key {} as a live value. Running processes keep its "
+      "last value, {}. If the key is still needed, write it again\n",
+      example, base::EscapeForMessage(live.key()),
+      live.is_needed() ? "but new ones cannot start"
+                       : "and those on a new machine get its default");
+}
+
 ExitCode WaitUntilServed(const Common& common, v1::WriteQuery query, Io io) {
   query.set_prompt(true);
   // An approval or the end of a trial may be on its way. After that time, somebody has to act.
@@ -166,6 +179,8 @@ ExitCode TellOfMirrors(const Common& common, const std::vector<Op>& writes, uint
   for (const WriteStatus::Group& group : status->groups()) {
     if (concerns(group)) io.err << "holdfastctl: warning: " << MirrorGroupText(common, group);
   }
+  for (const WriteStatus::LiveKey& live : status->live_keys())
+    io.err << "holdfastctl: warning: " << DeletedLiveKeyText(live);
   return kOk;
 }
 

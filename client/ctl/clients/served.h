@@ -10,7 +10,8 @@
 namespace holdfast::ctl {
 
 // Warns of mirrors that hold back `writes`, which were committed as `revision` and have deleted
-// `deleted` keys. Only with --wait-served can the result be kNotServed instead of kOk.
+// `deleted` keys, and of mirrors that hold a deleted key as a live value. Only with --wait-served
+// can the result be kNotServed instead of kOk.
 ExitCode TellOfMirrors(const Common& common, const std::vector<Op>& writes, uint64_t revision,
                        int64_t deleted, Io io);
 // The same for a write that has become a rollout, and is not committed.
