@@ -44,12 +44,12 @@ void MirrorImpl::Step(absl::FunctionRef<void()> event) {
   do {
     while (std::optional<Effect> effect = core_.TakeEffect())
       std::visit([this](auto& one) { Run(one); }, *effect);
-    UncoverInvalidValues();
+    RunWaitingTasks();
     if (!core_.has_effects()) CatchUpLiveValues();
   } while (core_.has_effects());
   is_stepping_ = false;
   WriteCacheFile();
-  if (!has_started_ && core_.HasStarted() && to_uncover_.empty()) {
+  if (!has_started_ && core_.HasStarted()) {
     has_started_ = true;
     WakeWaiters();
   }
@@ -105,7 +105,7 @@ void MirrorImpl::NoteUse() {
 
 void MirrorImpl::Run(const effect::Validate& request) {
   CatchUpLiveValues();
-  UncoverInvalidValues();
+  RunWaitingTasks();
   const ProposedChange* const trial = core_.head().trial.get();
   const absl::Status can_start =
       trial != nullptr ? callbacks_.CheckKeepsLiveKeys(*trial) : absl::OkStatus();

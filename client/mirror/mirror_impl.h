@@ -190,7 +190,11 @@ class MirrorImpl : public MirrorReader, public std::enable_shared_from_this<Mirr
   std::shared_ptr<LiveSlot> TryStandIn(const LiveRequest& request, bool is_invalid);
   // Returns the store's records of the key that the mirror and its cache have, the newest first.
   std::vector<Entry> KnownRecordsOf(std::string_view key);
-  void UncoverInvalidValues();
+  // Runs `task` on the scheduler's thread once no validator is running, and waits a while for that.
+  void RunBetweenValidations(std::function<void()> task);
+  void RunWaitingTasks();
+  bool PassesValidators(const MirrorSnapshot& records) const;
+  bool MayStandIn(const Entry& record);
   void Uncover(const LiveSlot& live);
   void RememberLiveValues(const StoreRecords& served, const protocol::StoreId& store);
 
@@ -220,8 +224,7 @@ class MirrorImpl : public MirrorReader, public std::enable_shared_from_this<Mirr
   MirrorCallbacks callbacks_;
   MirrorSnapshot published_;
   LastValidRecords last_valid_;
-  // The new live values whose parsers reject the served data, until no validator is running.
-  std::vector<std::shared_ptr<LiveSlot>> to_uncover_;
+  std::vector<std::function<void()>> waiting_tasks_;  // Of RunBetweenValidations.
   uint64_t live_values_opened_ = 0;
   std::shared_ptr<TrialUse> trial_use_;  // Of the newest trial, until it is over.
   const absl::Duration started_at_ = options_.scheduler->Now();

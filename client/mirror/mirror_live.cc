@@ -1,6 +1,9 @@
 // The part of MirrorImpl that opens live values (docs/use/mirrors.md, "Startup").
 #include <algorithm>
+#include <atomic>
+#include <chrono>
 #include <exception>
+#include <future>
 #include <memory>
 #include <optional>
 #include <utility>
@@ -17,6 +20,8 @@ namespace holdfast::internal {
 namespace {
 
 constexpr int kOpenLiveTries = 20;
+// Opening a live value waits this long for a validator that is running.
+constexpr std::chrono::seconds kValidatorWaitMax{5};
 
 // Says why a read may differ from what the cluster has.
 const char* OriginOf(const Freshness& read) {
@@ -157,8 +162,10 @@ std::shared_ptr<LiveSlot> MirrorImpl::TryStandIn(const LiveRequest& request, boo
   const Entry* record = nullptr;
   AnyValue value;
   for (auto next = records.begin(); next != records.end() && value == nullptr; ++next) {
-    value = request.parse(next->value).value_or(nullptr);
-    if (value != nullptr) record = &*next;
+    absl::StatusOr<AnyValue> parsed = request.parse(next->value);
+    if (!parsed.ok() || !MayStandIn(*next)) continue;
+    value = *std::move(parsed);
+    record = &*next;
   }
   if (value == nullptr) value = request.default_value;
   if (const std::optional<EntryView> fallback = defaults_.Find(request.key);
@@ -169,37 +176,64 @@ std::shared_ptr<LiveSlot> MirrorImpl::TryStandIn(const LiveRequest& request, boo
   std::shared_ptr<LiveSlot> live = MakeSlot(request, record, value);
   live->stand_in = std::move(value);
   live->stand_in_source = record != nullptr ? Source::kDisk : Source::kDefault;
-  bool must_wait = false;
   const bool registered = RunAndWait([&] {
     if (record != nullptr) last_valid_.Add(*record);
-    if (is_invalid) core_.NoteServedIsInvalid();
-    if (is_invalid) to_uncover_.push_back(live);
+    if (is_invalid) {
+      core_.NoteServedIsInvalid();
+      disk_notice_ =
+          fmt::format("{} was invalid, so it began with {}", base::Printable(request.key),
+                      record != nullptr ? "its last valid value" : "its default");
+    }
     Register(live);
-    if (!is_invalid) return;
-    disk_notice_ = fmt::format("{} was invalid, so it began with {}", base::Printable(request.key),
-                               record != nullptr ? "its last valid value" : "its default");
-    Step([] {});
-    must_wait = !to_uncover_.empty() && !options_.scheduler->OnThread();
   });
-  // No plain read after this call may return an overridden value that the parser has rejected.
-  if (must_wait && RunAndWait([this] { NoteCaughtUp(); })) WaitStarted(policy().startup_wait());
+  if (is_invalid && Info().layer != nullptr)
+    RunBetweenValidations([this, live] { Uncover(*live); });
   return registered ? live : nullptr;
 }
 
+// The validators have not seen a record that an override hides, or that another process has cached.
+bool MirrorImpl::MayStandIn(const Entry& record) {
+  if (policy().validators().empty()) return true;
+  const auto passes = std::make_shared<std::atomic<bool>>(false);
+  RunBetweenValidations(
+      [this, record, passes] { *passes = PassesValidators(core_.ServedWith(record)); });
+  return *passes;
+}
+
+void MirrorImpl::RunBetweenValidations(std::function<void()> task) {
+  const auto done = std::make_shared<std::promise<void>>();
+  const std::future<void> has_run = done->get_future();
+  const bool is_queued = RunAndWait([&] {
+    waiting_tasks_.emplace_back([task = std::move(task), done] {
+      task();
+      done->set_value();
+    });
+    Step([this] { RunWaitingTasks(); });
+  });
+  if (!is_queued || options_.scheduler->OnThread()) return;
+  has_run.wait_for(kValidatorWaitMax);
+  RunAndWait([] {});  // The effects of the task follow it.
+}
+
 // A validator must never be called concurrently.
-void MirrorImpl::UncoverInvalidValues() {
-  if (to_uncover_.empty() || callbacks_.IsBusy()) return;
-  for (const auto& live : std::exchange(to_uncover_, {})) {
-    if (!live->is_from_store) Uncover(*live);
+void MirrorImpl::RunWaitingTasks() {
+  while (!waiting_tasks_.empty() && !callbacks_.IsBusy()) {
+    const std::function<void()> task = std::move(waiting_tasks_.front());
+    waiting_tasks_.erase(waiting_tasks_.begin());
+    task();
   }
 }
 
-// Stops serving the override's value of this key, if there is one. The data beneath has not been
-// validated without it, so the validators run here, as they do for a cache file at the start.
+// As for a cache file at the start, there are no earlier records to compare with.
+bool MirrorImpl::PassesValidators(const MirrorSnapshot& records) const {
+  return Judge::Run(0, policy().validators(), {}, {}, records).status.ok();
+}
+
+// Stops serving the override's value of this key, if the data is valid without it.
 void MirrorImpl::Uncover(const LiveSlot& live) {
+  if (live.is_from_store) return;  // The override has been corrected meanwhile.
   const auto passes = [this](const Version& data) {
-    const bool is_empty = data.revision == 0 && data.layer == nullptr;
-    return is_empty || Judge::Run(0, policy().validators(), {}, {}, data.shown()).status.ok();
+    return (data.revision == 0 && data.layer == nullptr) || PassesValidators(data.shown());
   };
   const auto has_value = [&live](const Version& data) {
     return ContentOf(data.records, live.key) == live.content;

@@ -256,6 +256,13 @@ TEST_F(LiveStartTest, ABadOverrideOfABadValueLeadsBackToTheCache) {
     Start(Policy::Latest().Validate(no_poison));
     EXPECT_EQ(ReadOf(OpenValue("/a/k")), "1 from disk");
     EXPECT_EQ(Value("/a/k") + Value("/a/other"), "11");
+    Close();
+    std::filesystem::remove(internal::OverridePath(dir_, "/a/"));
+    Start();
+    ChangeWhileAway({{"/a/k", ""}});
+    Start();
+    Start(Policy::Latest().Validate(no_poison));
+    EXPECT_EQ(OpenLive("/a/k", "9"), "1") << "a tool has cached " << stored;
   }
 }
 

@@ -175,6 +175,12 @@ class MirrorCore {
   // Serves the cached data again because of this key, if possible. Call OnNewParser afterwards.
   void ReturnToCache(std::string_view key);
 
+  // Returns the served records with `record` put into them, for the shell to validate.
+  MirrorSnapshot ServedWith(const Entry& record) {
+    Build();
+    return versions_.BuildServedWith(record);
+  }
+
   // These take a value out of the served override, after a new parser has rejected it. They are in
   // core_overrides.cc. The head keeps the whole override, so it is rejected as it would have been
   // if the parser had come first.

@@ -114,6 +114,12 @@ MirrorSnapshot Versions::BuildWithoutTrial() {
   return committed;
 }
 
+MirrorSnapshot Versions::BuildServedWith(const Entry& record) {
+  const auto replaced = std::make_shared<HiddenRecords>();
+  replaced->emplace(record.key, record);
+  return BuildBeforeHead({served_.records, replaced});
+}
+
 Version Versions::BuildWithoutOverrideOf(const Version& earlier, std::string_view key) {
   const auto rest = std::make_shared<HiddenRecords>(*earlier.hidden);
   const auto uncovered = std::make_shared<HiddenRecords>();

@@ -76,6 +76,8 @@ class Versions {
 
   // Returns the head's records without the trial. REQUIRES: the head is built, and has a trial.
   MirrorSnapshot BuildWithoutTrial();
+  // Returns the served records with `record` put into them. REQUIRES: the head is built.
+  MirrorSnapshot BuildServedWith(const Entry& record);
   // Returns `earlier` with the cluster's record of `key` in place of that of its override. The rest
   // of the override stays. REQUIRES: the head is built, and the override of `earlier` has the key.
   Version BuildWithoutOverrideOf(const Version& earlier, std::string_view key);
