@@ -115,6 +115,9 @@ class MirrorImpl : public MirrorReader, public std::enable_shared_from_this<Mirr
   void TakeUnchanged(const v1::LoadHead& head);
   void TakeTooLarge(const v1::LoadHead& head, size_t bytes);
   void NoteResumed(const v1::LoadHead& head);
+  void NoteClusterUnavailable() {
+    Step([this] { core_.OnClusterUnavailable(); });
+  }
   // Flush makes one update of all events since the last one.
   void Apply(const etcdserverpb::WatchResponse& response);
   void Flush();

@@ -211,6 +211,8 @@ void MirrorSet::Break(const absl::Status& why, bool by_choice) {
   const bool is_first_round = ++failed_attempts_ < options_.endpoints.size();
   for (Feed& feed : feeds_) {
     if (!is_first_round) StartFromCache(feed);
+    if (!is_first_round || now - opened_at_ >= kLoadSilenceMax)
+      feed.mirror->NoteClusterUnavailable();
   }
   scheduler_->After(is_first_round && is_opening_ ? absl::ZeroDuration() : next.wait,
                     [weak = weak_from_this(), connection = connection_] {
@@ -318,6 +320,7 @@ void MirrorSet::OnLoadEnd(uint64_t connection, size_t index, const LoadEnd& end)
 
 void MirrorSet::LoadLater(Feed& feed, const LoadEnd& end) {
   StartFromCache(feed);
+  feed.mirror->NoteClusterUnavailable();
   const absl::Duration now = scheduler_->Now();
   const int doublings = std::min(feed.load_failures++, kLoadDoublingsMax);
   const absl::Duration wait = std::min(options_.timing.load_retry_first * (int64_t{1} << doublings),

@@ -195,6 +195,15 @@ bool Quarantine::NarrowMarks() {
   return narrows;
 }
 
+void Quarantine::BlameContentOf(const Loaded& file) {
+  const Candidate data = {.file = &file};
+  for (Incident& incident : incidents_) {
+    Trial& blame = incident.record.trial;
+    const bool has_change = data.Match({.changes = blame.changes}, nullptr) != 0;
+    if (!has_change && data.IsBlamedAsAWhole(blame)) blame.set = file.content;
+  }
+}
+
 // That a change has caused a crash is a guess, which any decision overrules. Where the service has
 // spoken, by MarkBad or QuarantineAtOnce, the decision must be about a blamed key.
 void Quarantine::OnDecision(std::string_view key, Decision at) {

@@ -61,6 +61,9 @@ class Quarantine {
   // Call this when going back to the last good data has not helped. Each MarkBad added so far then
   // blames only the exact snapshot that was marked. Returns false if that changes nothing.
   bool NarrowMarks();
+  // Call this before a cache file is examined as an update. A crash that blames the file only by
+  // its number then blames its content too.
+  void BlameContentOf(const Loaded& file);
   // These overrule incidents that came before the revision `at`. An earlier write may have caused
   // the incident. OnAccept takes an empty prefix for an approval of the whole mirror.
   void OnDecision(std::string_view key, Decision at);

@@ -4,6 +4,8 @@
 
 #include <filesystem>
 #include <thread>
+#include <tuple>
+#include <utility>
 
 #include "tests/client/accept_fixture.h"
 
@@ -83,6 +85,91 @@ TEST_F(QuarantineTest, OneCrashQuarantinesAChangeForAMinute) {
   uplinks_->on_load = nullptr;
   Restart();
   EXPECT_EQ(Value("/a/k"), "new");
+}
+
+TEST_F(QuarantineTest, AQuarantineEndsOnTimeInAnOutage) {
+  Start();
+  Commit({{"/a/k", "new"}});
+  const auto serve = std::pair(uplinks_->on_load, uplinks_->on_request);
+  RefuseAll();
+  Crash();
+  ASSERT_TRUE(mirror().rejection_cause().has_value());
+  EXPECT_EQ(mirror().rejection_cause()->DescribeEnd({}), "until it is tried again in 48s");
+  Restart();
+  AdvanceAndSave(absl::Seconds(35));
+  EXPECT_EQ(Value("/a/k"), "good");
+  AdvanceAndSave(absl::Seconds(2));
+  EXPECT_TRUE(ServesNewest());
+  EXPECT_EQ(mirror().fresh().source(), Source::kDisk);
+  EXPECT_GE(mirror().fresh().MaxAge(), absl::Seconds(61));
+  std::tie(uplinks_->on_load, uplinks_->on_request) = serve;
+  AdvanceAndSave(absl::Seconds(5));
+  EXPECT_EQ(mirror().status().loads, 0U) << "it resumes from the file's revision";
+  Commit({{"/a/k", "newer"}});
+  EXPECT_TRUE(ServesNewest());
+}
+
+TEST_F(QuarantineTest, ASecondCrashInAnOutageQuarantinesTheChangeForAnHour) {
+  Start();
+  Commit({{"/a/k", "new"}});
+  RefuseAll();
+  Crash();
+  AdvanceAndSave(absl::Seconds(50));
+  ASSERT_TRUE(ServesNewest());
+  Crash();
+  AdvanceAndSave(absl::Minutes(59));
+  EXPECT_EQ(Value("/a/k"), "good");
+  AdvanceAndSave(absl::Minutes(1));
+  EXPECT_TRUE(ServesNewest());
+}
+
+TEST_F(QuarantineTest, AnApprovedChangeNeedsNoSecondApprovalInAnOutage) {
+  Add(Keys(0, 40, "v"));
+  Start();
+  Commit(Keys(0, 36, ""));
+  Accept();
+  ASSERT_TRUE(ServesNewestAfterPoll());
+  RefuseAll();
+  approvals_.clear();
+  Crash();
+  EXPECT_EQ(Value("/a/1000"), "v");
+  AdvanceAndSave(absl::Seconds(50));
+  EXPECT_TRUE(ServesNewest()) << RejectionReason();
+}
+
+TEST_F(QuarantineTest, ACrashOnAnUnprovenFileHoldsItForAMinuteInAnOutage) {
+  Start();
+  Commit({{"/a/k", "new"}});
+  RefuseAll();
+  Restart();
+  ASSERT_TRUE(ServesNewest());
+  Crash();
+  AdvanceAndSave(absl::Seconds(47));
+  EXPECT_EQ(Value("/a/k"), "good");
+  AdvanceAndSave(absl::Seconds(2));
+  EXPECT_TRUE(ServesNewest());
+}
+
+TEST_F(QuarantineTest, TheDefaultsStandInForTheOnlyFileOnlyDuringItsQuarantine) {
+  Begin();
+  RefuseAll();
+  Crash(/*processes=*/2);
+  AdvanceAndSave(absl::Seconds(45));
+  EXPECT_EQ(mirror().fresh().source(), Source::kDefault);
+  AdvanceAndSave(absl::Seconds(6));
+  EXPECT_TRUE(ServesNewest());
+}
+
+TEST_F(QuarantineTest, ASkippedFileDoesNotReturnAfterTheClusterHasCorrectedIt) {
+  Start();
+  Commit({{"/a/k", "new"}});
+  Crash();
+  Commit({{"/a/k", "corrected"}});
+  RefuseAll();
+  FailWatch(line(), absl::UnavailableError("gone"));
+  AdvanceAndSave(absl::Minutes(2));
+  EXPECT_TRUE(ServesNewest());
+  EXPECT_EQ(line().loads.back().request.revision(), revision_);
 }
 
 TEST(QuarantineTable, EveryCombinationOfFactsHasTheDocumentedLength) {

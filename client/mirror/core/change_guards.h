@@ -51,6 +51,11 @@ class ChangeGuards {
   // Adds the approvals of a response. Returns false if none is new. Call ResolveApprovals
   // afterwards.
   bool AddApprovals(const v1::ReportResponse& response);
+  // Approves all changes that the head has now. REQUIRES: as for ResolveApprovals.
+  void ApproveHead() {
+    approvals_.Add({.last = versions_->head().revision});
+    ResolveApprovals();
+  }
   // Matches the approvals with the changes in the head. REQUIRES: Versions::Build has run since the
   // head last changed.
   void ResolveApprovals() { approvals_.Resolve(versions_->served().records, versions_->head()); }

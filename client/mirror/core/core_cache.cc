@@ -23,6 +23,33 @@ void MirrorCore::RemoveCrashRecords(std::vector<std::string> paths) {
   if (!paths.empty()) Emit(effect::RemoveCrashRecords{std::move(paths)});
 }
 
+void MirrorCore::NoteSkippedCacheFile(const Loaded& file) {
+  if (!skipped_file_.has_value() || skipped_file_->generation < file.generation)
+    skipped_file_ = file;
+}
+
+void MirrorCore::OnClusterUnavailable() {
+  if (!skipped_file_.has_value()) return;
+  // A mirror without data accepts any update, so it has to wait here.
+  if (!has_records() && CrashesOn(*skipped_file_) > 0) return;
+  const Loaded file = *std::move(skipped_file_);
+  quarantine_.BlameContentOf(file);
+  v1::LoadHead load;
+  load.set_revision(file.info.revision);
+  load.set_cluster_id(file.info.store.cluster_id);
+  load.set_incarnation(file.info.store.incarnation);
+  Build();
+  guards_.OnLoaded(load.revision());
+  versions_.ReplaceRecords(load, file);
+  UpdatePosition(load);
+  Build();
+  versions_.Advance(file.info.claim.revision, /*epoch=*/0);
+  proofs_.SetForHead(file.info.claim, head().build);
+  // An earlier process has served the file, perhaps after an approval that cannot be fetched now.
+  guards_.ApproveHead();
+  Review();
+}
+
 void MirrorCore::TryCacheFile(const Loaded& copy) {
   versions_.BeginWith(copy);
   guards_.ForgetApprovals();
@@ -44,6 +71,11 @@ void MirrorCore::ServeHead() {
 void MirrorCore::StartWithCacheFile(const Loaded& copy, const Version& bare) {
   CHECK(state_ == State::kEmpty);
   state_ = State::kServing;
+  const auto is_newer = [&copy](const Loaded& file) {
+    return file.generation > copy.generation &&
+           (file.info.store != copy.info.store || file.info.revision > copy.info.revision);
+  };
+  if (skipped_file_.has_value() && !is_newer(*skipped_file_)) skipped_file_.reset();
   cache_.NoteLoaded(copy, served());
   proofs_.SetFromDisk(copy.info.claim);
   if (KeepsDeletions()) withdrawal_.Restore(copy.withdrawn, copy.withdrawn_until);

@@ -58,6 +58,7 @@ void MirrorCore::OnSnapshot(const v1::LoadHead& load, std::vector<v1::LoadRespon
 // Returns true if the head has moved to another history.
 bool MirrorCore::UpdatePosition(const v1::LoadHead& load) {
   if (CurrentTrial* const trial = rollouts_.trial()) trial->touched = true;
+  skipped_file_.reset();
   if (!versions_.UpdatePosition(load)) return false;
   proofs_.ForgetHead();
   rollouts_.ForgetRevisions();
@@ -68,6 +69,7 @@ bool MirrorCore::UpdatePosition(const v1::LoadHead& load) {
 
 void MirrorCore::NoteResumed(const v1::LoadHead& load) {
   ++counts_.resumes;
+  skipped_file_.reset();
   if (!load.unchecked()) versions_.SetEpoch(load.epoch());
 }
 
@@ -429,6 +431,7 @@ void MirrorCore::DropRecords() {
   guards_.snapshot_history().Restore(env_.now, {});
   probation_.Clear();
   quarantine_.Clear();
+  skipped_file_.reset();
   Emit(effect::RecordProbation{});
   EndRejection();
   Publish(effect::LiveSource::kDefaults);

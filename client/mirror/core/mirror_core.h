@@ -139,6 +139,8 @@ class MirrorCore {
   void DescribeWithdrawals(Loaded* copy) const;
   const Quarantine& quarantine() const { return quarantine_; }
   int CrashesOn(const Loaded& file) const { return quarantine_.CrashesOn(file, env_.now); }
+  // Keeps the newest of the files that the start skips because of a quarantine.
+  void NoteSkippedCacheFile(const Loaded& file);
   // Makes the cache file's data the head and the served version, but does not publish it. An empty
   // `copy` clears both.
   void TryCacheFile(const Loaded& copy);
@@ -209,6 +211,9 @@ class MirrorCore {
   void OnTooLarge(const v1::LoadHead& load, size_t bytes);
   // Handles a load after which watch events continue from the head's revision.
   void NoteResumed(const v1::LoadHead& load);
+  // Reports that the cluster cannot feed the mirror now. If it never has, the skipped cache file
+  // becomes the head, and is served when its quarantine ends. REQUIRES: no load is in progress.
+  void OnClusterUnavailable();
   // Applies the watch events of whole revisions. They produce no effects before the next Review.
   void Apply(const etcdserverpb::WatchResponse& response);
   // Makes head() include everything that was applied. It produces no effects.
@@ -421,6 +426,7 @@ class MirrorCore {
   Overrides overrides_;
   Probation probation_;
   Quarantine quarantine_;
+  std::optional<Loaded> skipped_file_;  // Until it or the cluster's data has become the head.
   RolloutParticipant rollouts_;
   ServiceHealth health_;
   uint64_t first_revision_ = 0;  // The store's revision when this process first reached it.

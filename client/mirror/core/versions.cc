@@ -50,6 +50,12 @@ void Versions::ReplaceRecords(const v1::LoadHead& load, std::vector<v1::LoadResp
   head_.last_change = head_.change_before_last = load.revision();
 }
 
+void Versions::ReplaceRecords(const v1::LoadHead& load, const Loaded& copy) {
+  ReplaceRecords(load, std::vector<v1::LoadResponse>());
+  for (const Entry& entry : copy.entries) overlay_.Put(ToView(entry));
+  head_.from_disk = true;
+}
+
 bool Versions::UpdatePosition(const v1::LoadHead& load) {
   const bool is_another = StoreOf(load) != head_.store || load.forked();
   head_.revision = load.revision();

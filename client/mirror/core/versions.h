@@ -54,6 +54,8 @@ class Versions {
   // Replaces all records with those of a full sync, which are in `parts`. An override or a trial
   // stays applied. Call UpdatePosition with the same `load` before the next Build.
   void ReplaceRecords(const v1::LoadHead& load, std::vector<v1::LoadResponse> parts);
+  // The same with the records of a cache file.
+  void ReplaceRecords(const v1::LoadHead& load, const Loaded& copy);
   // Moves the head to the revision and the history of `load`. Returns true if that is another
   // history than before.
   bool UpdatePosition(const v1::LoadHead& load);
