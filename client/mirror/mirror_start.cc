@@ -75,7 +75,12 @@ void MirrorImpl::LoadFromDisk(const LastGood::Options& options,
         CheckCacheEndpoints(options.dir, copy.info.store.incarnation, endpoints);
     return own.ok() ? TryCopy(copy, &bare) : own;
   };
-  const auto crashes_on = [this](const Loaded& copy) { return core_.CrashesOn(copy); };
+  const auto crashes_on = [&](const Loaded& copy) {
+    const int count = core_.CrashesOn(copy);
+    if (count > 0 && CheckCacheEndpoints(options.dir, copy.info.store.incarnation, endpoints).ok())
+      core_.NoteSkippedCacheFile(copy);
+    return count;
+  };
   absl::StatusOr<Loaded> loaded =
       owns_cache.ok() ? LoadBestCacheFile(*files_, crashes_on, check) : owns_cache;
   if (!loaded.ok()) {
