@@ -1,7 +1,6 @@
 #include "client/mirror/guards.h"
 
 #include <algorithm>
-#include <cmath>
 #include <cstdint>
 #include <map>
 
@@ -129,13 +128,13 @@ bool GapHasLargeChange(const Policy& policy, const Version& served, const Versio
   for (const auto& [revision, added] : growth) {
     if (GrowsTooMuch(policy, std::max(baseline, bytes - added.bytes), bytes)) return true;
   }
-  // Deletions leave no trace. Assume that each revision but the last has deleted all that it may.
-  const auto keys = static_cast<double>(served.records.size());
-  const auto gone = static_cast<double>(
-      KeysGone(served.records, head.records, ignored, events.approved(), false));
-  const double left =
-      keys * std::pow(1 - policy.hold_if_deletes(), head.revision - served.revision - 1);
-  return DeletesTooMuch(policy, left, gone - (keys - left));
+  // Deletions leave no trace, so those of the gap count as one change. A key with a logged event is
+  // either there now, or was deleted after the gap.
+  SnapshotHistory::Keys left_out = ignored;
+  for (const ApprovalTracker::Change& one : events.log()) left_out.insert(one.key);
+  const size_t gone = KeysGone(served.records, head.records, left_out, events.approved(), false);
+  return DeletesTooMuch(policy, static_cast<double>(served.records.size()),
+                        static_cast<double>(gone));
 }
 
 double DeletedShareMax(const Policy& policy) {

@@ -35,8 +35,8 @@ absl::Status CheckChange(const Policy& policy, const MirrorSnapshot& before,
 uint64_t FirstHeldRevision(const Policy& policy, const Version& served, const Version& head,
                            const SnapshotHistory::Keys& ignored, size_t baseline,
                            const ApprovalTracker& events);
-// Returns true if the records show that one of the unknown changes before the logged events has
-// exceeded a limit.
+// Judges the unknown changes before the logged events. Returns true if the records show that one of
+// them has grown the prefix too much, or if together they have deleted too many keys.
 bool GapHasLargeChange(const Policy& policy, const Version& served, const Version& head,
                        const SnapshotHistory::Keys& ignored, size_t baseline,
                        const ApprovalTracker& events);

@@ -257,20 +257,46 @@ TEST_F(MirrorStartTest, GuardsNameTheOneLargeChangeOfAnAbsence) {
   EXPECT_TRUE(ServesNewest()) << RejectionReason();
 }
 
-TEST_F(MirrorStartTest, AFullSyncPassesDeletionsUnlessTheyWereSeenToBeOneChange) {
+TEST_F(MirrorStartTest, AFullSyncHoldsAMassDeletionHoweverManyRevisionsHavePassed) {
   Add(Keys(0, 100, "v"));
   Start(Policy::FailStatic());
   ChangeWhileAway(Keys(0, 60, ""));
-  revision_ += 60;
+  for (const int writes_elsewhere : {0, 20, 1'000'000}) {
+    revision_ += writes_elsewhere;
+    Start(Policy::FailStatic());
+    Commit({{"/a/k", std::to_string(revision_)}});
+    EXPECT_EQ(Value("/a/1000"), "v");
+    EXPECT_THAT(RejectionReason(), testing::HasSubstr("`holdfastctl history /a/`"));
+  }
+  Accept();
+  EXPECT_TRUE(ServesNewestAfterPoll());
+}
+
+TEST_F(MirrorStartTest, AFullSyncPassesGradualGrowthWithAFewDeletions) {
+  Add(Keys(0, 100, ValueOfSize(100)));
+  Start(Policy::FailStatic());
+  ChangeWhileAway(Keys(0, 30, ""));
+  Add(Keys(100, 400, ValueOfSize(100)));
+  revision_ += 300;
+  uplinks_->on_load = [this](Line& to, const Line::Load& load) {
+    v1::LoadResponse whole;
+    whole.mutable_head()->set_kind(v1::LoadHead::SNAPSHOT);
+    whole.mutable_head()->set_revision(revision_);
+    whole.mutable_head()->set_incarnation(incarnation_);
+    whole.mutable_head()->set_cluster_id(7);
+    whole.set_last(true);
+    for (const auto& [key, value] : store_) {
+      mvccpb::KeyValue& record = *whole.add_records();
+      record.set_key(key);
+      record.set_value(value);
+      record.set_version(1);
+      record.set_mod_revision(static_cast<int64_t>(revision_) - whole.records_size() % 300);
+    }
+    to.sink.lock()->OnLoadPart(to.number, load.feed, whole);
+    to.sink.lock()->OnLoadEnd(to.number, load.feed, {absl::OkStatus()});
+  };
   Start(Policy::FailStatic());
   EXPECT_TRUE(ServesNewest()) << RejectionReason();
-
-  Start(Policy::FailStatic());
-  Commit(Keys(60, 95, ""));
-  revision_ += 60;
-  Start(Policy::FailStatic());
-  EXPECT_FALSE(ServesNewest());
-  EXPECT_THAT(RejectionReason(), testing::HasSubstr("`holdfastctl history /a/`"));
 }
 
 }  // namespace
