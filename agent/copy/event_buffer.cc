@@ -2,6 +2,7 @@
 
 #include <algorithm>
 #include <iterator>
+#include <ranges>
 #include <string_view>
 #include <unordered_map>
 #include <utility>
@@ -22,6 +23,14 @@ size_t BytesOf(const mvccpb::Event& event) {
   return kEventOverheadBytes + event.kv().key().size() + event.kv().value().size() +
          event.prev_kv().key().size() + event.prev_kv().value().size() +
          event.kv().holdfast_metadata().size() + event.prev_kv().holdfast_metadata().size();
+}
+
+protocol::RecordDigest DigestOfKeyValue(const mvccpb::KeyValue& kv) {
+  return protocol::DigestOfRecord(
+      protocol::DigestOfContent(kv.key(), kv.value(), kv.holdfast_expires(),
+                                kv.holdfast_metadata()),
+      static_cast<uint64_t>(kv.create_revision()), static_cast<uint64_t>(kv.mod_revision()),
+      static_cast<uint64_t>(kv.version()), kv.lease());
 }
 
 // Returns whether the events can follow the revision `last` in a watch.
@@ -146,6 +155,8 @@ EventBuffer::Change EventBuffer::OnPublished(const MirrorSnapshot& records,
   origin_ = now.origin;
   records_ = records;
   if (override_changed || info.withdrawn != withdrawn_) override_id_ = DescribeOverride(info).id();
+  if (gap) resumable_from_ = now.revision;
+  if (override_id_ != 0) resumable_from_ = now.revision + 1;
   withdrawn_ = info.withdrawn;
   override_ = info.layer;
   trial_ = info.trial;
@@ -188,6 +199,24 @@ int64_t EventBuffer::InvalidatedThrough(const KeySpan& keys, int64_t start) cons
       return one->through;
   }
   return 0;
+}
+
+std::optional<EventBuffer::EarlierDigest> EventBuffer::DigestBeforeDeletions(
+    const KeySpan& keys, int64_t revision) const {
+  if (revision < std::max({first_ - 1, resumable_from_, InvalidatedThrough(keys, revision + 1)}))
+    return std::nullopt;
+  auto missed = std::ranges::subrange(From(revision + 1), events_.end());
+  const auto deletes = [&keys](const mvccpb::Event& event) {
+    return event.type() == mvccpb::Event::DELETE && keys.Contains(event.kv().key());
+  };
+  if (std::ranges::none_of(missed, deletes)) return std::nullopt;
+  EarlierDigest earlier = {.records = {records_, hidden_by_trial_}};
+  for (const mvccpb::Event& event : missed) {
+    if (!keys.Contains(event.kv().key())) continue;
+    if (event.type() == mvccpb::Event::PUT) earlier.difference.Remove(DigestOfKeyValue(event.kv()));
+    if (event.has_prev_kv()) earlier.difference.Add(DigestOfKeyValue(event.prev_kv()));
+  }
+  return earlier;
 }
 
 void EventBuffer::DropThrough(int64_t revision) {

@@ -26,6 +26,7 @@
 
 #include "agent/copy/position.h"
 #include "agent/key_span.h"
+#include "client/versions/store_records.h"
 #include "client/versions/version_store.h"
 #include "etcd/rpc.pb.h"
 #include "holdfast/agent.pb.h"
@@ -122,6 +123,16 @@ class EventBuffer {
   // to start, or 0 if no trial has affected a watch of them from the revision `start`.
   int64_t InvalidatedThrough(const KeySpan& keys, int64_t start) const;
 
+  // What the digest of some keys was at an earlier revision: that of their `records` now, plus
+  // `difference`.
+  struct EarlierDigest {
+    internal::StoreRecords records;
+    protocol::RecordDigest difference = {};
+  };
+  // Returns that for `revision` if one of `keys` was deleted after it, and a library's mirror can
+  // catch up from there by a watch (Agent R8).
+  std::optional<EarlierDigest> DigestBeforeDeletions(const KeySpan& keys, int64_t revision) const;
+
   // Call this if clients may hold values from a trial in an earlier agent process. The next two
   // published revisions then invalidate all earlier reads. It takes two, because the first may be
   // the very revision at which a client has read.
@@ -166,6 +177,9 @@ class EventBuffer {
   int64_t first_ = 1;
   int64_t last_ = 0;
   int64_t withheld_through_ = 0;
+  // A library at an earlier revision may have an override or withdrawn keys from this agent, which
+  // only a full sync ends together with the records that they hide.
+  int64_t resumable_from_ = 0;
   int64_t changed_at_ = 0;  // The revision of the last event or load.
   Events base_events_;
   int64_t base_revision_ = 0;  // The revision of base_events_, or 0 if there are none.

@@ -140,6 +140,21 @@ void WatchHub::Restore(Topic* topic, const v1::AgentEstate::Ring& old) {
   topic->buffer_.Restore(old);
 }
 
+bool WatchHub::CanReplayDeletions(const Topic* topic, const KeySpan& keys, int64_t revision,
+                                  std::string_view digest) {
+  std::unique_lock lock(mutex_);
+  const auto earlier = topic->buffer_.DigestBeforeDeletions(keys, revision);
+  lock.unlock();
+  if (!earlier.has_value()) return false;
+  protocol::RecordDigest sum = earlier->difference;
+  earlier->records.ScanFrom(keys.begin, [&](const EntryView& record) {
+    if (!keys.Contains(record.key)) return false;
+    sum.Add(internal::DigestOfEntry(record));
+    return true;
+  });
+  return sum.ToBytes() == digest;
+}
+
 size_t WatchHub::watches() {
   const std::lock_guard lock(mutex_);
   return watches_;

@@ -23,6 +23,7 @@
 #include <optional>
 #include <set>
 #include <string>
+#include <string_view>
 #include <unordered_map>
 #include <vector>
 
@@ -95,6 +96,11 @@ class WatchHub {
   // them if they connect to the topic's own events without a gap.
   void SaveForReload(const Topic* topic, v1::AgentEstate::Ring* out);
   void Restore(Topic* topic, const v1::AgentEstate::Ring& old);
+
+  // Returns true if a mirror of `keys` with this revision and digest has missed a deletion, and a
+  // watch can bring it up to date. Its guards need the single events to judge deletions (Agent R8).
+  bool CanReplayDeletions(const Topic* topic, const KeySpan& keys, int64_t revision,
+                          std::string_view digest);
 
   // Returns the number of watches of all streams.
   size_t watches();

@@ -91,7 +91,12 @@ class LoadCall : public OnStrand<LoadCall> {
       *head.mutable_agent_override() = std::move(over);
     const bool whole = request_.prefix() == mirror_.prefix();
     if (whole && !forked && request_.digest() == all.records.Digest().ToBytes()) {
-      return RespondUnchanged(first);
+      return RespondWithoutRecords(first, v1::LoadHead::UNCHANGED);
+    }
+    if (CanResume(head)) {
+      head.set_revision(request_.revision());
+      head.set_epoch(0);
+      return RespondWithoutRecords(first, v1::LoadHead::RESUME);
     }
     protocol::RecordDigest digest;
     all.records.ScanFrom(keys_.begin, [&](const EntryView& record) {
@@ -102,14 +107,23 @@ class LoadCall : public OnStrand<LoadCall> {
                      record.metadata.size());
       return true;
     });
-    if (!whole && !forked && request_.digest() == digest.ToBytes()) return RespondUnchanged(first);
+    if (!whole && !forked && request_.digest() == digest.ToBytes())
+      return RespondWithoutRecords(first, v1::LoadHead::UNCHANGED);
     records_ = all.records;
     agent_.timers.After(kLoadTimeMax, WeakStep(&LoadCall::OnTimeout));
     call_->Write(Encode(first), Step(&LoadCall::SendPart));
   }
 
-  void RespondUnchanged(v1::LoadResponse& first) {
-    first.mutable_head()->set_kind(v1::LoadHead::UNCHANGED);
+  bool CanResume(const v1::LoadHead& head) const {
+    return request_.incarnation() == head.incarnation() && request_.revision() != 0 &&
+           request_.revision() < head.revision() && !head.has_agent_override() &&
+           agent_.mirrors.hub().CanReplayDeletions(mirror_.topic(), keys_,
+                                                   static_cast<int64_t>(request_.revision()),
+                                                   request_.digest());
+  }
+
+  void RespondWithoutRecords(v1::LoadResponse& first, v1::LoadHead::Kind kind) {
+    first.mutable_head()->set_kind(kind);
     first.set_last(true);
     call_->Respond(Encode(first), trailers_);
   }

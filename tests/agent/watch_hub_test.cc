@@ -51,6 +51,37 @@ TEST_F(Hub, AnEventIsDeliveredOnlyAfterItsUpdateIsAccepted) {
   EXPECT_EQ(wakes_, 2);
 }
 
+TEST_F(Hub, AMirrorResumesIfItHasMissedADeletionAndItsDigestFits) {
+  FakePrefix a(&hub_);
+  const auto digest_now = [&a] {
+    return internal::StoreRecords{a.Candidate().records}.Digest().ToBytes();
+  };
+  const auto resumes = [&](int64_t revision, const std::string& digest,
+                           const char* prefix = "/a/") {
+    return hub_.CanReplayDeletions(a.topic(), KeySpan::OfPrefix(prefix), revision, digest);
+  };
+  a.Send({{"/a/in/x", "1"}, {"/a/in/y", "1"}});
+  a.Accept();
+  const std::string at_11 = digest_now();
+  a.Send({{"/a/in/x", "2"}, {"/a/out", "1"}});
+  a.Accept();
+  const std::string at_12 = digest_now();
+  EXPECT_FALSE(resumes(11, at_11)) << "a full sync hides no deletion";
+  a.Send("/a/in/y", "");
+  a.Send("/a/in/x", "3");
+  a.Accept();
+  EXPECT_TRUE(resumes(11, at_11));
+  EXPECT_TRUE(resumes(12, at_12));
+  EXPECT_TRUE(resumes(11, at_11, "/a/in/"));
+  EXPECT_FALSE(resumes(12, at_11)) << "it is from another history";
+  a.Override("/a/out");
+  const std::string at_14 = digest_now();
+  a.Send("/a/in/x", "");
+  a.Accept();
+  EXPECT_FALSE(resumes(11, at_11)) << "the buffer begins later";
+  EXPECT_FALSE(resumes(14, at_14)) << "it has the agent's override";
+}
+
 TEST_F(Hub, EventsOutOfOrderCancelTheWatchButDoNotStopTheAgent) {
   FakePrefix a(&hub_);
   Watch(a, 1, PrefixWatchRequest("/a/"));
