@@ -136,8 +136,12 @@ class MirrorImpl : public MirrorReader, public std::enable_shared_from_this<Mirr
   void SetLink(Link link, const absl::Status& why);
   // An OK status ends the denial. The next SetLink tells the observer.
   void SetDenied(const absl::Status& why);
-  // The observer hears of the next SetLink even if the link stays as it is.
-  void NoteNews() { has_news_ = true; }
+  // Whether an endpoint responds as a store that the client does not use. When that begins, the
+  // observer hears of the next SetLink even if the link is stale already.
+  void SetRefusesStore(bool refuses) {
+    if (!std::exchange(refuses_store_, refuses) && refuses) has_news_ = true;
+  }
+  bool refuses_store() const { return refuses_store_; }
 
   // No rollout is in progress, so nobody needs to hear of crashes during earlier ones.
   void ForgetCrashedRollouts() { RemoveDeadTrials(std::exchange(rollout_records_, {})); }
@@ -235,6 +239,7 @@ class MirrorImpl : public MirrorReader, public std::enable_shared_from_this<Mirr
   std::atomic<bool> is_supervisor_ = false;
   bool is_stepping_ = false;
   bool has_news_ = false;
+  bool refuses_store_ = false;
 
   std::unique_ptr<LastGood> files_;  // Null if there is no disk cache.
   DiskKeeper* keeper_ = nullptr;     // Also null after Close.

@@ -201,7 +201,10 @@ void MirrorSet::Break(const absl::Status& why, bool by_choice) {
     if (!uplink_->answered()) options_.monitor->OnNotConnected(endpoint_);
     return_.OnLeft(now, rng_);
   }
-  Disconnect(why);
+  // That a store is refused at one endpoint says more than that the others cannot be reached.
+  if (!uplink_->answered() && endpoint_ == shunned_endpoint_ && why != why_shunned_)
+    SetWhyShunned(absl::OkStatus());
+  Disconnect(uplink_->answered() || why_shunned_.ok() ? why : why_shunned_);
   EndpointFlags avoided;
   for (size_t i = 0; i < options_.endpoints.size(); ++i) avoided[i] = Avoids(i);
   if (avoided.count() == options_.endpoints.size()) avoided.reset();  // They changed meanwhile.
@@ -222,11 +225,16 @@ void MirrorSet::Break(const absl::Status& why, bool by_choice) {
 }
 
 void MirrorSet::Shun(const absl::Status& why) {
-  // The link may be stale already, and the observer would then not hear why it stays so.
-  if (!std::exchange(told_replaced_, true)) {
-    for (Feed& feed : feeds_) feed.mirror->NoteNews();
-  }
-  Break(why);
+  shunned_endpoint_ = endpoint_;
+  const absl::Status named(
+      why.code(), fmt::format("{}: {}", options_.endpoints[endpoint_].name, base::Message(why)));
+  SetWhyShunned(named);
+  Break(named);
+}
+
+void MirrorSet::SetWhyShunned(const absl::Status& why) {
+  why_shunned_ = why;
+  for (Feed& feed : feeds_) feed.mirror->SetRefusesStore(!why.ok());
 }
 
 // --- loading ---
@@ -374,7 +382,7 @@ void MirrorSet::FinishLoad(Feed& feed, std::optional<absl::Duration> age) {
         {.at = feed.asked, .extra = *age, .proof = Proof::kProven, .source = Source::kMirror});
   }
   feed.unchecked = head.unchecked();
-  told_replaced_ = false;
+  SetWhyShunned(absl::OkStatus());
   StartWatch(feed);
   if (!etcd_) return;
   UpdateLinks(scheduler_->Now(), absl::OkStatus());

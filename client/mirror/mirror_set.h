@@ -226,8 +226,9 @@ class MirrorSet : public UplinkSink, public std::enable_shared_from_this<MirrorS
   ReconnectSchedule::EndReason HowItEnded(const absl::Status& why, absl::Duration now) const;
   // `by_choice` says that the connection was working, so it is no reason to back off.
   void Break(const absl::Status& why, bool by_choice = false);
-  // The member's store was replaced.
+  // The member's store was replaced, or is another one than the client's.
   void Shun(const absl::Status& why);
+  void SetWhyShunned(const absl::Status& why);
   void Disconnect(const absl::Status& why);
   // For another endpoint, unless that was done lately.
   void Leave(absl::Duration now, const char* why);
@@ -306,7 +307,8 @@ class MirrorSet : public UplinkSink, public std::enable_shared_from_this<MirrorS
   }
 
   Options options_;
-  bool told_replaced_ = false;  // since the last load
+  absl::Status why_shunned_;  // OK after a load, and once that endpoint is unreachable.
+  size_t shunned_endpoint_ = 0;
   SeenStores own_stores_;
   SeenStores& stores_ = options_.stores != nullptr ? *options_.stores : own_stores_;
   const std::shared_ptr<Scheduler> scheduler_;

@@ -87,7 +87,8 @@ void MirrorLog::Update(const MirrorImpl& mirror, bool has_observer, std::string_
   }
   const bool is_stale = now - fresh_at_ >= kStaleAfter;
   const absl::Duration age = absl::Ceil(status.fresh.MaxAge(), absl::Seconds(1));
-  report(is_stale ? "stale" : "",
+  const std::string_view kind = mirror.refuses_store() ? "refuses a store" : "stale";
+  report(is_stale ? kind : "",
          !is_stale
              ? ""
              : fmt::format("is stale (source {}, age {})", ToString(status.fresh.source()),

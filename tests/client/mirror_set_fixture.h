@@ -79,6 +79,7 @@ class MirrorSetTest : public testing::Test {
     options.disk_dir = dir_;
     options.stores = &stores_;
     options.hosting.start_empty = start_empty_;
+    options.log = log_;
     options.surroundings = {
         .clock = clock_,
         .wall =
@@ -208,6 +209,7 @@ class MirrorSetTest : public testing::Test {
   std::optional<absl::Duration> load_age_;
   internal::MirrorTiming timing_;
   std::shared_ptr<Observer> observer_;
+  decltype(internal::MirrorSet::Options::log) log_;
   // Whether each policy gets a fallback value, which is "1" for the key PREFIX + "default".
   bool with_defaults_ = true;
   bool start_empty_ = false;

@@ -1,6 +1,7 @@
 // Tests what a mirror serves at its start, and after the changes of an absence (G17).
 #include <gmock/gmock.h>
 
+#include "protocol/store_family.h"
 #include "tests/client/start_fixture.h"
 
 namespace holdfast::test {
@@ -221,6 +222,33 @@ TEST_F(MirrorStartTest, TheLogNamesAProblemOnceAMinuteAndSaysWhenItEnds) {
   FailWatch(line(), absl::UnavailableError("gone"));
   scheduler_->Advance(internal::MirrorLog::kInterval);
   EXPECT_THAT(logged(), HasSubstr("follows the cluster again"));
+}
+
+TEST_F(MirrorStartTest, ARefusedStoreStaysTheCauseWhileOtherEndpointsAreDown) {
+  const auto logged = std::make_shared<std::string>();
+  log_ = [logged](const internal::MirrorImpl&, std::string_view why) { *logged = why; };
+  const auto cause = [&] {
+    scheduler_->Advance(absl::Seconds(1));
+    return *logged;
+  };
+  Start();
+  Start();  // With a cache, it opens without waiting.
+  ASSERT_TRUE(opened_.ok());
+  RefuseAll();
+  const auto refuse = uplinks_->on_load;
+  uplinks_->on_load = [refuse](Line& to, const Line::Load& load) {
+    if (to.endpoint != "member1") return refuse(to, load);
+    to.answered = true;
+    to.sink.lock()->OnLoadEnd(to.number, load.feed, {protocol::OtherStoreError(0, kIncarnation)});
+  };
+  FailWatch(line(), absl::UnavailableError("gone"));
+  for (int i = 0; i < 60; ++i)
+    ASSERT_THAT(cause(), testing::StartsWith("member1: holdfast: OTHER_STORE"));
+  EXPECT_TRUE(mirror().refuses_store());
+  RefuseAll();
+  scheduler_->Advance(absl::Minutes(1));
+  EXPECT_EQ(cause(), "refused");
+  EXPECT_FALSE(mirror().refuses_store());
 }
 
 TEST_F(MirrorStartTest, LatestTakesAnyEditButNoEmptyReplacement) {
