@@ -14,6 +14,7 @@
 #include "client/disk/disk_file.h"
 #include "protocol/store_family.h"
 #include "protocol/store_order.h"
+#include "protocol/store_origin.h"
 
 namespace holdfast::internal {
 namespace {
@@ -28,13 +29,20 @@ SeenStores::SeenStores(std::string dir, size_t endpoints, absl::Duration (*now)(
     : dir_(std::move(dir)),
       now_(now),
       wall_time_(wall_time),
-      votes_(endpoints > 1 ? endpoints : 0) {
+      votes_(endpoints > 1 ? endpoints : 0),
+      reachability_(endpoints) {
   Load();
 }
 
 void SeenStores::Adopt(const protocol::StoreId& store) {
   const std::lock_guard lock(mutex_);
   if (own_ == 0 && !votes_.empty()) own_ = store.incarnation;
+}
+
+void SeenStores::NoteReachable(size_t endpoint, bool is_reachable) {
+  const std::lock_guard lock(mutex_);
+  reachability_[endpoint].is_unreachable = !is_reachable;
+  if (is_reachable) reachability_[endpoint].reached_at = now_();
 }
 
 void SeenStores::CountVote(size_t endpoint, uint64_t incarnation) {
@@ -48,7 +56,14 @@ void SeenStores::CountVote(size_t endpoint, uint64_t incarnation) {
     return vote.incarnation != 0 && !protocol::AreUnrelated(vote.incarnation, incarnation) &&
            now - vote.at <= kVoteLifetime;
   };
-  if (2 * std::ranges::count_if(votes_, agrees) <= std::ssize(votes_)) return;
+  bool is_only_store_left = protocol::IsRestoredFrom(incarnation, own_);
+  for (size_t i = 0; i < votes_.size(); ++i) {
+    const Reachability& other = reachability_[i];
+    const bool is_down = other.is_unreachable && now - other.reached_at >= kDownAfter;
+    is_only_store_left = is_only_store_left && (is_down || agrees(votes_[i]));
+  }
+  if (!is_only_store_left && 2 * std::ranges::count_if(votes_, agrees) <= std::ssize(votes_))
+    return;
   own_ = incarnation;
   std::ranges::fill(votes_, Vote());
   version_.fetch_add(1, std::memory_order_release);

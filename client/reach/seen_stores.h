@@ -8,7 +8,8 @@
 // member of a replaced store rejects it.
 //
 // A client with several endpoints also keeps to its own store: that of its files, or else the first
-// that responds. It moves to an unrelated one only if a majority of its endpoints respond as that.
+// that responds. It moves to an unrelated one only if a majority of its endpoints respond as that,
+// or if that was restored from its own (protocol/store_origin.h) and all other endpoints are down.
 //
 // Once one store has replaced another, the list is also kept in the file `dir`/stores. That is the
 // only time at which a call writes to the disk. If the write fails, the list is kept only in
@@ -39,6 +40,8 @@ class SeenStores {
   static constexpr size_t kStoresMax = 16;
   // An endpoint's response counts towards a majority for this long.
   static constexpr absl::Duration kVoteLifetime = absl::Minutes(1);
+  // An endpoint that has responded counts as down once it has been unreachable for this long.
+  static constexpr absl::Duration kDownAfter = absl::Seconds(20);
 
   // `dir` may be shared with other clients. If it is empty, nothing is stored on disk. Otherwise
   // the constructor loads the list, and ignores a missing or unreadable file and lines that it
@@ -55,6 +58,8 @@ class SeenStores {
   // Takes the message of any failed call, which may say that another store is at `endpoint`.
   // Returns true if the client accepts that store by now, so that the call should be repeated.
   bool OnError(size_t endpoint, std::string_view message);
+  // Takes what the probes show about an endpoint. Call it periodically, once that is known.
+  void NoteReachable(size_t endpoint, bool is_reachable);
   // Makes the store of a file the client's own, unless it has one.
   void Adopt(const protocol::StoreId& store);
   // Records a store that is named in a file of an earlier run, possibly without its `since_ms`, the
@@ -87,6 +92,11 @@ class SeenStores {
     absl::Duration at;
   };
 
+  struct Reachability {
+    bool is_unreachable = false;
+    absl::Duration reached_at = -absl::InfiniteDuration();
+  };
+
   // These require mutex_. Add returns true if the store may have replaced another one.
   protocol::StoreId CompleteLocked(const protocol::StoreId& store) const;
   protocol::StoreId CorrectForFastClocks(protocol::StoreId store) const;
@@ -105,6 +115,7 @@ class SeenStores {
   std::vector<Seen> stores_;  // In the order in which they were seen.
   uint64_t own_ = 0;          // An incarnation of the client's own family.
   std::vector<Vote> votes_;   // The unrelated store at each endpoint. Empty if there is only one.
+  std::vector<Reachability> reachability_;  // Of each endpoint.
 };
 
 }  // namespace holdfast::internal

@@ -221,6 +221,8 @@ absl::StatusOr<MemberFile> ReadMember(const std::string& path) {
   Predecessor& predecessor = member.owner.predecessor;
   predecessor.store =
       protocol::StoreId::Parse(TextOf(json, "replaces")).value_or(protocol::StoreId());
+  predecessor.restored_from =
+      protocol::StoreId::Parse(TextOf(json, "restored_from")).value_or(protocol::StoreId());
   predecessor.presumed = json.value("presumed", nlohmann::json()) == true;
   predecessor.revision_from_clock = json.value("revision_from_clock", nlohmann::json()) == true;
   for (const nlohmann::json& url : json.value("given_up", nlohmann::json::array())) {
@@ -406,6 +408,8 @@ absl::Status DataDir::WriteMember(uint32_t level) {
   }
   if (owner_.joined.known()) member["store"] = owner_.joined.ToText();
   if (owner_.predecessor.revision_from_clock) member["revision_from_clock"] = true;
+  if (owner_.predecessor.restored_from.known())
+    member["restored_from"] = owner_.predecessor.restored_from.ToText();
   if (owner_.predecessor.store.known()) {
     member["replaces"] = owner_.predecessor.store.ToText();
     member["given_up"] = owner_.predecessor.given_up;

@@ -49,6 +49,8 @@ struct Predecessor {
   std::vector<std::string> given_up = {};  // The peer URLs at which its members are to be notified.
   bool presumed = false;  // The operator has not said so, but has taken one of its peer URLs.
   bool revision_from_clock = false;  // As in the restore's plan. It may be set without a store.
+  // Instead of `store`: the source of a copy that its clients may follow (protocol/store_origin.h).
+  protocol::StoreId restored_from = {};
   friend bool operator==(const Predecessor&, const Predecessor&) = default;
 };
 

@@ -4,6 +4,7 @@
 
 #include "base/log.h"
 #include "protocol/store_order.h"
+#include "protocol/store_origin.h"
 #include "server/members/own_store.h"
 #include "server/request/request_pipeline.h"
 
@@ -42,6 +43,9 @@ void Members::OnServing(const std::vector<Url>& bound,
       if (store.since_ms == source.store.since_ms + 1) store.since_ms += store.incarnation % 1000;
       store = protocol::AsPresumed(store);
     }
+    if (source.restored_from.known())
+      store.incarnation =
+          protocol::AsRestoredFrom(store.incarnation, source.restored_from.incarnation);
     birth = NewStoreCommands(store, /*current=*/0, source.given_up);
     if (source.revision_from_clock) birth.emplace(birth.begin())->mutable_raise_revision();
   }

@@ -57,6 +57,11 @@ absl::StatusOr<Predecessor> PredecessorOf(Messenger* messenger, const RestorePla
   };
   const absl::Status down =
       CheckNobodyResponds(messenger, plan.source_urls, plan.source, leads_another_cluster);
+  if (down.ok() && !plan.may_replace) {
+    LOG_INFO("the store {} is down, so its clients use this copy if they can reach no other",
+             plan.source.ToText());
+    return Predecessor{.restored_from = plan.source};
+  }
   if (down.ok()) {
     LOG_INFO("this cluster replaces the store {}, whose members stop once this one is in use",
              plan.source.ToText());

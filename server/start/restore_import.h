@@ -7,6 +7,7 @@
 //               files: [{name, bytes, sha256}]}   (bytes: of the frames; sha256: of those, hex)
 //   format 2 adds {without_users, root_password_hash}, and is written only if one of them is asked
 //   in either, if it is to replace its source: replaces: {store, peer_urls, given_up, required}
+//   in either, if it is not, and --copy was not given: restored_from, with the same fields
 //   in either, unless --bump-revision was given: revision_from_clock: true
 //
 // While plan.json is there, nothing else in DIR counts: a start wipes what an earlier one left of
@@ -63,12 +64,14 @@ struct RestorePlan {
   std::vector<File> files;
   bool without_users = false;
   std::string root_password_hash;  // empty: as in the backup
-  // The store that the backup was taken of, if the restore is to replace it, and its peer URLs.
+  // The store that the backup was taken of, unless the restore is a declared copy, and its peer
+  // URLs.
   protocol::StoreId source = {};
   std::vector<std::string> source_urls = {};
   std::vector<std::string> given_up = {};  // by the source
-  bool must_replace = false;               // False: it becomes a copy if the source is running.
-  bool revision_from_clock = false;        // The first leader raises the revision beyond the bump.
+  bool may_replace = false;
+  bool must_replace = false;         // False: it becomes a copy if the source is running.
+  bool revision_from_clock = false;  // The first leader raises the revision beyond the bump.
 };
 
 // nullopt: nothing is to be restored. DataLoss: plan.json cannot be read. FailedPrecondition: of a

@@ -13,6 +13,7 @@
 #include "absl/time/clock.h"
 #include "protocol/store_family.h"
 #include "protocol/store_order.h"
+#include "protocol/store_origin.h"
 #include "tests/scratch_dir.h"
 
 namespace holdfast::internal {
@@ -50,6 +51,31 @@ TEST_F(SeenStoresTest, AddressesThatAreReusedInTurnMakeNoMajority) {
   EXPECT_FALSE(seen.Admit(unrelated_, 1).ok());
   now += 2 * SeenStores::kVoteLifetime;
   EXPECT_FALSE(seen.Admit(unrelated_, 2).ok());
+}
+
+TEST_F(SeenStoresTest, FollowsARestoreOfItsOwnStoreOnlyWhileAllOtherEndpointsAreDown) {
+  static absl::Duration now;
+  const protocol::StoreId moved = {
+      9, protocol::AsRestoredFrom(unrelated_.incarnation, first_.incarnation)};
+  const protocol::StoreId of_other = {
+      9, protocol::AsRestoredFrom(unrelated_.incarnation, ~first_.incarnation)};
+  SeenStores seen(dir_, 3, [] { return now; });
+  seen.Adopt(forced_);
+  seen.NoteReachable(1, false);
+  EXPECT_FALSE(seen.Admit(moved, 0).ok()) << "the last endpoint has not been probed";
+  seen.NoteReachable(2, true);
+  now += SeenStores::kDownAfter;
+  EXPECT_FALSE(seen.Admit(moved, 0).ok()) << "a member of its own store may be there";
+  seen.NoteReachable(2, true);
+  seen.NoteReachable(2, false);
+  now += SeenStores::kDownAfter - absl::Seconds(1);
+  EXPECT_FALSE(seen.Admit(moved, 0).ok()) << "that member may only be restarting";
+  now += absl::Seconds(1);
+  EXPECT_FALSE(seen.Admit(unrelated_, 0).ok());
+  EXPECT_FALSE(seen.Admit(of_other, 0).ok());
+  EXPECT_TRUE(seen.Admit(moved, 0).ok());
+  EXPECT_FALSE(seen.Admit(forced_, 1).ok()) << "one old member has no quorum";
+  EXPECT_TRUE(seen.Admit(forced_, 2).ok()) << "the restore binds no client";
 }
 
 TEST_F(SeenStoresTest, RejectsAnOlderStoreAlsoAfterAnUnrelatedOneAndARestart) {

@@ -141,6 +141,11 @@ class Planner {
   // These steps have their own clients. Others would repeat each violation under more names.
   void AddSecondCluster() {
     if (dice_.OneIn(2)) return Start(dice_.Pick({"ReuseAddress", "ShareCacheWithStaging"}));
+    if (dice_.OneIn(3)) {
+      settings_.has_spare_host = true;
+      return AddAt(dice_.Seconds(0, 5), "RestoreOnOneMachine",
+                   {{"intent", dice_.Pick({"recovery", "copy", "drill"})}});
+    }
     AddAt(dice_.Seconds(0, 5), "RunDrill",
           {{"place", dice_.Pick({"elsewhere", "same"})},
            {"flag", dice_.Pick({"copy", "replace-source", "none"})}});

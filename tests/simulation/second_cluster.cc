@@ -65,6 +65,13 @@ void StartStaging(LoneMember& staging) {
   staging.Run({"put", kSiteName, "staging"});
 }
 
+void AwaitWriteToProduction(World& world, const Shop& shop) {
+  const Case harm = Judge<"G18/drill-harms-production">();
+  const Moment ended = Now();
+  if (!world.Await(harm, "a write of production's client", [&] { return shop.wrote_at() > ended; }))
+    CheckAndExit(world);
+}
+
 // Restores the backup and runs the drill. Returns false if the restore was refused.
 bool PlayDrill(World& world, const std::string& backup, const StepOptions& options) {
   const OperatorLock cutting(world.cutting);
@@ -138,6 +145,44 @@ void ShareCacheWithStaging(World& world, Dice dice) {
       .Expect(!Shop(world, host).HasRead("staging"), "production's client has read staging's data");
 }
 
+void RestoreOnOneMachine(World& world, Dice dice, const StepOptions& options) {
+  const OperatorLock lock(world.recovering);
+  const Member* const spare = world.cluster.FindSpare();
+  const std::vector<Member*> members = world.cluster.Members();
+  // Clients return to production only if it has most of their endpoints.
+  if (spare == nullptr || 2 * members.size() <= world.cluster.Endpoints().size()) return;
+  NameProduction(world);
+  const Shop shop(world, world.AddClientHost("shop", dice));
+  const std::string backup = "operator/" + world.NewValue("backup");
+  const std::string& intent = options.Text("intent");
+  std::vector<std::string> flags;
+  if (intent == "copy") flags.emplace_back("--copy");
+  LoneMember restored(world, spare->host);
+  if (!world.Run({"backup", backup}).ok() || !restored.Restore(backup, flags).ok()) return;
+  {
+    const Periods::Scope fault(world.faults);
+    if (intent == "drill") restored.Start();
+    LogStory("stops all members");
+    std::ranges::for_each(members, Cluster::Disable);
+    const Moment stopped = Now();
+    if (intent != "drill") restored.Start();
+    restored.Run({"put", kSiteName, "restored"});
+    Sleep(kRecoveryTime);
+    const bool has_read = shop.HasRead("restored");
+    const bool has_written = shop.wrote_at() > stopped;
+    if (intent == "recovery") {
+      Judge<"G13/client-refuses-restored-store">().Expect(
+          has_read && has_written, "it has read: {}, and written: {}", has_read, has_written);
+    } else {
+      Judge<"G18/other-cluster-gets-writes">().Expect(!has_written, "the {} has orders", intent);
+      Judge<"G18/other-cluster-supplies-data">().Expect(!has_read, "from the {}", intent);
+    }
+    restored.Stop();
+    for (Member* const member : members) world.cluster.Enable(member);
+  }
+  AwaitWriteToProduction(world, shop);
+}
+
 void RunDrill(World& world, Dice dice, const StepOptions& options) {
   const OperatorLock lock(world.recovering);
   NameProduction(world);
@@ -146,12 +191,9 @@ void RunDrill(World& world, Dice dice, const StepOptions& options) {
   if (!world.Run({"backup", backup}).ok() || !PlayDrill(world, backup, options)) return;
   const bool is_in_place = options.Text("place") == "same";
   const bool replaces = options.Text("flag") == "replace-source";
-  const Case harm = Judge<"G18/drill-harms-production">();
   // Clients have used a declared replacement, so only the operator can lead them back.
   if (is_in_place && replaces) KeepCurrentStore(world);
-  const Moment ended = Now();
-  if (!world.Await(harm, "a write of production's client", [&] { return shop.wrote_at() > ended; }))
-    CheckAndExit(world);
+  AwaitWriteToProduction(world, shop);
 }
 
 }  // namespace holdfast::simulation

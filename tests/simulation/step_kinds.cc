@@ -114,6 +114,8 @@ const std::map<std::string_view, StepKind> kStepKinds = {
     {"RestoreAfterForce", {.plain = RestoreAfterForce}},
     {"RestoreBackup", {.plain = RestoreBackup}},
     {"RestoreElsewhere", {.plain = RestoreElsewhere, .needs = "has_spare_host"}},
+    {"RestoreOnOneMachine",
+     {.with_options = RestoreOnOneMachine, .options = "intent=recovery|copy|drill"}},
     {"RestoreTwice", {.plain = RestoreTwice}},
     {"ReturnAfterGrowth",
      {.with_options = ReturnAfterGrowth, .options = "service=web length=0s", .needs = "fleet"}},

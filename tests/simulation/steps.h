@@ -193,6 +193,9 @@ void ReturnAfterGrowth(World& world, Dice dice, const StepOptions& options);
 // Runs a staging cluster at the address of a stopped member.
 void ReuseAddress(World& world, Dice dice);
 void ShareCacheWithStaging(World& world, Dice dice);
+// Stops all members, and restores a backup on the spare machine. The `intent` is a recovery, a
+// declared copy, or a drill that was first started while the members were running.
+void RestoreOnOneMachine(World& world, Dice dice, const StepOptions& options);
 // Restores a backup with this `flag`, on a fenced machine or in place of the stopped cluster.
 void RunDrill(World& world, Dice dice, const StepOptions& options);
 

@@ -429,8 +429,9 @@ absl::Status WriteRestoreFiles(const RestoreArgs& args, int64_t revision,
                        {"bump_revision", args.bump_revision},
                        {"files", files}};
   if (args.revision_from_clock) plan["revision_from_clock"] = true;
-  if (const backup::v1::Header& header = sources.back().info.header; ReplacesSource(args, header)) {
-    plan["replaces"] = {
+  if (const backup::v1::Header& header = sources.back().info.header;
+      !args.copy && StoreOf(header).known()) {
+    plan[ReplacesSource(args, header) ? "replaces" : "restored_from"] = {
         {"store", StoreOf(header).ToText()},
         {"peer_urls",
          std::vector<std::string>(header.peer_urls().begin(), header.peer_urls().end())},
@@ -542,6 +543,8 @@ ExitCode SnapshotRestore(const Common& common, const RestoreArgs& given, Io io) 
   if (ReplacesSource(args, header) && !args.replace_source)
     io.out << "Without --replace-source, that is only presumed: clients may return to the old "
               "cluster.\n";
+  if (!ReplacesSource(args, header) && !args.copy && StoreOf(header).known())
+    io.out << "Without --copy, that cluster's clients use this one if they can reach no other.\n";
   return kOk;
 }
 

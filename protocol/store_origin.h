@@ -1,0 +1,28 @@
+// Marks a store that was restored at new addresses while its source was down, and that the operator
+// has declared neither a copy nor a replacement (docs/internals/decisions/029-order-of-stores.md).
+//
+// Such a store has a family of its own, so it stops no member and binds no client. The random bits
+// of its incarnation are a hash of the other bits and of its source's family, so a client of the
+// source recognizes it in any response.
+#pragma once
+
+#include <cstdint>
+
+#include "protocol/store_family.h"
+
+namespace holdfast::protocol {
+
+// Returns `incarnation` with the mark. `source` is an incarnation of the store that was backed up.
+constexpr uint64_t AsRestoredFrom(uint64_t incarnation, uint64_t source) {
+  constexpr int kMarkBits = 28;
+  constexpr uint64_t kMultiplier = 0xd6e8'feb8'6659'fd93;
+  const uint64_t kept = incarnation >> kMarkBits;
+  const uint64_t hash = (source >> kFamilyShift << kFamilyShift | kept) * kMultiplier;
+  return kept << kMarkBits | hash >> (64 - kMarkBits);
+}
+
+constexpr bool IsRestoredFrom(uint64_t incarnation, uint64_t source) {
+  return AreUnrelated(incarnation, source) && AsRestoredFrom(incarnation, source) == incarnation;
+}
+
+}  // namespace holdfast::protocol
