@@ -159,6 +159,7 @@ Dispatcher::Network::Network(const Dispatcher& owner, const ClientOptions& optio
                .loop = &loop,
                .router = &router,
                .connections = &connections,
+               .stores = &owner.stores_,
                .clock = owner.clock_,
                .seed = SeedOf(options),
                .prefer_nearest = options.endpoint_choice == EndpointChoice::kNearest,

@@ -191,6 +191,8 @@ void EndpointMonitor::Update() {
   const EndpointFlags due = record_.Advance(now);
   for (size_t i = 0; i < probe_channels_.size(); ++i) {
     if (due[i]) StartProbe(i);
+    if (record_.state(i) != ProbeRecord::State::kUnknown)
+      options_.stores->NoteReachable(i, record_.state(i) == ProbeRecord::State::kResponds);
   }
   const absl::Duration next_poll =
       now + (choosing_ ? kPollIntervalWhileChoosing : kMonitorPollInterval);

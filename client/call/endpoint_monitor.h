@@ -34,6 +34,7 @@
 #include "client/reach/endpoint_advice.h"
 #include "client/reach/probe_record.h"
 #include "client/reach/return_timer.h"
+#include "client/reach/seen_stores.h"
 
 namespace holdfast::internal {
 
@@ -50,6 +51,7 @@ class EndpointMonitor final : public EndpointAdvice {
     Router* router = nullptr;
     // The connections that the calls use.
     Connections* connections = nullptr;
+    SeenStores* stores = nullptr;              // It is told which endpoints can be reached.
     std::shared_ptr<const base::Clock> clock;  // Measures round trips.
     // Seeds the random jitter of the timers.
     uint64_t seed = 0;
