@@ -219,6 +219,27 @@ class Checks(WithStore):
             eventually(lambda: client.local("/config/").values == {KEY: "good"})
         self.assertEqual(ignoring.client().local(KEY).consistency, "held")
 
+    def test_a_chained_mirror_that_was_away_judges_each_deletion(self) -> None:
+        kept = {f"/config/many/{number}": "1" for number in range(20)}
+        gone = {f"/config/old/{number}": "1" for number in range(20)}
+        self.store.put_all(kept | gone)
+        agent = self.agent(prefix(**NO_GUARDS))
+        chained = self.agent(endpoints=[agent.address])
+
+        def delete_while_it_is_away(*keys: str) -> None:
+            chained.stop()
+            for key in keys:
+                agent.client().delete(key)
+            for number in range(20):
+                self.store.put("/elsewhere", str(number))
+            chained.start()
+
+        delete_while_it_is_away(*gone)
+        eventually(lambda: chained.client().local("/config/").values == {KEY: "good", **kept})
+        delete_while_it_is_away("/config/many/")
+        chained.await_log("it deletes 20 of 21 keys")
+        self.assertEqual(chained.client().local("/config/many/").values, kept)
+
 
 class ConfigFile(AgentTest):
     def text(self, more: str = "") -> str:

@@ -8,6 +8,7 @@ namespace {
 
 constexpr size_t kGuardedKeysMin = 10;
 constexpr double kGrowthFromUnprovenMax = 1.25;
+constexpr double kAnyGrowth = 1e9;
 constexpr size_t kGuardedBytesMin = 4096;
 // A mirror remembers more snapshots than this if they differ enough from each other.
 constexpr size_t kSnapshotsRemembered = 3;
@@ -109,8 +110,15 @@ GuardVerdict GuardModel::Evaluate(const Timeline& timeline, int64_t revision,
   GuardVerdict verdict = EvaluateAsOne(timeline, revision, loaded);
   const int64_t from = served.back().revision;
   if (verdict.may_pass || !timeline.Knows(from)) return verdict;
-  // A full sync hides the single changes.
-  if (from < loaded && !timeline.ValuesAt(prefix, revision).empty()) return kUndecidedVerdict;
+  // A full sync hides the single changes. Its growth may then pass, but its deletions count as one.
+  GuardModel ignores_growth = *this;
+  ignores_growth.growth_max = kAnyGrowth;
+  for (const int64_t synced : RevisionsFrom(timeline, prefix, from, std::min(loaded, revision))) {
+    if (synced != from && !timeline.ValuesAt(prefix, revision).empty() &&
+        (ignores_growth.EvaluateAsOne(timeline, synced, loaded).may_pass ||
+         ignores_growth.EvaluateAsOne(timeline, revision, loaded).may_pass))
+      return kUndecidedVerdict;
+  }
   // The update may pass if a mirror that was never away could have arrived there.
   std::vector<GuardModel> mirrors = {*this};
   for (const int64_t step : RevisionsFrom(timeline, prefix, from, revision)) {
