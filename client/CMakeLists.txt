@@ -40,6 +40,7 @@ add_library(holdfast_client STATIC
   call/address_keeper.cc call/endpoint_monitor.cc reach/address_file.cc reach/probe_record.cc reach/seen_stores.cc
   disk/cache_directory.cc disk/disk_file.cc disk/disk_keeper.cc
   disk/generation_file.cc disk/last_good.cc disk/cache_reader.cc mirror/cache_endpoints.cc
+  mirror/endpoint_aliases.cc
   disk/override_file.cc
   disk/scheduler.cc disk/slot_file.cc disk/stored_claim.cc disk/surroundings.cc
   disk/termination.cc disk/trial_file.cc disk/journal.cc disk/record_log.cc

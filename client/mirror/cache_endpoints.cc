@@ -11,7 +11,9 @@
 #include "base/file.h"
 #include "base/strings.h"
 #include "base/user_text.h"
+#include "client/config/tls_files.h"
 #include "client/disk/disk_file.h"
+#include "protocol/record_digest.h"
 #include "protocol/store_family.h"
 
 namespace holdfast::internal {
@@ -31,6 +33,36 @@ std::string HostEntryOf(const Endpoint& endpoint, bool uses_tls) {
   const std::string name = recorded_name_of(endpoint);
   const std::string host = name.substr(0, name.rfind(':'));
   return (uses_tls ? "~tls " : "~plain ") + (host.starts_with("127.") ? "localhost" : host);
+}
+
+// Identifies the CAs that the endpoint trusts. It is empty without TLS, and with the system's CAs.
+std::string AuthorityEntryOf(const Endpoint& endpoint) {
+  const auto material = endpoint.tls != nullptr ? endpoint.tls->Read().material : nullptr;
+  if (material == nullptr || material->roots.empty()) return "";
+  return fmt::format("~ca {:016x}", protocol::DigestOfContent("", material->roots).low);
+}
+
+// Returns an endpoint that has the address and port of a recorded one, or null.
+const Endpoint* FindAlias(const std::string& dir, const std::set<std::string>& recorded,
+                          const std::vector<Endpoint>& endpoints, const AddressLookup& lookup) {
+  std::set<std::string> names = recorded;
+  std::erase_if(names, [](const std::string& name) { return name.starts_with('~'); });
+  const std::set<std::string> earlier = names;
+  for (const Endpoint& endpoint : endpoints) names.insert(recorded_name_of(endpoint));
+  const auto addresses = AddressesOfEndpoints(names, dir, lookup);
+  for (const Endpoint& endpoint : endpoints) {
+    const std::string name = recorded_name_of(endpoint);
+    // A proxy may serve several clusters at one address, and tell them apart by the name in TLS.
+    const bool may_be_routed = endpoint.tls != nullptr && HasHostName(name) &&
+                               !recorded.contains(AuthorityEntryOf(endpoint));
+    const auto is_alias = [&](const std::string& other) {
+      const std::set<std::string>& own = addresses.at(name);
+      return std::ranges::find_first_of(own, addresses.at(other)) != own.end() &&
+             !(may_be_routed && HasHostName(other));
+    };
+    if (std::ranges::any_of(earlier, is_alias)) return &endpoint;
+  }
+  return nullptr;
 }
 
 absl::StatusOr<std::set<std::string>> RecordedEndpoints(const std::string& path,
@@ -59,13 +91,15 @@ void RecordCacheEndpoints(const std::string& dir, uint64_t incarnation,
   if (incarnation == 0) return;
   const std::string path = EndpointsPath(dir);
   const auto recorded = RecordedEndpoints(path, incarnation);
-  std::string lines;
+  std::set<std::string> entries;
   for (const Endpoint& endpoint : endpoints) {
-    for (const std::string& name :
-         {recorded_name_of(endpoint), HostEntryOf(endpoint, endpoint.tls != nullptr)}) {
-      if (!recorded.ok() || !recorded->contains(name))
-        lines += LineStartOf(incarnation) + name + "\n";
-    }
+    entries.insert({recorded_name_of(endpoint), HostEntryOf(endpoint, endpoint.tls != nullptr),
+                    AuthorityEntryOf(endpoint)});
+  }
+  std::string lines;
+  for (const std::string& entry : entries) {
+    if (!entry.empty() && (!recorded.ok() || !recorded->contains(entry)))
+      lines += LineStartOf(incarnation) + entry + "\n";
   }
   if (lines.empty()) return;
   const auto file =
@@ -74,7 +108,8 @@ void RecordCacheEndpoints(const std::string& dir, uint64_t incarnation,
 }
 
 absl::Status CheckCacheEndpoints(const std::string& dir, uint64_t incarnation,
-                                 const std::vector<Endpoint>& endpoints) {
+                                 const std::vector<Endpoint>& endpoints,
+                                 const AddressLookup& lookup) {
   const auto recorded = RecordedEndpoints(EndpointsPath(dir), incarnation);
   const auto is_recorded = [&](const Endpoint& one) {
     return recorded->contains(recorded_name_of(one)) ||
@@ -82,6 +117,10 @@ absl::Status CheckCacheEndpoints(const std::string& dir, uint64_t incarnation,
   };
   if (!recorded.ok() || recorded->empty() || std::ranges::any_of(endpoints, is_recorded))
     return absl::OkStatus();
+  if (const Endpoint* const alias = FindAlias(dir, *recorded, endpoints, lookup)) {
+    RecordCacheEndpoints(dir, incarnation, {*alias});
+    return absl::OkStatus();
+  }
   return absl::FailedPreconditionError(fmt::format(
       "the disk cache in {} was filled from {}, which is not among this client's endpoints. Give "
       "each cluster its own directory, or delete {} if it is the same cluster",

@@ -9,6 +9,7 @@
 
 #include "absl/status/status.h"
 #include "client/config/endpoint.h"
+#include "client/mirror/endpoint_aliases.h"
 
 namespace holdfast::internal {
 
@@ -21,8 +22,10 @@ extern std::string (*recorded_name_of)(const Endpoint& endpoint);
 void RecordCacheEndpoints(const std::string& dir, uint64_t incarnation,
                           const std::vector<Endpoint>& endpoints);
 
-// Returns FailedPrecondition if that cluster has been used only with other endpoints.
+// Returns FailedPrecondition if that cluster has been used only with other endpoints. If none is
+// spelled the same, this compares their addresses, and records the endpoint that matches.
 absl::Status CheckCacheEndpoints(const std::string& dir, uint64_t incarnation,
-                                 const std::vector<Endpoint>& endpoints);
+                                 const std::vector<Endpoint>& endpoints,
+                                 const AddressLookup& lookup = {});
 
 }  // namespace holdfast::internal

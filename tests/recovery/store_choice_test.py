@@ -220,6 +220,8 @@ class InPlace(StoreTest):
         agent.await_log("not among this client's endpoints")
         self.assertIsNotNone(refusal_of(lambda: client.local("/config/a")))
         self.assertEqual(restart_with(other, f"http://{self.member.client}").local("/config/a").value, "old")
+        by_name = self.member.client.replace("127.0.0.1", "localhost")
+        self.assertEqual(restart_with(by_name).local("/config/a").value, "old")
         (agent.disk / "endpoints").unlink()
         self.assertEqual(restart_with(other).local("/config/a").value, "old")
 

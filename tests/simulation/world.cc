@@ -114,7 +114,7 @@ World::World(const Settings& run_settings, Dice dice)
     : settings(run_settings), cluster(run_settings, dice) {
   // Leaves out the part of an address that identifies the caller (AddressFor).
   internal::recorded_name_of = [](const internal::Endpoint& endpoint) {
-    return "host" + endpoint.name.substr(endpoint.name.rfind('.'));
+    return "10.0.0" + endpoint.name.substr(endpoint.name.rfind('.'));
   };
 }
 
