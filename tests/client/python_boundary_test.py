@@ -65,6 +65,7 @@ class WrongValues(Base):
                         client.txn(then=[Op.get("/c/a")]), Op.get("k"), Compare.version("k", "==", 0)]
         # A valid argument for each parameter name. None of these makes a call wait.
         self.valid = {
+            "in_pools": True,
             "key": "/c/a", "prefix": "/c/x/", "key_or_prefix": "/c/", "value": "1", "metadata": "",
             "replace": "/c/x/", "password": "p", "name": "n", "token": written.token, "why": "w",
             "failure": "f", "level": "local", "relation": "==", "max_age": 1, "or_stale": 0,
