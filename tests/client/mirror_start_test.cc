@@ -286,18 +286,20 @@ TEST_F(MirrorStartTest, GuardsNameTheOneLargeChangeOfAnAbsence) {
 }
 
 TEST_F(MirrorStartTest, AFullSyncHoldsAMassDeletionHoweverManyRevisionsHavePassed) {
-  Add(Keys(0, 100, "v"));
-  Start(Policy::FailStatic());
-  ChangeWhileAway(Keys(0, 60, ""));
   for (const int writes_elsewhere : {0, 20, 1'000'000}) {
+    // A new cache has no earlier hold, and no earlier keys to which the deletion would be a revert.
+    EnableDiskCache();
+    Add(Keys(0, 100, "v"));
+    Start(Policy::FailStatic());
+    ChangeWhileAway(Keys(0, 60, ""));
     revision_ += writes_elsewhere;
     Start(Policy::FailStatic());
     Commit({{"/a/k", std::to_string(revision_)}});
-    EXPECT_EQ(Value("/a/1000"), "v");
+    EXPECT_EQ(Value("/a/1000"), "v") << writes_elsewhere;
     EXPECT_THAT(RejectionReason(), testing::HasSubstr("`holdfastctl history /a/`"));
+    Accept();
+    EXPECT_TRUE(ServesNewestAfterPoll());
   }
-  Accept();
-  EXPECT_TRUE(ServesNewestAfterPoll());
 }
 
 TEST_F(MirrorStartTest, AFullSyncPassesGradualGrowthWithAFewDeletions) {
