@@ -29,7 +29,7 @@ add_library(holdfast_client STATIC
   c/c_api.cc client.cc config/config_json.cc config/endpoint.cc engine.cc common/error.cc common/freshness.cc common/observer.cc config/options.cc
   common/descriptor.cc config/login_secret.cc config/named_file.cc config/policy.cc common/process.cc config/tls_files.cc
   config/service_dir.cc common/threads.cc call/channel.cc call/channel_sockets.cc
-  reach/host_address.cc
+  config/host_address.cc
   call/call.cc call/call_failover.cc call/call_errors.cc call/call_stats.cc call/connections.cc call/credentials.cc
   call/dispatcher.cc call/endpoint_set.cc call/event_loop.cc call/exchange_link.cc
   call/exchange_wire.cc call/fresh_gate.cc call/grpc_internals.cc call/grpc_use.cc

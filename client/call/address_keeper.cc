@@ -8,8 +8,8 @@
 #include "base/steady.h"
 #include "client/call/channel.h"
 #include "client/call/outcome.h"
+#include "client/config/host_address.h"
 #include "client/config/tls_files.h"
-#include "client/reach/host_address.h"
 
 namespace holdfast::internal {
 namespace {

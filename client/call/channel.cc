@@ -15,7 +15,7 @@
 #include "client/call/grpc_internals.h"
 #include "client/call/grpc_time.h"
 #include "client/common/threads.h"
-#include "client/reach/host_address.h"
+#include "client/config/host_address.h"
 
 namespace holdfast::internal {
 namespace {

@@ -14,8 +14,8 @@
 #include "client/common/claim.h"
 #include "client/common/process.h"
 #include "client/common/threads.h"
+#include "client/config/host_address.h"
 #include "client/config/tls_files.h"
-#include "client/reach/host_address.h"
 
 namespace holdfast::internal {
 namespace {

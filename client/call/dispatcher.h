@@ -112,7 +112,7 @@ class Dispatcher {
   const double max_clock_slow_;
   const std::shared_ptr<const base::Clock> clock_;
   std::vector<Endpoint> endpoints_;  // shuffled
-  mutable SeenStores stores_;  // The monitor of each Network reports to it.
+  mutable SeenStores stores_;        // The monitor of each Network reports to it.
   CallStats stats_;
   const ClientOptions network_options_;
   std::unique_ptr<Network> network_;  // Null while disconnected.

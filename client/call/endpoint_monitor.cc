@@ -5,7 +5,7 @@
 
 #include "base/steady.h"
 #include "client/call/outcome.h"
-#include "client/reach/host_address.h"
+#include "client/config/host_address.h"
 
 namespace holdfast::internal {
 namespace {

@@ -30,7 +30,7 @@
 #include "client/call/grpc_time.h"
 #include "client/common/process.h"
 #include "client/common/threads.h"
-#include "client/reach/host_address.h"
+#include "client/config/host_address.h"
 #include "etcd/rpc.grpc.pb.h"
 
 namespace holdfast::internal {

@@ -13,8 +13,8 @@
 #include "base/endpoint.h"
 #include "base/strings.h"
 #include "base/user_text.h"
+#include "client/config/host_address.h"
 #include "client/config/tls_files.h"
-#include "client/reach/host_address.h"
 
 namespace holdfast::internal {
 namespace {

@@ -14,8 +14,8 @@
 #include <gtest/gtest.h>
 
 #include "absl/synchronization/notification.h"
+#include "client/config/host_address.h"
 #include "client/config/tls_files.h"
-#include "client/reach/host_address.h"
 #include "etcd/rpc.grpc.pb.h"
 #include "tests/client/fake_server.h"
 #include "tests/client/tls_fixture.h"

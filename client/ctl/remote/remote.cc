@@ -12,8 +12,8 @@
 #include "client/call/rpc.h"
 #include "client/common/claim.h"
 #include "client/config/endpoint.h"
+#include "client/config/host_address.h"
 #include "client/ctl/remote/first_to_connect.h"
-#include "client/reach/host_address.h"
 #include "etcd/auth.grpc.pb.h"
 #include "holdfast/access.grpc.pb.h"
 

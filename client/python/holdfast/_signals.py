@@ -58,8 +58,8 @@ def _mask_of_main_thread() -> int:
 
 def _signals_of_program(registered_with: int) -> "contextlib.AbstractContextManager[None]":
     """Has a callback run with the program's own mask, which a subprocess inherits from it. A signal
-    stays blocked if the main thread blocks it, or if it is in `registered_with`. That is the mask of
-    the thread that has registered the callback, because sigwait() hides the main thread's."""
+    stays blocked if the main thread blocks it, or if it is in `registered_with`. That is the mask
+    of the thread that has registered the callback, because sigwait() hides the main thread's."""
     return _masked(signal.SIG_SETMASK, registered_with | _mask_of_main_thread())
 
 

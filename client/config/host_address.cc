@@ -1,4 +1,4 @@
-#include "client/reach/host_address.h"
+#include "client/config/host_address.h"
 
 #include <pthread.h>
 
