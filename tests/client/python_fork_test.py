@@ -5,7 +5,6 @@ python_fork_test.py BUILD_DIR SOURCE_DIR [TEST...]     (built: holdfastd, holdfa
 """
 
 import http.client
-import importlib.util
 import os
 import shutil
 import signal
