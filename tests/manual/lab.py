@@ -29,14 +29,14 @@ class ExampleFailed(Exception):
 
 
 class Machine:
-    def __init__(self, lab: Path, name: str, number: int) -> None:
+    def __init__(self, lab: Path, name: str, number: int, build: Path) -> None:
         self._lab = lab
         self._name = name
         self._count = 0
         # The first shell holds the namespaces; a second one runs the examples.
         self._holder = subprocess.Popen(
             ["unshare", "--net", "--mount", "--uts", "bash", ROOT / "tests/manual/machine.sh",
-             lab, name], stdin=subprocess.PIPE, stdout=subprocess.PIPE)
+             lab, name, build], stdin=subprocess.PIPE, stdout=subprocess.PIPE)
         if self._holder.stdout.readline() != b"ready\n":
             raise ExampleFailed(f"machine {name} could not be set up")
         pid = self._holder.pid
@@ -95,7 +95,7 @@ class Lab:
         subprocess.run("ip link add switch up type bridge".split(), check=True)
         self._machines: dict[str, Machine] = {}
         for number, name in enumerate(MACHINES, 1):
-            self._machines[name] = Machine(directory, name, number)
+            self._machines[name] = Machine(directory, name, number, build)
 
     def run(self, step: Step) -> None:
         self._machines[step.machine].run(step)

@@ -1,5 +1,5 @@
 #!/usr/bin/env bash
-# machine.sh LAB NAME: turns a new mount namespace into a machine with the packages installed,
+# machine.sh LAB NAME BUILD: turns a new mount namespace into a machine with the packages installed,
 # prints "ready", and holds the namespace until standard input closes. The host stays read-only.
 set -euo pipefail
 umask 022
@@ -15,6 +15,11 @@ for directory in etc usr var; do
 done
 for directory in home mnt opt root srv; do mount -t tmpfs -o mode=755 "$directory" "/$directory"; done
 mount -t tmpfs tmp /tmp
+# A conda build finds its libraries by an absolute path, which one of those mounts may have hidden.
+if [ -e /run/lab/build/environment.yml ] && [ ! -e "$3" ]; then
+  mkdir -p "$3"
+  ln -s /run/lab/build/env "$3/env"
+fi
 mount -o remount,bind,ro /
 
 hostname "$2"
