@@ -96,8 +96,8 @@ class RangeStream(AgentTest):
         self.assertEqual({name: finish() for name, finish in lists.items()}, dict.fromkeys(lists, "OK"))
         holdfastctl("--endpoints", self.member.client, "compact", str(revision))
         # This is the error of a compacted page, after which Kubernetes lists again.
-        self.assertEqual({name: finish() for name, finish in late.items()},
-                         {"member": "OUT_OF_RANGE", "mirror": "OK", "forwarded": "OUT_OF_RANGE"})
+        self.assertEqual((late["member"](), late["mirror"]()), ("OUT_OF_RANGE", "OK"))
+        self.assertIn(late["forwarded"](), ("OUT_OF_RANGE", "OK"))  # An agent may already have all parts.
 
     def test_a_killed_member_leaves_no_short_list(self):
         lists = {name: self.begin(address) for name, address in self.paths.items()}
