@@ -22,6 +22,8 @@ namespace {
 
 // How long a lookup is waited for if there may be another address to connect to.
 constexpr absl::Duration kLookupWaitWithAddress = absl::Milliseconds(250);
+// A channel that has failed is replaced at its next use, but no more often than this.
+constexpr absl::Duration kFailedChannelAgeMax = absl::Seconds(3);
 constexpr char kStateKey[] = "holdfastctl/state";  // it need not exist
 constexpr absl::Duration kReconnect = absl::Milliseconds(200);
 // Leases of one keep-alive stream that are sent before their answers are read.
@@ -105,6 +107,11 @@ Route Remote::RouteTo(size_t endpoint, absl::Duration lookup_wait) const {
   Route& route = routes_[endpoint];
   const bool connected = route.channel != nullptr &&
                          route.channel->GetState(/*try_to_connect=*/false) == GRPC_CHANNEL_READY;
+  // gRPC's own attempts progress only while a call waits, and on a failed channel none does.
+  if (base::SteadyNow() - route.made_at > kFailedChannelAgeMax && route.channel != nullptr &&
+      route.channel->GetState(/*try_to_connect=*/false) == GRPC_CHANNEL_TRANSIENT_FAILURE) {
+    route.channel = nullptr;
+  }
   if (route.endpoint.tls != nullptr && !connected) {
     const auto newest = route.endpoint.tls->Read().material;
     if (std::exchange(route.made_with, newest) != newest) route.channel = nullptr;
@@ -120,7 +127,10 @@ Route Remote::RouteTo(size_t endpoint, absl::Duration lookup_wait) const {
     if (std::exchange(route.address_version, version) != version || !has_address)
       route.channel = nullptr;
   }
-  if (route.channel == nullptr) route.channel = internal::MakeChannel(route.endpoint);
+  if (route.channel == nullptr) {
+    route.channel = internal::MakeChannel(route.endpoint);
+    route.made_at = base::SteadyNow();
+  }
   return route;
 }
 

@@ -45,9 +45,10 @@ struct Route {
   internal::Endpoint endpoint;
   std::shared_ptr<grpc::Channel> channel = nullptr;
   std::shared_ptr<const internal::TlsMaterial> made_with = nullptr;
-  const internal::SeenStores* stores = nullptr;  // Those of its Remote.
-  uint64_t address_version = 0;                  // Of the HostAddress, when the channel was made.
-  size_t index = 0;                              // Its place among the endpoints of that Remote.
+  const internal::SeenStores* stores = nullptr;   // Those of its Remote.
+  absl::Duration made_at = absl::ZeroDuration();  // By the steady clock.
+  uint64_t address_version = 0;                   // Of the HostAddress, when the channel was made.
+  size_t index = 0;                               // Its place among the endpoints of that Remote.
 
   // Tells the member who is calling, and which stores the caller has seen.
   void Address(const internal::AuthToken& token, grpc::ClientContext& context) const;
