@@ -10,6 +10,7 @@ add_library(holdfast_agent STATIC
   files/file_directory.cc files/file_keeper.cc
   start/directory.cc start/handoff_state.cc start/graceful_reload.cc start/inheritance.cc
   copy/catch_up.cc copy/pending_writes.cc copy/agent_mirror.cc copy/local_read.cc
+  copy/served_changes.cc copy/served_file.cc copy/watch_following.cc serve/plain_status.cc
   copy/event_buffer.cc copy/watch_hub.cc store/envelope.cc store/member_call.cc
   store/member_client.cc store/token_authorizer.cc store/time_keeper.cc store/permission_file.cc
   store/permission_cache.cc store/forward_watchdog.cc serve/load.cc start/first_process.cc

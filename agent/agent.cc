@@ -82,6 +82,7 @@ absl::Status Agent::Serve(const Predecessor& predecessor) {
     RestoreEventBuffers(directory_.TakeEventBuffers());
     authorizer_.LoadFromDisk();
     if (engine_.mirrors() != nullptr) engine_.mirrors()->AwaitCluster();
+    StartWatches(nullptr);
   } else if (absl::Status status = TakeOverFrom(predecessor); !status.ok()) {
     return status;
   }
@@ -109,6 +110,7 @@ absl::Status Agent::TakeOverFrom(const Predecessor& predecessor) {
   }
   if (absl::Status status = AwaitMirrors(*state); !status.ok()) return status;
   RestoreEventBuffers(*state);
+  StartWatches(&*state);
   authorizer_.Restore(*state, asked);
   return AwaitFirstFiles();
 }
@@ -173,6 +175,21 @@ void Agent::RestoreEventBuffers(const v1::AgentEstate& state) {
   }
 }
 
+void Agent::StartWatches(const v1::AgentEstate* handoff) {
+  for (const auto& mirror : mirrors_.all()) {
+    if (!config_.plain_clients) {
+      mirror->ForgetServedKeys();
+    } else if (handoff == nullptr) {
+      mirror->FollowReads(std::nullopt);
+    } else {
+      const auto& buffers = handoff->rings();
+      const auto own = std::ranges::find_if(
+          buffers, [&](const auto& buffer) { return buffer.prefix() == mirror->prefix(); });
+      mirror->FollowReads(own != buffers.end() ? own->served() : "");
+    }
+  }
+}
+
 v1::AgentEstate Agent::ExportEventBuffers(bool for_disk) {
   v1::AgentEstate state;
   for (const auto& mirror : mirrors_.all()) {
@@ -220,9 +237,14 @@ absl::StatusOr<pid_t> Agent::GracefulReload(SuccessorOptions options) {
   if (directory_.lock().valid()) options.descriptors.push_back(directory_.lock().get());
   absl::StatusOr<pid_t> successor = StartSuccessor(runtime_, options, [this] {
     v1::AgentEstate state = ExportEventBuffers(/*for_disk=*/false);
+    for (v1::AgentEstate::Ring& buffer : *state.mutable_rings())
+      buffer.set_served(mirrors_.hub().HandOver(MirrorFor(buffer)->topic()));
     authorizer_.SaveForReload(&state);
     return state;
   });
+  for (const auto& mirror : mirrors_.all()) {
+    if (!successor.ok()) mirrors_.hub().TakeBack(mirror->topic());
+  }
   successor.ok() ? authorizer_.Close(/*for_successor=*/true) : mirrors_.EnableFileUpdates(true);
   successor.ok() ? directory_.CloseLock() : directory_.WritePid();
   return successor;

@@ -60,6 +60,8 @@ class Agent {
   absl::Status AwaitFirstFiles();
   absl::Status CheckReloadFits();
   void RestoreEventBuffers(const v1::AgentEstate& state);
+  // `handoff` is the previous process's state in a graceful reload, and otherwise null.
+  void StartWatches(const v1::AgentEstate* handoff);
   v1::AgentEstate ExportEventBuffers(bool for_disk);
   AgentMirror* MirrorFor(const v1::AgentEstate::Ring& buffer) const;
   uint32_t CountConnections() const;

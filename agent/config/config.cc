@@ -344,6 +344,7 @@ absl::StatusOr<Config> ParseConfig(std::string_view bytes, const std::string& na
                               R"("127.0.0.1:2379"}}])",
                               kListenersMax));
     }
+    fields.Bool("plain_clients", &config.plain_clients);
     fields.Duration("progress_notify_interval", &config.progress_notify_interval);
     if (config.progress_notify_interval < kProgressIntervalMin) {
       fields.Fail("progress_notify_interval", R"(must be at least "100ms")");
@@ -373,6 +374,7 @@ absl::StatusOr<Config> ParseConfig(std::string_view bytes, const std::string& na
     if (status.ok()) status = CheckNotOwnEndpoint(client->endpoints, listener);
   }
   if (!status.ok()) return AtLine(status, *file, name);
+  for (ListenerConfig& listener : config.listeners) listener.plain_clients = config.plain_clients;
   config.memory = memory;
   config.client = *std::move(client);
   config.client.handle_termination = false;
@@ -446,6 +448,7 @@ std::string Describe(const Config& config) {
                          : "logs in as " + base::EscapeForMessage(user) + "\n";
   }
   text += fmt::format("disk_dir {}\n", client.disk_dir.empty() ? "(none)" : client.disk_dir);
+  if (config.plain_clients) text += "plain_clients\n";
   for (const ListenerConfig& listener : config.listeners) text += DescribeListener(listener);
   for (size_t i = 0; i < config.prefix_configs.size(); ++i) {
     text += DescribePrefix(client.prefixes[i], config.prefix_configs[i]);

@@ -47,7 +47,8 @@ struct ListenerConfig {
   // other
   // than loopback, and only without `accounts`.
   bool health_only = false;
-  std::string accounts;  // If not empty, it checks logins against this prefix.
+  std::string accounts;        // If not empty, it checks logins against this prefix.
+  bool plain_clients = false;  // The same as Config::plain_clients.
 
   bool is_unix() const { return !path.empty(); }
   // The address as it is written in the configuration file, and as etcd clients expect it.
@@ -90,6 +91,9 @@ struct Config {
   std::vector<ListenerConfig> listeners;     // Never empty.
   // How often an idle watch gets a progress notification, if it has requested them.
   absl::Duration progress_notify_interval = absl::Minutes(10);
+  // If true, watches follow what reads return (Agent W7), and a call that had no effect fails with
+  // a code that etcd clients do not hold against the host (Agent R11).
+  bool plain_clients = false;
   std::optional<size_t> memory;  // The memory limit of this process, in bytes.
 };
 

@@ -20,6 +20,8 @@ namespace {
 // The validator's time limit. A check program is killed sooner, so the rest of this time is for
 // writing a large snapshot to its input.
 constexpr absl::Duration kCheckBudget = absl::Minutes(1);
+// A fail-open mirror turns to its defaults by the clock alone, without publishing anything.
+constexpr absl::Duration kCheckDefaultsEvery = absl::Seconds(1);
 
 class MirrorLog final : public Observer {
  public:
@@ -111,6 +113,9 @@ AgentMirror::AgentMirror(base::Runtime* runtime, const PrefixOptions& options,
       hub_(*hub),
       topic_(hub->AddTopic(/*checked=*/settings.validates(), kEventBufferBytes,
                            settings.trials_cancel_watches)),
+      served_path_(disk_dir.empty()
+                       ? ""
+                       : fmt::format("{}/{}.served", disk_dir, internal::CacheStem(prefix()))),
       writes_(on_disk() ? fmt::format("{}/{}.writes", disk_dir, internal::CacheStem(prefix()))
                         : ""),
       catch_up_(
@@ -131,6 +136,28 @@ void AgentMirror::Attach(internal::MirrorImpl* impl) {
     accounts_ =
         internal::AccountsOn(impl, absl::UnimplementedError("the agent issues no sessions"));
   if (impl->follows_crashed_trial()) hub_.InvalidateEarlierReads(topic_);
+}
+
+void AgentMirror::FollowReads(std::optional<std::string> handed_over) {
+  const bool fails_open = options_.policy.rule() == Policy::Rule::kFailOpen;
+  const auto defaults = [this, fails_open](bool has_data) -> std::optional<MirrorSnapshot> {
+    if (has_data && !fails_open) return std::nullopt;
+    // The range is empty, so that this does not count as using the keys of a trial.
+    const std::string key = prefix() + '\0';
+    Result<MirrorSnapshot> read = impl_->SnapshotFor(key, key);
+    if (!read.ok() || read->fresh.source() != Source::kDefault) return std::nullopt;
+    return std::move(read->value);
+  };
+  if (!on_disk()) ForgetServedKeys();
+  hub_.FollowReads(topic_, {on_disk() ? served_path_ : "", std::move(handed_over), defaults});
+  if (fails_open) CheckDefaultsRegularly();
+}
+
+void AgentMirror::ForgetServedKeys() const { ServedFile(served_path_).Remove(); }
+
+void AgentMirror::CheckDefaultsRegularly() {
+  hub_.CheckDefaults(topic_);
+  scheduler_.After(kCheckDefaultsEvery, [this] { CheckDefaultsRegularly(); });
 }
 
 bool AgentMirror::ForbidsForwarding() const {

@@ -50,6 +50,13 @@ class AgentMirror final : public internal::MirrorTap {
   // and before the first read.
   void Attach(internal::MirrorImpl* impl);
 
+  // Lets the watches of this prefix follow what reads return (Agent W7). `handed_over` comes from
+  // the previous process in a graceful reload. Call this or ForgetServedKeys before the first
+  // watch.
+  void FollowReads(std::optional<std::string> handed_over);
+  // Removes the file that FollowReads keeps, because it is about to become outdated.
+  void ForgetServedKeys() const;
+
   const std::string& prefix() const { return options_.prefix; }
   const KeySpan& span() const { return span_; }
   const PrefixConfig& settings() const { return settings_; }
@@ -136,6 +143,7 @@ class AgentMirror final : public internal::MirrorTap {
   void DropServedWrites(const Position& served);
   void QueryRevision();
   void DropOldVersions();
+  void CheckDefaultsRegularly();
 
   const PrefixOptions& options_;
   const PrefixConfig& settings_;
@@ -144,6 +152,7 @@ class AgentMirror final : public internal::MirrorTap {
   internal::Scheduler& scheduler_;
   WatchHub& hub_;
   WatchHub::Topic* const topic_;
+  const std::string served_path_;  // Empty if there is no disk cache directory.
   internal::MirrorImpl* impl_ = nullptr;
   std::unique_ptr<Accounts> accounts_;
   PendingWrites writes_;

@@ -116,6 +116,8 @@ class EventBuffer {
   // starts there must not be forwarded to a member.
   int64_t withheld_through() const { return withheld_through_; }
   const Events& events() const { return events_; }
+  // The events that wait for their update to be accepted.
+  const Events& pending() const { return pending_; }
   // Returns the first event at or after `revision`, or events().end() if there is none.
   Events::const_iterator From(int64_t revision) const;
 

@@ -13,11 +13,9 @@ namespace {
 using etcdserverpb::WatchCreateRequest;
 using etcdserverpb::WatchResponse;
 
-// A response that reaches kResponseBytes ends at the next revision boundary. If the client allows
-// fragments, a response is split into fragments of that size, once it is as large as one that a
-// member would split by default.
-constexpr size_t kResponseBytes = size_t{1} << 20;
-constexpr size_t kFragmentAbove = kResponseBytes * 3 / 2;
+// If the client allows fragments, a response is split into fragments of kWatchResponseBytes, once
+// it is as large as one that a member would split by default.
+constexpr size_t kFragmentAbove = kWatchResponseBytes * 3 / 2;
 // The limit on pending freshness probes of a client that does not read. Further probes get no
 // response.
 constexpr size_t kProbesPerWatch = 64;
@@ -31,13 +29,13 @@ void EraseFromIndex(Index& index, const Key& key, Item* item) {
 
 // Splits the last response in `queue` into fragments.
 void Fragment(std::deque<WatchResponse>& queue) {
-  google::protobuf::RepeatedPtrField<mvccpb::Event> events;
+  EventList events;
   events.Swap(queue.back().mutable_events());
   const WatchResponse head = queue.back();
   size_t bytes = 0;
   for (mvccpb::Event& event : events) {
     const size_t size = event.ByteSizeLong();
-    if (bytes > 0 && bytes + size > kResponseBytes) {
+    if (bytes > 0 && bytes + size > kWatchResponseBytes) {
       queue.back().set_fragment(true);
       queue.push_back(head);
       bytes = 0;
@@ -65,24 +63,45 @@ void WatchHub::OnEvents(Topic* topic, const WatchResponse& response) {
 }
 
 void WatchHub::OnBaseEvents(Topic* topic, int64_t revision, const WatchResponse& events) {
-  const std::lock_guard lock(mutex_);
-  topic->buffer_.OnBaseEvents(revision, events);
+  const std::lock_guard updating(topic->update_mutex_);
+  {
+    const std::lock_guard lock(mutex_);
+    topic->buffer_.OnBaseEvents(revision, events);
+  }
+  ExtendBefore(topic, revision, DeletionsIn(events.events(), revision));
+}
+
+void WatchHub::Alert(Watch* watch, Wakes* wakes) {
+  if (watch->stream->ready_.empty()) wakes->push_back(watch->stream->wake_);
+  watch->stream->MakeReady(*watch);
 }
 
 void WatchHub::OnPublished(Topic* topic, const MirrorSnapshot& records,
                            const internal::VersionInfo& info, Freshness fresh) {
-  std::vector<std::function<void()>> wakes;
-  const auto alert = [&wakes](Watch* watch) {
-    if (watch->stream->ready_.empty()) wakes.push_back(watch->stream->wake_);
-    watch->stream->MakeReady(*watch);
-  };
+  const std::lock_guard updating(topic->update_mutex_);
+  const bool has_lost_data = topic->published_.info.usable && !info.usable;
+  topic->published_ = {records, info};
+  if (has_lost_data) {
+    topic->file_.Remove();
+    const std::lock_guard lock(mutex_);
+    topic->changes_.Clear();
+  }
+  std::optional<Step> step = PrepareStep(topic, /*saves=*/true);
+
+  Wakes wakes;
+  const auto alert = [&wakes](Watch* watch) { Alert(watch, &wakes); };
   std::unique_lock lock(mutex_);
   EventBuffer& buffer = topic->buffer_;
+  const int64_t before = buffer.last();
+  const ServedChanges::Cursor first_new_change = topic->changes_.End();
   const EventBuffer::Change change = buffer.OnPublished(records, info);
   topic->fresh_ = std::move(fresh);
+  if (step.has_value())
+    ApplyStep(topic, *std::move(step), before, change.kind == EventBuffer::Change::kEvents, &wakes);
   const auto invalidate = [&](const auto& index) {
     for (const auto& [keys, watches] : index) {
       for (Watch* const watch : watches) {
+        if (watch->follows && !has_lost_data) continue;
         watch->invalidated |=
             change.kind == EventBuffer::Change::kReset ||
             (change.kind == EventBuffer::Change::kGap && watch->next <= buffer.last()) ||
@@ -101,6 +120,7 @@ void WatchHub::OnPublished(Topic* topic, const MirrorSnapshot& records,
       if (watch->behind || !watch->Wants(event)) continue;
       watch->behind = true;
       watch->next = RevisionOf(event);
+      watch->cursor = first_new_change;
       alert(watch);
     }
   };
@@ -118,6 +138,7 @@ void WatchHub::OnPublished(Topic* topic, const MirrorSnapshot& records,
   buffer.Trim();
   lock.unlock();
   for (const auto& wake : wakes) wake();
+  topic->file_.RewriteIfDue(topic->changes_);
 }
 
 void WatchHub::OnRollouts(Topic* topic, int64_t announced) {
@@ -214,13 +235,20 @@ absl::Status WatchHub::Stream::Create(Topic* topic, int64_t id, const WatchCreat
   // A watch without a start revision begins after the mirror's revision (Agent W2).
   const int64_t now = topic->buffer_.last();
   watch->start = watch->next = request.start_revision() == 0 ? now + 1 : request.start_revision();
+  watch->follows = Follows(*topic, request);
   // The Node.js client resumes after the revision in this header, so it must not be too low. After
-  // a crash, the mirror may be older than the watch's start.
-  if (!moved) Queue(*watch, std::max(now, watch->next - 1)).set_created(true);
-  watch->invalidated = watch->next <= topic->buffer_.InvalidatedThrough(span, watch->start);
-  if (!watch->invalidated && watch->next == topic->buffer_.first() - 1) QueueBaseEvents(*watch);
-  watch->behind = watch->next <= now;
-  if (watch->behind) MakeReady(*watch);
+  // a crash, the mirror may be older than the watch's start. A watch that follows reads must not
+  // lose what it has yet to get either.
+  const int64_t created_at = watch->follows ? watch->next - 1 : std::max(now, watch->next - 1);
+  if (!moved) Queue(*watch, created_at).set_created(true);
+  if (watch->follows) {
+    BeginFollowing(*watch, /*resumes=*/request.start_revision() != 0);
+  } else {
+    watch->invalidated = watch->next <= topic->buffer_.InvalidatedThrough(span, watch->start);
+    if (!watch->invalidated && watch->next == topic->buffer_.first() - 1) QueueBaseEvents(*watch);
+    watch->behind = watch->next <= now;
+    if (watch->behind) MakeReady(*watch);
+  }
   watches_[id] = std::move(watch);
   return absl::OkStatus();
 }
@@ -247,21 +275,27 @@ void WatchHub::Stream::Cancel(int64_t id) {
 }
 
 void WatchHub::Stream::RequestBookmark(const etcdserverpb::WatchMark& probe) {
+  follows_reads_ = false;  // Only a client library sends probes, and it needs the cluster's events.
   if (!Has(probe.watch_id())) return;
   Watch& watch = *watches_[probe.watch_id()];
   const std::lock_guard lock(hub_.mutex_);
+  if (watch.follows) StopFollowing(watch);
   if (watch.probe_nonces.size() < kProbesPerWatch) watch.probe_nonces.push_back(probe.nonce());
   MakeReady(watch);
 }
 
-void WatchHub::Stream::RequestProgress() { progress_requested_ = true; }
+void WatchHub::Stream::RequestProgress() {
+  Release();
+  progress_requested_ = true;
+}
 
 void WatchHub::Stream::NotifyProgress() {
   if (!queue_.empty()) return;  // The client has not read the previous responses.
   const std::lock_guard lock(hub_.mutex_);
   for (const auto& [id, watch] : watches_) {
     const EventBuffer& buffer = watch->topic->buffer_;
-    const bool is_current = !watch->ready.has_value() && watch->next <= buffer.last() + 1;
+    const bool is_current =
+        !watch->ready.has_value() && !watch->behind && watch->next <= buffer.last() + 1;
     if (std::exchange(watch->quiet, true) && watch->progress_notify && is_current &&
         buffer.usable()) {
       Queue(*watch, buffer.last());
@@ -293,9 +327,10 @@ std::vector<KeySpan> WatchHub::Stream::Spans() const {
 
 bool WatchHub::Stream::Next(WatchResponse* out) {
   while (queue_.empty()) {
+    if (must_resume_) return false;
     const std::lock_guard lock(hub_.mutex_);
     if (ready_.empty()) {
-      if (!std::exchange(progress_requested_, false)) return false;
+      if (!held_.empty() || !std::exchange(progress_requested_, false)) return false;
       QueueProgress();
       continue;
     }
@@ -315,15 +350,17 @@ void WatchHub::Stream::ServeNext() {
   ready_.pop_front();
   watch.ready.reset();
   const EventBuffer& buffer = watch.topic->buffer_;
+  if (watch.follows && !watch.invalidated) {
+    must_resume_ |= is_by_token_ && watch.incarnation != buffer.origin().store.incarnation;
+    if (must_resume_ || !watch.behind) return;
+    if (!QueueDifference(watch)) return CancelAsCompacted(watch);
+    if (watch.behind) MakeReady(watch);
+    return;
+  }
   // A watch that is ahead of the buffer would be moved back, and get events twice.
   if (watch.invalidated || (watch.behind && (watch.next < buffer.first() ||
                                              !INVARIANT(watch.next <= buffer.last() + 1)))) {
-    WatchResponse& end = Queue(watch, buffer.last());
-    end.set_canceled(true);
-    end.set_compact_revision(
-        std::max(buffer.first(), buffer.InvalidatedThrough(watch.span, watch.start) + 1));
-    end.set_cancel_reason(std::string(base::Message(server::ErrCompacted())));
-    return Remove(watch);
+    return CancelAsCompacted(watch);
   }
   if (watch.behind) QueueEvents(watch);
   // A bookmark follows the events that it covers, and has an age only if the watch has received all
@@ -357,14 +394,26 @@ void WatchHub::Stream::ServeNext() {
   if (watch.behind) MakeReady(watch);
 }
 
+void WatchHub::Stream::CancelAsCompacted(Watch& watch) {
+  const EventBuffer& buffer = watch.topic->buffer_;
+  WatchResponse& end = Queue(watch, buffer.last());
+  end.set_canceled(true);
+  end.set_compact_revision(
+      std::max(buffer.first(), buffer.InvalidatedThrough(watch.span, watch.start) + 1));
+  end.set_cancel_reason(std::string(base::Message(server::ErrCompacted())));
+  Remove(watch);
+}
+
 void WatchHub::Stream::QueueEvents(Watch& watch) {
   const EventBuffer& buffer = watch.topic->buffer_;
-  google::protobuf::RepeatedPtrField<mvccpb::Event> events;
+  const ServedState* const served = watch.follows ? watch.topic->changes_.state() : nullptr;
+  EventList events;
   size_t bytes = 0;
   auto event = buffer.From(watch.next);
   for (; event != buffer.events().end(); ++event) {
-    if (bytes >= kResponseBytes && RevisionOf(*event) > RevisionOf(*events.rbegin())) break;
+    if (bytes >= kWatchResponseBytes && RevisionOf(*event) > RevisionOf(*events.rbegin())) break;
     if (!watch.Wants(*event) || !watch.span.Contains(event->kv().key())) continue;
+    if (served != nullptr && served->Hides(*event)) continue;
     mvccpb::Event* const sent = events.Add();
     sent->set_type(event->type());
     sent->set_holdfast_decision(event->holdfast_decision());
@@ -374,10 +423,18 @@ void WatchHub::Stream::QueueEvents(Watch& watch) {
   }
   watch.behind = event != buffer.events().end();
   watch.next = watch.behind ? RevisionOf(*event) : buffer.last() + 1;
+  QueueEvents(watch, watch.next - 1, std::move(events));
+}
+
+void WatchHub::Stream::QueueEvents(Watch& watch, int64_t revision, EventList events) {
   if (events.empty()) return;
+  // Go's client resumes after the mod_revision of its last event.
+  for (mvccpb::Event& event : events) {
+    if (RevisionOf(event) < watch.floor) event.mutable_kv()->set_mod_revision(watch.floor);
+  }
   watch.quiet = false;
-  Queue(watch, watch.next - 1).mutable_events()->Swap(&events);
-  if (watch.fragment && bytes > kFragmentAbove) Fragment(queue_);
+  Queue(watch, revision).mutable_events()->Swap(&events);
+  if (watch.fragment && queue_.back().ByteSizeLong() > kFragmentAbove) Fragment(queue_);
 }
 
 // Queues the events of the revision just before the buffer. If they lack something that a member
@@ -385,37 +442,36 @@ void WatchHub::Stream::QueueEvents(Watch& watch) {
 void WatchHub::Stream::QueueBaseEvents(Watch& watch) {
   const EventBuffer::Events* const base_events = watch.topic->buffer_.base_events();
   if (base_events == nullptr) return;
-  google::protobuf::RepeatedPtrField<mvccpb::Event> events;
+  EventList events;
   for (const mvccpb::Event& event : *base_events) {
     if (!watch.Wants(event) || !watch.span.Contains(event.kv().key())) continue;
     if (watch.prev_kv && event.kv().version() != 1) return;
     *events.Add() = event;
   }
-  const int64_t revision = watch.next++;
-  if (events.empty()) return;
-  Queue(watch, revision).mutable_events()->Swap(&events);
-  if (watch.fragment && queue_.back().ByteSizeLong() > kFragmentAbove) Fragment(queue_);
+  QueueEvents(watch, watch.next++, std::move(events));
 }
 
 // Queues progress notifications (Agent W5). A client resumes after the reported revision, so a
 // revision that is too low for a watch would repeat that watch's events.
 // REQUIRES: no watch is behind.
 void WatchHub::Stream::QueueProgress() {
-  std::vector<const Watch*> current;
+  std::vector<Watch*> current;
   std::set<int64_t> revisions;
   for (const auto& [id, watch] : watches_) {
     const EventBuffer& buffer = watch->topic->buffer_;
     if (!buffer.usable() || watch->next > buffer.last() + 1) continue;
     current.push_back(watch.get());
-    revisions.insert(buffer.last());
+    if (watch->follows) watch->floor = std::max(watch->floor, buffer.last());
+    revisions.insert(std::max(watch->floor, buffer.last()));
   }
   if (!has_forwarded_ && current.size() == watches_.size() && revisions.size() == 1) {
     return Queue(*current.front(), *revisions.begin()).set_watch_id(kNoWatchId);
   }
-  for (const Watch* const watch : current) Queue(*watch, watch->topic->buffer_.last());
+  for (Watch* const watch : current) Queue(*watch, watch->topic->buffer_.last());
 }
 
-WatchResponse& WatchHub::Stream::Queue(const Watch& watch, int64_t revision) {
+WatchResponse& WatchHub::Stream::Queue(Watch& watch, int64_t revision) {
+  if (watch.follows) revision = watch.floor = std::max(watch.floor, revision);
   WatchResponse& response = queue_.emplace_back();
   response.mutable_header()->set_cluster_id(watch.topic->buffer_.origin().store.cluster_id);
   response.mutable_header()->set_revision(revision);

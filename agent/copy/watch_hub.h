@@ -8,7 +8,11 @@
 // that is not `behind` implicitly has all events up to the end of the buffer, so an event costs
 // work only for the watches that it matches.
 //
-// This class is thread-safe. It has one mutex, which is never held while a stream is woken.
+// With "plain_clients", a watch follows what reads return. Where the buffer lacks the events for a
+// change, the watch gets the difference instead of being cancelled (Agent W7).
+// watch_following.cc has that part.
+//
+// This class is thread-safe. Its mutex is never held while a stream is woken or a file is written.
 #pragma once
 
 #include <atomic>
@@ -29,6 +33,8 @@
 
 #include "absl/status/status.h"
 #include "agent/copy/event_buffer.h"
+#include "agent/copy/served_changes.h"
+#include "agent/copy/served_file.h"
 #include "agent/key_span.h"
 #include "holdfast/freshness.h"
 
@@ -42,12 +48,19 @@ inline constexpr size_t kWatchKeyBytesPerStream = size_t{16} << 20;
 // The watch id of a rejected create request, and of a progress notification for all watches of a
 // stream.
 inline constexpr int64_t kNoWatchId = -1;
+// A response that reaches this size ends at the next revision boundary.
+inline constexpr size_t kWatchResponseBytes = size_t{1} << 20;
+
+using EventList = google::protobuf::RepeatedPtrField<mvccpb::Event>;
 
 class WatchHub {
   struct Watch;
 
  public:
   class Stream;
+  // Returns the defaults of a mirror if its reads return them now. The argument says whether it has
+  // data from the cluster.
+  using Defaults = std::function<std::optional<MirrorSnapshot>(bool has_data)>;
 
   // The event buffer and the watches of one prefix. A topic lives as long as the hub.
   class Topic {
@@ -64,6 +77,14 @@ class WatchHub {
     int64_t rollouts_ = 0;
     std::unordered_map<std::string, std::set<Watch*>> by_key_;
     std::map<KeySpan, std::set<Watch*>> by_span_;
+
+    // This is locked before the hub's mutex. Changing `changes_` needs both, and reading it either.
+    std::mutex update_mutex_;
+    ServedState published_;
+    Defaults defaults_;
+    bool is_followed_ = false;
+    ServedChanges changes_;
+    ServedFile file_;
   };
   // Adds the topic for one mirror, and returns it for use in the other methods. The hub owns it.
   // `checked` is true if a validator, such as a check program, has to accept its updates.
@@ -97,6 +118,25 @@ class WatchHub {
   void SaveForReload(const Topic* topic, v1::AgentEstate::Ring* out);
   void Restore(Topic* topic, const v1::AgentEstate::Ring& old);
 
+  struct FollowOptions {
+    std::string path = "";  // Of `STEM.served`, or empty if the prefix is not kept on disk.
+    // What HandOver has returned in the previous process. If it is unset, the file is read.
+    std::optional<std::string> handed_over = std::nullopt;
+    Defaults defaults = nullptr;
+    size_t bytes_max = kServedChangesBytesMax;
+  };
+  // Lets the watches of `topic` follow reads. Call it after Restore, and before the first watch.
+  void FollowReads(Topic* topic, FollowOptions options);
+  // Call this regularly if a mirror's reads can turn to its defaults as its data grows old.
+  void CheckDefaults(Topic* topic);
+  // Returns true if a watch may have reported `key` with this mod_revision, but with a value that
+  // the cluster's record of that revision does not have (Agent W9).
+  bool MayHaveRestamped(const Topic* topic, std::string_view key, int64_t mod_revision);
+  // HandOver returns what the next agent process needs for FollowReads, and leaves the file to it.
+  // TakeBack undoes that after a failed reload.
+  std::string HandOver(Topic* topic);
+  void TakeBack(Topic* topic);
+
   // Returns true if a mirror of `keys` with this revision and digest has missed a deletion, and a
   // watch can bring it up to date. Its guards need the single events to judge deletions (Agent R8).
   bool CanReplayDeletions(const Topic* topic, const KeySpan& keys, int64_t revision,
@@ -119,6 +159,9 @@ class WatchHub {
     // Returns true if the buffer cannot serve a watch from `start_revision`, but a member may
     // (Agent W3).
     bool NeedsMember(const Topic* topic, int64_t start_revision) const;
+    // Returns true if `request` would follow reads, and the agent knows what a client at its start
+    // revision lacks (Agent W7). Such a watch needs no member.
+    bool KnowsDifference(const Topic* topic, const etcdserverpb::WatchCreateRequest& request) const;
     // Returns true if the watch starts at the revision just before the buffer, and the events that
     // the buffer keeps for that revision serve it as well as a member would (Agent W2).
     bool StartsAtBaseRevision(const Topic* topic,
@@ -139,6 +182,15 @@ class WatchHub {
     // responds with a bookmark, which carries its revision and the mirror's age (an upper bound on
     // its staleness).
     void RequestBookmark(const etcdserverpb::WatchMark& probe);
+    // Makes the watches that are created from now on follow reads, on the topics that allow it. If
+    // `is_by_token` is true, their permission holds for one incarnation of the cluster, and
+    // must_resume() becomes true instead of sending them another's data.
+    void FollowReads(bool is_by_token);
+    bool must_resume() const { return must_resume_; }
+    // A watch that begins with a difference waits for Release. That keeps a client from spinning if
+    // it answers each event with a new watch, because a difference can be repeated (Agent W8).
+    bool has_held_watches() const { return !held_.empty(); }
+    void Release();
     // Handles etcd's progress request. Next returns the notification after all pending events.
     void RequestProgress();
     // Queues a progress notification for each watch that requested them, is up to date, and has had
@@ -171,8 +223,20 @@ class WatchHub {
     void QueueEvents(Watch& watch);
     void QueueBaseEvents(Watch& watch);
     void QueueProgress();
-    etcdserverpb::WatchResponse& Queue(const Watch& watch, int64_t revision);
+    etcdserverpb::WatchResponse& Queue(Watch& watch, int64_t revision);
+    // Queues `events`, which complete `revision`, unless there are none.
+    void QueueEvents(Watch& watch, int64_t revision, EventList events);
+    void CancelAsCompacted(Watch& watch);
     void Remove(Watch& watch);
+
+    // These serve the watches that follow reads, and require the hub's mutex too.
+    bool Follows(const Topic& topic, const etcdserverpb::WatchCreateRequest& request) const;
+    void BeginFollowing(Watch& watch, bool resumes);
+    void StopFollowing(Watch& watch);
+    // Queues the next part of what the watch lacks. Returns false if that is not known.
+    bool QueueDifference(Watch& watch);
+    void QueueListed(Watch& watch, int64_t revision, EventList listed);
+    void QueueNewerRecords(Watch& watch, EventList listed);
 
     WatchHub& hub_;
     const std::function<void()> wake_;
@@ -182,10 +246,30 @@ class WatchHub {
     std::deque<etcdserverpb::WatchResponse> queue_;
     bool progress_requested_ = false;
     bool has_forwarded_ = false;
-    std::list<Watch*> ready_;  // Watches that may have a response. Guarded by the hub's mutex.
+    bool follows_reads_ = false;
+    bool is_by_token_ = false;
+    bool must_resume_ = false;
+    std::vector<int64_t> held_;  // The ids of the watches that wait for Release.
+    std::list<Watch*> ready_;    // Watches that may have a response. Guarded by the hub's mutex.
   };
 
  private:
+  using Wakes = std::vector<std::function<void()>>;
+  // These require the topic's update_mutex_.
+  // Returns the step to the state that reads return now, after saving it. Returns nullopt if the
+  // topic has no such state, or is not followed.
+  struct Step {
+    ServedState state;
+    ServedUpdate update;
+  };
+  std::optional<Step> PrepareStep(Topic* topic, bool saves);
+  void TakeStep(Topic* topic, bool saves);
+  void ExtendBefore(Topic* topic, int64_t revision, const ServedChanges::Deletions& deletions);
+  // This also requires the hub's mutex. `before` is the revision at which the buffer ended, and
+  // `has_events` says whether the buffer has the events since then.
+  static void ApplyStep(Topic* topic, Step step, int64_t before, bool has_events, Wakes* wakes);
+  static void Alert(Watch* watch, Wakes* wakes);
+
   std::mutex mutex_;
   std::deque<Topic> topics_;
   size_t watches_ = 0;
@@ -209,6 +293,15 @@ struct WatchHub::Watch {
   bool quiet = true;         // It has had no event since the last NotifyProgress.
   std::vector<uint64_t> probe_nonces;
   std::optional<std::list<Watch*>::iterator> ready;
+
+  // The rest applies only to a watch that follows reads.
+  bool follows = false;
+  // The first entry of ServedChanges::list() that it may still need, while it is `behind`.
+  ServedChanges::Cursor cursor;
+  bool has_passed_events = false;  // `cursor` is past deletions that the buffer has yet to deliver.
+  bool has_had_difference = false;
+  int64_t floor = 0;  // The highest revision that its client has been told.
+  uint64_t incarnation = 0;
 
   bool Wants(const mvccpb::Event& event) const {
     return RevisionOf(event) >= next && !(event.type() == mvccpb::Event::PUT ? no_put : no_delete);

@@ -60,8 +60,10 @@ bool Call::BeginFinish(const Metadata& trailers) {
 void Call::Finish(const grpc::Status& status, const Metadata& trailers) {
   const std::lock_guard lock(mutex_);
   if (!BeginFinish(trailers)) return;
-  if (on_written_ == nullptr) return Reactor::Finish(status);
-  after_write_ = status;
+  const grpc::Status result =
+      is_of_plain_client_ ? StatusForPlainClient(path_, is_read_only_, status) : status;
+  if (on_written_ == nullptr) return Reactor::Finish(result);
+  after_write_ = result;
 }
 
 void Call::Respond(const grpc::ByteBuffer& message, const Metadata& trailers) {

@@ -18,6 +18,7 @@
 #include "absl/functional/any_invocable.h"
 #include "absl/status/status.h"
 #include "agent/config/config.h"
+#include "agent/serve/plain_status.h"
 #include "agent/store/envelope.h"
 #include "base/runtime.h"
 #include "wire/grpc/call_context.h"
@@ -33,6 +34,8 @@ class Call final : public server::BidiReactor<grpc::ByteBuffer, grpc::ByteBuffer
 
   const std::string& path() const { return path_; }
   const ListenerConfig& listener() const { return listener_; }
+  // True if "plain_clients" is set, and the caller is not one of Holdfast's own programs.
+  bool is_of_plain_client() const { return is_of_plain_client_; }
   // Only the code that will finish the call may use the context, and only until it does so.
   server::CallContext& context() const { return context_; }
   // Returns the method, credentials, metadata and deadline with which to forward this call. It uses
@@ -53,6 +56,8 @@ class Call final : public server::BidiReactor<grpc::ByteBuffer, grpc::ByteBuffer
   // Sends a message. `then` receives false if the client has disconnected.
   void Write(const grpc::ByteBuffer& message, absl::AnyInvocable<void(bool) &&> then);
 
+  // Declares that the request changes nothing, although its method could. Call it before Finish.
+  void SetReadOnly() { is_read_only_ = true; }
   // Ends the call. If a write is in flight, this takes effect after it.
   void Finish(const grpc::Status& status, const Metadata& trailers = {});
   // Sends the last message and ends the call with OK.
@@ -68,7 +73,10 @@ class Call final : public server::BidiReactor<grpc::ByteBuffer, grpc::ByteBuffer
 
  private:
   Call(server::CallContext* context, std::string path, const ListenerConfig* listener)
-      : context_(*context), path_(std::move(path)), listener_(*listener) {}
+      : context_(*context),
+        path_(std::move(path)),
+        listener_(*listener),
+        is_of_plain_client_(listener->plain_clients && IsOfPlainClient(*context)) {}
   // Returns false if the call was already finished.
   // REQUIRES: mutex_ is held.
   bool BeginFinish(const Metadata& trailers);
@@ -81,6 +89,8 @@ class Call final : public server::BidiReactor<grpc::ByteBuffer, grpc::ByteBuffer
   server::CallContext& context_;
   const std::string path_;
   const ListenerConfig& listener_;
+  const bool is_of_plain_client_;
+  bool is_read_only_ = false;
   std::shared_ptr<Call> self_;  // Keeps this object alive until OnDone.
   grpc::ByteBuffer incoming_;
   grpc::ByteBuffer outgoing_;

@@ -450,6 +450,7 @@ void ServeRangeStream(const AgentContext& agent, const std::shared_ptr<Call>& ca
 
 void ServeReadOnlyTxn(const AgentContext& agent, const std::shared_ptr<Call>& call,
                       const grpc::ByteBuffer& bytes, TxnRequest request) {
+  call->SetReadOnly();
   std::make_shared<ReadCall>(agent, call, bytes, std::move(request), /*streamed=*/false)->Start();
 }
 

@@ -31,6 +31,8 @@ constexpr absl::Duration kLeavingReportTimeout = absl::Seconds(5);
 constexpr uint64_t kOwnNonce = UINT64_MAX;
 constexpr absl::Duration kWatchRecheckInterval = absl::Seconds(1);
 constexpr absl::Duration kCreateAgainAfter = absl::Milliseconds(500);
+// How long a watch waits if it begins with a difference (Agent W8).
+constexpr absl::Duration kDifferenceDelay = absl::Milliseconds(500);
 // With this many unsent responses, the agent stops reading the caller's requests and the member's
 // responses, respectively.
 constexpr size_t kQueuedForRequests = 64;
@@ -116,6 +118,7 @@ class WatchCall : public OnStrand<WatchCall> {
   void Recheck();
   void OnRechecked(const absl::Status& verdict);
   void NotifyProgress();
+  void ReleaseWatches();
   bool ended() const { return !local_.has_value(); }
 
   const AgentContext& agent_;
@@ -132,11 +135,14 @@ class WatchCall : public OnStrand<WatchCall> {
   bool reading_ = false;  // Also stays true once the caller has finished sending.
   bool writing_ = false;
   bool notifying_ = false;
+  bool releasing_ = false;  // A timer for ReleaseWatches is set.
   bool knows_age_ = false;  // The caller is a library, which applies its own policy.
 };
 
 void WatchCall::Start() {
   local_.emplace(&agent_.mirrors.hub(), WeakStep(&WatchCall::Pump));
+  if (call_->listener().plain_clients && !Find(envelope_.metadata, internal::kClientIdKey))
+    local_->FollowReads(call_->listener().by_token);
   endless_ = agent_.endless_streams.Add(WeakStep(&WatchCall::End));
   call_->SetCancelCallback(
       Step(&WatchCall::OnCallerCancelled));  // This keeps the object alive as long as the call.
@@ -153,6 +159,12 @@ void WatchCall::Pump() {
     writing_ = true;
     call_->Write(Encode(response), Step(&WatchCall::OnWritten));
   }
+  if (local_->must_resume()) {
+    return End({grpc::StatusCode::UNAVAILABLE,
+                "holdfast: the store was replaced, so the watch has to be authorized again"});
+  }
+  if (local_->has_held_watches() && !std::exchange(releasing_, true))
+    agent_.timers.After(kDifferenceDelay, WeakStep(&WatchCall::ReleaseWatches));
   if (!reading_ && !pending_create_ && upstream_.unsent.empty() &&
       local_->queued() < kQueuedForRequests) {
     reading_ = true;
@@ -266,7 +278,8 @@ void WatchCall::OnAuthorized(const absl::Status& verdict) {
   const AgentMirror& mirror = *pending_create_->mirror;
   const bool catching_up =
       local_->NeedsMember(mirror.topic(), pending_create_->request.start_revision()) &&
-      !local_->StartsAtBaseRevision(mirror.topic(), pending_create_->request);
+      !local_->StartsAtBaseRevision(mirror.topic(), pending_create_->request) &&
+      !local_->KnowsDifference(mirror.topic(), pending_create_->request);
   catching_up && !mirror.ForbidsForwarding() ? CreateAtMember() : CreateLocally();
 }
 
@@ -529,6 +542,13 @@ void WatchCall::Recheck() {
 void WatchCall::OnRechecked(const absl::Status& verdict) {
   if (!verdict.ok()) return End({grpc::StatusCode::UNAVAILABLE, std::string(verdict.message())});
   agent_.timers.After(kWatchRecheckInterval, WeakStep(&WatchCall::Recheck));
+}
+
+void WatchCall::ReleaseWatches() {
+  if (ended()) return;
+  releasing_ = false;
+  local_->Release();
+  Pump();
 }
 
 void WatchCall::NotifyProgress() {

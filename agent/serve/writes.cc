@@ -45,6 +45,32 @@ void AddWritten(const pb::TxnRequest& txn, std::vector<KeySpan>* keys) {
   }
 }
 
+// Makes each compare fail that could otherwise confirm a value which the cluster does not have
+// (Agent W9). Returns true if it has changed one.
+bool FailRestampedCompares(AgentMirrors& mirrors, pb::TxnRequest* txn) {
+  bool has_changed = false;
+  for (pb::Compare& compare : *txn->mutable_compare()) {
+    if (compare.target() != pb::Compare::MOD || !compare.range_end().empty()) continue;
+    // Clients write "unchanged since R" as equal to R, or as less than R + 1.
+    const bool is_less = compare.result() == pb::Compare::LESS && compare.mod_revision() > 0;
+    if (!is_less && compare.result() != pb::Compare::EQUAL) continue;
+    const AgentMirror* const mirror = mirrors.Containing(KeySpan::Of(compare.key(), ""));
+    if (mirror == nullptr || !mirrors.hub().MayHaveRestamped(mirror->topic(), compare.key(),
+                                                             compare.mod_revision() - is_less)) {
+      continue;
+    }
+    compare.set_mod_revision(-1);
+    has_changed = true;
+  }
+  for (auto* const branch : {txn->mutable_success(), txn->mutable_failure()}) {
+    for (pb::RequestOp& op : *branch) {
+      if (op.has_request_txn())
+        has_changed |= FailRestampedCompares(mirrors, op.mutable_request_txn());
+    }
+  }
+  return has_changed;
+}
+
 // Converts an error of the client library to the one that a server would return.
 grpc::Status ToServerStatus(const absl::Status& error) {
   if (MaybeCommitted(error)) return server::ToGrpc(server::ErrTimeout());
@@ -111,14 +137,16 @@ void RespondWhenMirrored(const std::shared_ptr<Call>& call,
 }
 
 template <class Response, class Request>
-void Write(const AgentContext& agent, const std::shared_ptr<Call>& call,
-           const grpc::ByteBuffer& bytes, internal::Method method) {
+void Write(const AgentContext& agent, const std::shared_ptr<Call>& call, grpc::ByteBuffer bytes,
+           internal::Method method) {
   Request request;
   if (const absl::Status bad = DecodeRequest(bytes, &request); !bad.ok()) return call->Reject(bad);
   std::vector<KeySpan> written;
   AddWritten(request, &written);
   if constexpr (std::is_same_v<Request, pb::TxnRequest>) {
     if (written.empty()) return ServeReadOnlyTxn(agent, call, bytes, std::move(request));
+    if (call->is_of_plain_client() && FailRestampedCompares(agent.mirrors, &request))
+      bytes = Encode(request);
   }
   std::vector<AgentMirror*> changed;
   for (const auto& mirror : agent.mirrors.all()) {

@@ -29,7 +29,7 @@ absl::StatusOr<RecordLog::Content> RecordLog::Read() const {
   if (absl::IsNotFound(fd.status())) return Content();
   if (!fd.ok()) return fd.status();
   // Processes that append at the same moment may exceed the limit together.
-  const auto bytes = base::ReadAll(fd->get(), path_, 2 * kRecordLogBytesMax, DiskError);
+  const auto bytes = base::ReadAll(fd->get(), path_, 2 * bytes_max_, DiskError);
   if (!bytes.ok()) return bytes.status();
   Content content;
   for (ByteDecoder in(*bytes); content.intact && !in.at_end();) {
@@ -49,9 +49,9 @@ absl::Status RecordLog::Append(std::string_view record) const {
   if (!fd.ok()) return fd.status();
   struct stat info = {};
   if (fstat(fd->get(), &info) != 0) return DiskError("write", path_, errno);
-  if (static_cast<size_t>(info.st_size) + record.size() > kRecordLogBytesMax) {
+  if (static_cast<size_t>(info.st_size) + record.size() > bytes_max_) {
     return absl::ResourceExhaustedError(
-        fmt::format("{} would exceed {} MiB", path_, kRecordLogBytesMax >> 20));
+        fmt::format("{} would exceed {} MiB", path_, bytes_max_ >> 20));
   }
   ByteEncoder out;
   AddLogRecord(record, out);

@@ -24,7 +24,8 @@ inline constexpr size_t kRecordLogBytesMax = size_t{64} << 20;
 
 class RecordLog {
  public:
-  explicit RecordLog(std::string path) : path_(std::move(path)) {}
+  explicit RecordLog(std::string path, size_t bytes_max = kRecordLogBytesMax)
+      : path_(std::move(path)), bytes_max_(bytes_max) {}
 
   struct Content {
     std::vector<std::string> records;  // The records before the first truncated or corrupt one.
@@ -35,7 +36,7 @@ class RecordLog {
   // Reads all records. A missing file counts as empty.
   absl::StatusOr<Content> Read() const;
   // Creates the file if necessary. `record` must not be empty, because Read stops at an empty one.
-  // Returns ResourceExhausted if the file would exceed kRecordLogBytesMax.
+  // Returns ResourceExhausted if the file would exceed `bytes_max`.
   absl::Status Append(std::string_view record) const;
   // Replaces the contents atomically. Without records, it removes the file. It does not sync.
   absl::Status Replace(const std::vector<std::string>& records) const;
@@ -48,6 +49,7 @@ class RecordLog {
 
  private:
   const std::string path_;
+  const size_t bytes_max_;
 };
 
 }  // namespace holdfast::internal

@@ -1,6 +1,6 @@
 holdfast_test(agent_test unit
   DETERMINISTIC catch_up_test.cc config_test.cc mirror_feed_test.cc names_test.cc permission_cache_test.cc
-    watch_hub_test.cc
+    watch_following_test.cc watch_hub_test.cc
   LIBS holdfast_agent)
 
 add_library(fake_machine MODULE fake_machine.cc)
@@ -8,7 +8,7 @@ target_link_libraries(fake_machine PRIVATE holdfast_warnings ${CMAKE_DL_LIBS})
 
 # Debian's Python: they need its grpcio.
 foreach(test access_test decisions_test files_test life_test log_test reads_test revocation_test
-    languages_test process_test rights_test silence_test watch_test)
+    languages_test plain_clients_test process_test rights_test silence_test watch_test)
   holdfast_python_test(agent_${test} process REAL_TIME ${test}.py ${CMAKE_BINARY_DIR}
     ${PROJECT_SOURCE_DIR})
 endforeach()

@@ -1,0 +1,172 @@
+#!/usr/bin/python3
+"""Tests the setting "plain_clients" with a real agent: rules R11 and W7 to W9 of docs/internals/agent.md.
+
+plain_clients_test.py BUILD_DIR SOURCE_DIR [TEST...]     (built: holdfast-agent, holdfastd, holdfastctl)
+"""
+
+from agent.agents import AgentTest, holdfastctl, main, prefix, refusal_of, run
+from agent.calls import NOT_SENT, fetch, put_op, span, told
+from harness.waiting import eventually
+
+KEY = "/config/k"
+
+
+class Follower:
+    """Reads a prefix once, and then applies the events of a watch, as a service with a cache does."""
+
+    def __init__(self, agent) -> None:
+        self._agent = agent
+        listed = agent.client().local("/config/")
+        self.values, self.revision, self.seen = listed.values, listed.revision, []
+        self.resume()
+
+    def resume(self) -> None:
+        self._watch = self._agent.client().watch("/config/", start_revision=self.revision + 1)
+
+    def until(self, values: dict[str, str]) -> None:
+        while self.values != values:
+            response = self._watch.next()
+            assert not response.canceled, response
+            for revision, key, value in map(told, response.events):
+                assert revision >= self.revision, (revision, self.revision)
+                self.revision = revision
+                self.seen.append(value)
+                self.values.pop(key, None) if value is None else self.values.update({key: value})
+        assert self._agent.client().local("/config/").values == values
+
+
+class Plain(AgentTest):
+    def setUp(self) -> None:
+        super().setUp()
+        self.start_store()
+        self.store.put(KEY, "first")
+
+    def plain_agent(self, through=None, **fields):
+        return self.agent(prefix(**{"policy": "latest", **fields}), through=through, plain_clients=True)
+
+
+class Watches(Plain):
+    def test_an_override_in_an_outage_and_its_end_during_a_crash(self) -> None:
+        agent = self.plain_agent()
+        follower = Follower(agent)
+        agent.await_disk(follower.revision)
+        self.kill_store()
+        agent.override("--put", f"{KEY}=mine", "--put", "/config/new=mine", "--note", "a")
+        follower.until({KEY: "mine", "/config/new": "mine"})
+        agent.kill()
+        agent.override("--clear")
+        agent.start()
+        follower.resume()
+        follower.until({KEY: "first"})
+        self.restart_store()
+        self.store.put(KEY, "second")
+        follower.until({KEY: "second"})
+
+    def test_a_corrected_value(self) -> None:
+        agent = self.plain_agent(check=self.rejecting_check())
+        follower = Follower(agent)
+        self.store.put(KEY, "bad")
+        agent.await_rejected_or_denied()
+        self.store.put(KEY, "good")
+        follower.until({KEY: "good"})
+        self.assertEqual(follower.seen, ["good"])
+
+    def test_a_restart_after_a_deletion_and_a_compaction(self) -> None:
+        self.store.put("/config/gone", "1")
+        agent = self.plain_agent()
+        follower = Follower(agent)
+        agent.stop()
+        self.store.delete("/config/gone")
+        self.store.put(KEY, "second")
+        self.store.ask("Compact", revision=self.store.put("/elsewhere", "1"))
+        agent.start().await_store()
+        follower.resume()
+        follower.until({KEY: "second"})
+
+    def test_a_reload_of_a_prefix_that_is_only_in_memory(self) -> None:
+        self.store.put("/config/gone", "1")
+        agent = self.plain_agent(memory_only=True, check=self.rejecting_check())
+        follower = Follower(agent)
+        self.store.put(KEY, "bad")
+        agent.await_rejected_or_denied()
+        self.store.delete("/config/gone")
+        self.store.ask("Compact", revision=self.store.put(KEY, "good"))
+        eventually(lambda: agent.client().local(KEY).value == "good")
+        agent.reload()
+        agent.await_predecessors()
+        follower.resume()
+        follower.until({KEY: "good"})
+        self.assertEqual(list(agent.disk.glob("*.served")), [])
+
+    def test_a_trial_and_its_end(self) -> None:
+        agent = self.plain_agent()
+        follower = Follower(agent)
+        at_store = f"--endpoints={self.member.client}"
+        holdfastctl(at_store, "rule", "set", "/config/", "--staged", "--step-time", "10m")
+        holdfastctl(at_store, "put", "--staged", "--no-wait", KEY, "tried")
+        follower.until({KEY: "tried"})
+        holdfastctl(at_store, "rollout", "halt", "/config/")
+        follower.until({KEY: "first"})
+
+    def test_the_defaults_of_a_fail_open_prefix(self) -> None:
+        agent = self.plain_agent(policy="fail-open", max_age="3s", defaults={KEY: "default"})
+        follower = Follower(agent)
+        self.kill_store()
+        follower.until({KEY: "default"})
+        self.restart_store()
+        follower.until({KEY: "first"})
+
+    def test_a_fail_closed_prefix_still_ends_its_watches(self) -> None:
+        agent = self.plain_agent(policy="fail-closed", max_age="3s", max_age_cancels_watches=True)
+        watch = agent.client().watch("/config/")
+        self.kill_store()
+        self.assertIn("max_age", watch.canceled().cancel_reason)
+
+    def test_the_revision_of_an_override_confirms_nothing(self) -> None:
+        agent = self.plain_agent()
+        follower = Follower(agent)
+        agent.override("--put", f"{KEY}=mine", "--note", "a")
+        follower.until({KEY: "mine"})
+        swap = {"compare": [{**span(KEY), "target": "MOD", "mod_revision": follower.revision}],
+                "success": [put_op(KEY, "derived from the override")]}
+        self.assertFalse(agent.client().ask("Txn", **swap).body.succeeded)
+        self.assertTrue(self.store.ask("Txn", **swap).body.succeeded)
+
+    def test_without_the_setting_its_file_is_removed(self) -> None:
+        agent = self.plain_agent()
+        self.assertEqual(len(list(agent.disk.glob("*.served"))), 1)
+        agent.settings["plain_clients"] = False
+        agent.write()
+        agent.reload()
+        agent.await_predecessors()
+        self.assertEqual(list(agent.disk.glob("*.served")), [])
+
+
+class Codes(Plain):
+    def test_a_call_without_effect_is_not_held_against_the_host(self) -> None:
+        agent = self.plain_agent()
+        client = agent.client()
+        self.kill_store()
+        self.await_no_member(client)
+        for attempt in (lambda: client.put(KEY, "x"), lambda: client.get("/elsewhere"), client.lease):
+            with self.refused("FAILED_PRECONDITION", NOT_SENT):
+                attempt()
+        self.assertEqual(fetch(agent.address, "/v3/kv/put", {"key": "aw=="}).status, 400)
+        # Holdfast's own programs know what the usual code means.
+        own = run("holdfastctl", f"--endpoints={agent.address}", "--timeout=2s", "put", KEY, "x")
+        direct = run("holdfastctl", f"--endpoints={self.member.client}", "--timeout=2s", "put", KEY, "x")
+        self.assertEqual(own.returncode, direct.returncode, (own, direct))
+
+    def test_an_unknown_outcome_stays_unknown(self) -> None:
+        relay = self.relay()
+        client = self.plain_agent(through=relay).client()
+        gate = relay.hold("Put")
+        write = client.begin("Put", **span(KEY), value=b"second")
+        eventually(gate.reached.is_set)
+        relay.simulate_crash()
+        self.assertEqual(refusal_of(write).code, "UNAVAILABLE")
+        self.assertEqual(self.store.get(KEY).value, "second")
+
+
+if __name__ == "__main__":
+    main()
