@@ -33,6 +33,7 @@ class Planner {
       default:
         AddMixture();
     }
+    if (std::ranges::count(steps_, "StartAgent", &Step::name) > 0 && dice_.OneIn(2)) AddFollowers();
     return Finish();
   }
 
@@ -264,6 +265,16 @@ class Planner {
     needs_agent_ = true;
   }
 
+  void AddFollowers() {
+    settings_.plain_clients = true;
+    for (const char* range : {dice_.Pick({"/followed/", "/followed/", "/followed/k0"}), "/config/",
+                              dice_.Pick({"/data/", "/sessions/"})}) {
+      AddAt(dice_.Seconds(0, 10), "StartFollower", {{"range", range}});
+    }
+    Add("ChangeFollowedKeys", Count(1, 4));
+    Add("OverrideAtAgent", Count(0, 2));
+  }
+
   void AddAccess() {
     Start("StartGateway", Count(1, 2));
     Add("ChangeCredential", Count(3, 12));
@@ -318,6 +329,7 @@ const std::map<std::string_view, bool Settings::*>& SettingFlags() {
       {"has_spare_host", &Settings::has_spare_host},
       {"keeps_format", &Settings::keeps_format},
       {"limits_guest", &Settings::limits_guest},
+      {"plain_clients", &Settings::plain_clients},
       {"small_limits", &Settings::small_limits},
       {"small_log", &Settings::small_log},
       {"small_quota", &Settings::small_quota},

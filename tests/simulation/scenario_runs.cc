@@ -36,7 +36,9 @@ std::string UnmetNeedOf(const Step& step, const Plan& plan) {
   if (step.options.contains("command") &&
       std::ranges::count(step.options.at("command"), '\'') % 2 != 0)
     return "a closing quote in its command";
-  if (is_one_of({"RestartAgent", "StartWorker"}) && count("StartAgent") == 0) return "StartAgent";
+  if (is_one_of({"RestartAgent", "StartWorker", "StartFollower", "OverrideAtAgent"}) &&
+      count("StartAgent") == 0)
+    return "StartAgent";
   if (is_one_of({"MoveWrongClock"}) && count("SetClockWrong") == 0) return "SetClockWrong";
   if (is_one_of({"MakeLoginCacheReadOnly"}) && count("StartLoginService") == 0)
     return "StartLoginService";

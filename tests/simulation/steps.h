@@ -113,6 +113,11 @@ void ChangeCredential(World& world, Dice dice);
 void StartAgent(World& world, Dice dice);
 void RestartAgent(World& world, Dice dice);
 
+// followers.cc: clients of an agent with "plain_clients" that apply the events of one watch.
+void StartFollower(World& world, Dice dice, const StepOptions& options);
+void ChangeFollowedKeys(World& world, Dice dice);
+void OverrideAtAgent(World& world, Dice dice);
+
 // worker.cc: a client that keeps login sessions in the agent's Workers KV API.
 void StartWorker(World& world, Dice dice);
 
@@ -229,6 +234,7 @@ void KeepCurrentStore(World& world);
 void SettleConfiguration(World& world);
 void SettleServices(World& world);
 void SettleAgent(World& world);
+void SettleFollowers(World& world);
 void SettleLifetimes(World& world);
 void SettleSpace(World& world);
 // Checks that all members have the same hash of their data (G2).

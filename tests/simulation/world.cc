@@ -80,8 +80,9 @@ int Operate(uint64_t seed, const Plan& plan) {
   Sleep(start + plan.settings.length - Now());
   while (running > 0) Sleep(kAwaitPoll);
   world.settling = true;
-  for (const auto settle : {SettleCluster, SettleConfiguration, SettleServices, SettleAgent,
-                            SettleLifetimes, SettleSpace, SettleCounts, CompareMembers}) {
+  for (const auto settle :
+       {SettleCluster, SettleConfiguration, SettleServices, SettleAgent, SettleFollowers,
+        SettleLifetimes, SettleSpace, SettleCounts, CompareMembers}) {
     settle(world);
   }
   CheckAndExit(world);

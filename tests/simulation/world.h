@@ -40,6 +40,8 @@ inline constexpr char kAppConfig[] = "/config/app/";
 inline constexpr char kFreeConfig[] = "/config/free/";
 inline constexpr char kCredentials[] = "/auth/";
 inline constexpr char kSessions[] = "/sessions/";  // For the agent's Workers KV API.
+// An agent with "plain_clients" mirrors this prefix too, and may have an override for it.
+inline constexpr char kFollowed[] = "/followed/";
 // The number of credentials under kCredentials, which are named k0, k1 and so on.
 inline constexpr uint64_t kCredentialKeys = 3;
 // The one key that the guest may write, but not read.
@@ -110,6 +112,11 @@ struct AgentMachine {
   // If true, its guards for Workers KV are as the manual recommends. Otherwise they are the
   // defaults.
   bool guards_off = false;
+  struct Follower {
+    const Process* process = nullptr;
+    Moment agreed_at = -kNever;  // When its events last had led to what a read returned.
+  };
+  std::deque<Follower> followers;
 };
 
 // The service that checks accounts, and what the operator has done to them.
