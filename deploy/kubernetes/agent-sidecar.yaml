@@ -17,6 +17,7 @@ data:
         {"address": "127.0.0.1:2379", "identity": "agent"},
         {"address": "0.0.0.0:2481", "serves": "health"}
       ],
+      "plain_clients": true,
       "disk_dir": "/var/lib/holdfast-agent/copies",
       "prefixes": [{"prefix": "/config/", "policy": "latest"}]
     }

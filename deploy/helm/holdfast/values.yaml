@@ -54,6 +54,8 @@ agent:
   # As in agent.json. The user `agent` may read exactly these prefixes.
   prefixes:
     - {prefix: /config/, policy: latest}
+  # As "plain_clients" in agent.json. Set it to false for an image before 0.16.0.
+  plainClients: true
   # The mirrors may use up to half of the memory limit.
   resources:
     requests: {cpu: 50m, memory: 128Mi}

@@ -5,7 +5,9 @@
                     "key_file" "/etc/holdfast/tls/tls.key")
         "listen" (list (last .) (dict "address" "0.0.0.0:2481" "serves" "health"))
         "disk_dir" "/var/lib/holdfast-agent/copies"
-        "prefixes" (first .).Values.agent.prefixes | toPrettyJson }}
+        "prefixes" (first .).Values.agent.prefixes
+   | merge (ternary (dict "plain_clients" true) dict (eq (toString (first .).Values.agent.plainClients) "true"))
+   | toPrettyJson }}
 {{- end }}
 
 {{- define "holdfast.agent" -}}

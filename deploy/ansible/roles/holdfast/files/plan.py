@@ -88,6 +88,7 @@ def agent_settings(host: str, variables: Json, services: Json) -> Json:
     require(name in services, f"{host}: holdfast_service must name one of holdfast_services.")
     return {"service_dir": "/etc/holdfast/agent",
             "listen": [{"address": "unix:/run/holdfast-agent/agent.sock"}],
+            "plain_clients": True,
             "disk_dir": "/var/lib/holdfast-agent/copies",
             "prefixes": [{"prefix": prefix, "policy": "latest"}
                          for prefix in services[name].get("read", [])],
