@@ -42,6 +42,20 @@ std::string TargetOf(const std::vector<std::string>& addresses, int port) {
   return target;
 }
 
+absl::Status StartLookupThread(std::function<void()> look_up) {
+  ++running_lookups;
+  try {
+    StartThread("hf-lookup", [look_up = std::move(look_up)] {
+      look_up();
+      --running_lookups;
+    }).detach();
+  } catch (const std::system_error& error) {
+    --running_lookups;
+    return absl::ResourceExhaustedError(fmt::format("cannot start a thread: {}", error.what()));
+  }
+  return absl::OkStatus();
+}
+
 void AwaitQuickLookups() {
   for (int ms = 0; ms < kQuickLookupMs && running_lookups > 0; ++ms)
     absl::SleepFor(absl::Milliseconds(1));
@@ -73,20 +87,12 @@ void HostAddress::StartLookup() {
     if (std::exchange(state_.is_looking_up, true)) return;
     lookup_began_at_ = base::SteadyNow();
   }
-  ++running_lookups;
-  try {
-    StartThread("hf-lookup", [self = shared_from_this()] {
-      self->EndLookup(self->resolver_(self->host_));
-      {
-        const std::lock_guard lock(self->listener_mutex_);
-        if (self->listener_ != nullptr) self->listener_();
-      }
-      --running_lookups;
-    }).detach();
-  } catch (const std::system_error& error) {
-    EndLookup(absl::ResourceExhaustedError(fmt::format("cannot start a thread: {}", error.what())));
-    --running_lookups;
-  }
+  const absl::Status started = StartLookupThread([self = shared_from_this()] {
+    self->EndLookup(self->resolver_(self->host_));
+    const std::lock_guard lock(self->listener_mutex_);
+    if (self->listener_ != nullptr) self->listener_();
+  });
+  if (!started.ok()) EndLookup(started);
 }
 
 void HostAddress::EndLookup(const base::HostAddresses& result) {

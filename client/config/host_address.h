@@ -14,6 +14,7 @@
 #include <string_view>
 #include <vector>
 
+#include "absl/status/status.h"
 #include "absl/time/time.h"
 #include "base/address_book.h"
 
@@ -22,6 +23,8 @@ namespace holdfast::internal {
 // Returns the gRPC target for numeric addresses, such as "ipv4:10.0.0.1:2379,10.0.0.2:2379".
 std::string TargetOf(const std::vector<std::string>& addresses, int port);
 
+// Runs `look_up` on a detached thread, because getaddrinfo cannot be interrupted.
+absl::Status StartLookupThread(std::function<void()> look_up);
 // Waits briefly for the lookups of this process, which a fork should not interrupt. One that takes
 // longer is waiting for DNS, and holds no lock that the child needs.
 void AwaitQuickLookups();
@@ -54,7 +57,7 @@ class HostAddress : public std::enable_shared_from_this<HostAddress> {
   std::string WhyNoTarget() const;
 
   // Starts a lookup, unless one is running. Its result becomes the target, and a failure leaves the
-  // target alone. getaddrinfo cannot be interrupted, so it runs on a detached thread.
+  // target alone.
   void StartLookup();
   // Waits until the running lookup has ended, or has been running for `limit`.
   void AwaitLookup(absl::Duration limit);

@@ -5,14 +5,13 @@
 #include <memory>
 #include <optional>
 #include <string_view>
-#include <system_error>
 #include <vector>
 
 #include <fmt/format.h>
 
 #include "base/endpoint.h"
-#include "client/common/threads.h"
 #include "client/config/endpoint.h"
+#include "client/config/host_address.h"
 #include "client/reach/address_file.h"
 
 namespace holdfast::internal {
@@ -46,13 +45,11 @@ std::map<std::string, std::set<std::string>> AddressesOfEndpoints(
     if (!HasHostName(endpoint) || lookups.size() == kLookupsMax) continue;
     const auto result = std::make_shared<std::promise<base::HostAddresses>>();
     lookups[endpoint] = result->get_future();
-    try {
-      StartThread("hf-lookup", [result, look_up = lookup.look_up, host = HostOfEndpoint(endpoint)] {
-        result->set_value(look_up(host));
-      }).detach();
-    } catch (const std::system_error& error) {
-      result->set_value(absl::ResourceExhaustedError(error.what()));
-    }
+    const absl::Status started =
+        StartLookupThread([result, look_up = lookup.look_up, host = HostOfEndpoint(endpoint)] {
+          result->set_value(look_up(host));
+        });
+    if (!started.ok()) result->set_value(started);
   }
   std::map<std::string, std::set<std::string>> addresses;
   for (const std::string& endpoint : endpoints) {
