@@ -102,7 +102,7 @@ ServedUpdate ServedChanges::Compare(const ServedState& next, const Deletions& de
     if (deletion != deletions.end() && is_deleted_by_event(key, deletion->second)) return;
     const std::optional<EntryView> record = next.shown().Find(key);
     ServedUpdate::Key& one = update.keys.emplace_back(std::string(key), FingerprintOf(record));
-    if (record.has_value() && std::cmp_greater(record->mod_revision, highest)) return;
+    if (record.has_value() && next.IsWrittenAfter(*record, highest)) return;
     const bool is_local = next.IsLocal(key) || (state_.has_value() && state_->IsLocal(key));
     // Without an earlier state, a client may have read the served revision itself elsewhere.
     one.change = {is_local ? ChangeKind::kLocal : ChangeKind::kStore,

@@ -51,6 +51,11 @@ struct ServedState {
   bool IsLocal(std::string_view key) const {
     return defaults.has_value() || (info.hidden != nullptr && info.hidden->contains(key));
   }
+  // Returns true if `record` is the cluster's, and was written after `revision`. The record of a
+  // trial can have any mod_revision.
+  bool IsWrittenAfter(const EntryView& record, int64_t revision) const {
+    return std::cmp_greater(record.mod_revision, revision) && !IsLocal(record.key);
+  }
   // Returns true if an event of the cluster does not lead to what reads return.
   bool Hides(const mvccpb::Event& event) const {
     return IsLocal(event.kv().key()) &&

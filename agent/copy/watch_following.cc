@@ -289,7 +289,7 @@ bool WatchHub::Stream::QueueDifference(Watch& watch) {
     const auto& [key, kind] = change->second;
     if (change->first.first < position && kind != KeyChange::Kind::kLocal) continue;
     const std::optional<EntryView> record = changes.state()->shown().Find(key);
-    if (record.has_value() && std::cmp_greater(record->mod_revision, position)) continue;
+    if (record.has_value() && changes.state()->IsWrittenAfter(*record, position)) continue;
     if (has_events && kind == KeyChange::Kind::kEvent) {
       watch.has_passed_events = true;
     } else if (!(record.has_value() ? watch.no_put : watch.no_delete)) {
@@ -332,7 +332,7 @@ void WatchHub::Stream::QueueNewerRecords(Watch& watch, EventList listed) {
   std::vector<std::pair<int64_t, std::string_view>> newer;
   changes.state()->shown().ScanFrom(watch.span.begin, [&](const EntryView& record) {
     if (watch.no_put || !watch.span.Contains(record.key)) return false;
-    if (std::cmp_greater(record.mod_revision, position))
+    if (changes.state()->IsWrittenAfter(record, position))
       newer.emplace_back(record.mod_revision, record.key);
     return true;
   });

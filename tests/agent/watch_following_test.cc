@@ -90,6 +90,7 @@ class FollowedPrefix {
   void SetTrial(const Values& values) {
     const auto trial = std::make_shared<internal::ProposedChange>();
     trial->keys = FileOf(values);
+    for (Entry& record : trial->keys.put) record.mod_revision = served() + 1;
     override_.clear();
     process_->overlay.SetProposedChange(trial->keys, process_->store.head());
     process_->info.layer = nullptr;
