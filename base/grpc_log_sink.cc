@@ -69,6 +69,7 @@ void RedirectGrpcLog(bool redirect) { gpr_set_log_function(redirect ? OnGrpcLog 
 }  // namespace
 
 void SetGrpcLogSink(GrpcLogSink sink) {
+  program_owns_grpc_log = true;
   grpc_log_sink = sink;
   RedirectGrpcLog(sink != nullptr);
 }

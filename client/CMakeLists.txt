@@ -32,7 +32,7 @@ add_library(holdfast_client STATIC
   config/host_address.cc
   call/call.cc call/call_failover.cc call/call_errors.cc call/call_stats.cc call/connections.cc call/credentials.cc
   call/dispatcher.cc call/endpoint_set.cc call/event_loop.cc call/exchange_link.cc
-  call/exchange_wire.cc call/fresh_gate.cc call/grpc_internals.cc call/grpc_use.cc
+  call/exchange_wire.cc call/fresh_gate.cc call/grpc_internals.cc call/grpc_log.cc call/grpc_use.cc
   call/handshake_errors.cc call/hedge.cc
   call/hedge_queue.cc call/logins.cc call/outcome.cc call/retry_budget.cc
   call/rollout_calls.cc call/router.cc call/rpc.cc

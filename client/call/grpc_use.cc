@@ -27,6 +27,7 @@
 #include "base/strings.h"
 #include "client/call/channel.h"
 #include "client/call/grpc_internals.h"
+#include "client/call/grpc_log.h"
 #include "client/call/grpc_time.h"
 #include "client/common/process.h"
 #include "client/common/threads.h"
@@ -134,6 +135,7 @@ class GrpcProcessState {
     maybe_own_ = Steady::now() < fork_waits_until.exchange(kNoWait);
     const SignalsBlocked blocked;
     FinishAbseilSetup();
+    if (!shared_) KeepGrpcLogFromBlocking();
     grpc_init();
   }
 

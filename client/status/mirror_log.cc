@@ -1,6 +1,5 @@
 #include "client/status/mirror_log.h"
 
-#include <poll.h>
 #include <unistd.h>
 
 #include <atomic>
@@ -9,6 +8,7 @@
 
 #include "base/strings.h"
 #include "base/user_text.h"
+#include "client/common/log_line.h"
 #include "client/mirror/mirror_impl.h"
 
 namespace holdfast::internal {
@@ -25,10 +25,7 @@ void WriteLogLine(std::string_view prefix, std::string_view text) {
   const std::string line = fmt::format("holdfast: the mirror of {} {}\n",
                                        base::EscapeForMessage(prefix, kLoggedPrefixBytesMax),
                                        base::EscapeForMessage(text, kLoggedTextBytesMax));
-  // A pipe without a reader also reports POLLERR, and a write to it would raise SIGPIPE.
-  pollfd target = {.fd = log_descriptor, .events = POLLOUT, .revents = 0};
-  if (poll(&target, 1, 0) != 1 || target.revents != POLLOUT) return;
-  [[maybe_unused]] const ssize_t written = write(target.fd, line.data(), line.size());
+  WriteUnlessBlocked(log_descriptor, line);
 }
 
 std::string_view DescribeMissingKey(MissingLiveKey::Outcome outcome) {

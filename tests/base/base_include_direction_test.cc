@@ -67,7 +67,7 @@ const std::map<std::string, std::set<std::string>> kRooms = {
     {"client/files", {}},
     {"client/config", {"common"}},
     {"client/c", {"common", "config", "disk", "mirror", "status", "versions"}},
-    {"client/status", {"disk", "mirror"}},
+    {"client/status", {"common", "disk", "mirror"}},
     {"client/accounts", {"c", "common", "disk", "mirror", "versions"}},
     {"client/reach", {"config", "disk"}},
     {"client/call", {"common", "config", "disk", "reach"}},
