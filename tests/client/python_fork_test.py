@@ -84,6 +84,13 @@ def await_rejection():
 client.delete("/c/a"); await_rejection()
 in_child(await_rejection); client.put("/other", ""); await_rejection()"""), ["0", "1"] * 3)
 
+    def test_a_child_without_a_disk_cache_rejects_what_its_parents_parser_rejects(self):
+        self.assertEqual(self.python(self.preamble("memory_only=True") + LONG_WAITS + """
+def await_rejection():
+    while not mirror.status()["refused_revision"]: time.sleep(0.01)
+    print(mirror.get("/c/a").value.decode(), flush=True)
+client.put("/c/a", "typo"); await_rejection(); in_child(await_rejection)"""), ["0", "0"])
+
     def test_a_child_has_what_its_parent_had_even_if_the_disk_cache_lags(self):
         self.assertEqual(self.python(self.preamble() + f"""
 def worker():

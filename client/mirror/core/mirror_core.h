@@ -157,7 +157,8 @@ class MirrorCore {
   // The rest of the start, in core_start.cc.
 
   // Begins the grace period, in which the cached data remains available for the service's parsers.
-  void Begin() { startup_.is_in_grace = served().from_disk; }
+  // In a forked child, that may be its parent's data.
+  void Begin() { startup_.is_in_grace = has_records() && served().revision > 0; }
   // Call this when Client::Open returns.
   void NoteOpened() { startup_.grace_until = env_.now + kLiveGrace; }
   void EndGracePeriod();
