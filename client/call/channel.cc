@@ -1,5 +1,6 @@
 #include "client/call/channel.h"
 
+#include <algorithm>
 #include <mutex>
 #include <string>
 #include <utility>
@@ -77,6 +78,23 @@ struct ClosingChannels {
   }
 };
 
+// The sockets of all channels, with the names of their endpoints.
+struct OpenChannels {
+  std::mutex mutex;
+  std::vector<std::pair<std::string, std::weak_ptr<ChannelSockets>>> all;
+
+  static OpenChannels& Get() {
+    static auto* const channels = new OpenChannels;  // Threads may outlive main().
+    return *channels;
+  }
+  void Add(const std::string& name, const std::shared_ptr<ChannelSockets>& sockets) {
+    const std::lock_guard lock(mutex);
+    if (all.size() == all.capacity())
+      std::erase_if(all, [](const auto& one) { return one.second.expired(); });
+    all.emplace_back(name, sockets);
+  }
+};
+
 grpc::ChannelArguments ChannelArgumentsFor(Dialing dialing, absl::Duration connect_timeout) {
   grpc::ChannelArguments args;
   args.SetInt(GRPC_ARG_ENABLE_RETRIES, 0);
@@ -133,6 +151,7 @@ std::shared_ptr<grpc::Channel> MakeChannel(const Endpoint& endpoint, Dialing dia
   owned.sockets = ChannelSockets::Follow(args, [address] {
     if (address != nullptr) address->NoteConnecting();
   });
+  OpenChannels::Get().Add(endpoint.name, owned.sockets);
   owned.channel = grpc::CreateCustomChannel(target, credentials, args);
   grpc::Channel* const channel = owned.channel.get();
   return {channel, [owned = std::move(owned)](grpc::Channel*) mutable {
@@ -141,6 +160,15 @@ std::shared_ptr<grpc::Channel> MakeChannel(const Endpoint& endpoint, Dialing dia
             ClosingChannels::Get().Prune();
             ClosingChannels::Get().ReleaseOrAdd(std::move(owned));
           }};
+}
+
+bool HasReceivedWithin(const Endpoint& endpoint, absl::Duration time) {
+  OpenChannels& channels = OpenChannels::Get();
+  const std::lock_guard lock(channels.mutex);
+  return std::ranges::any_of(channels.all, [&](const auto& one) {
+    const auto sockets = one.first == endpoint.name ? one.second.lock() : nullptr;
+    return sockets != nullptr && sockets->HasReceivedWithin(time);
+  });
 }
 
 void FinishClosingChannels(absl::Duration limit) {

@@ -37,6 +37,11 @@ absl::Duration ConnectTimeoutOf(const Endpoint& endpoint);
 std::shared_ptr<grpc::Channel> MakeChannel(const Endpoint& endpoint,
                                            Dialing dialing = Dialing::kByItself, int slowness = 1);
 
+// Returns true if a channel of this process has received a byte from the endpoint within that time.
+// A distant member shows that it is running in this way long before it can respond to a call. A
+// stopped one accepts connections too, but sends nothing.
+bool HasReceivedWithin(const Endpoint& endpoint, absl::Duration time);
+
 // Releases the channels that have been dropped, after gRPC has closed their sockets. That normally
 // takes less than a millisecond. After `limit`, they are released anyway.
 void FinishClosingChannels(absl::Duration limit);

@@ -1,9 +1,15 @@
 #include "client/call/channel_sockets.h"
 
 #include <fcntl.h>
+#include <netinet/in.h>
+#include <netinet/tcp.h>
 #include <sys/socket.h>
 #include <sys/stat.h>
 
+#include <algorithm>
+#include <array>
+#include <cstddef>
+#include <cstdint>
 #include <utility>
 
 #include <grpc/support/sync.h>
@@ -39,6 +45,17 @@ constexpr SocketMutatorFunctions kSocketMutatorFunctions = {
     .destroy = [](SocketMutator* mutator) { delete mutator; },
     .mutate_fd_2 = nullptr};
 
+// The beginning of the kernel's tcp_info. That of older C libraries ends before the counts of
+// bytes.
+struct TcpCounts {
+  std::array<uint32_t, 13> state_and_times;
+  uint32_t ms_since_data_received;
+  std::array<uint32_t, 18> windows_and_rates;
+  uint64_t bytes_received;
+};
+static_assert(offsetof(TcpCounts, ms_since_data_received) ==
+              offsetof(tcp_info, tcpi_last_data_recv));
+
 }  // namespace
 
 std::shared_ptr<ChannelSockets> ChannelSockets::Follow(grpc::ChannelArguments& arguments,
@@ -69,6 +86,17 @@ bool ChannelSockets::Admit(int fd) {
   }
   on_open_();
   return true;
+}
+
+bool ChannelSockets::HasReceivedWithin(absl::Duration time) {
+  const std::lock_guard lock(mutex_);
+  ForgetClosed();
+  return std::ranges::any_of(sockets_, [time](const Socket& socket) {
+    TcpCounts counts = {};
+    socklen_t size = sizeof(counts);
+    return getsockopt(socket.fd, IPPROTO_TCP, TCP_INFO, &counts, &size) == 0 &&
+           counts.bytes_received > 0 && absl::Milliseconds(counts.ms_since_data_received) < time;
+  });
 }
 
 void ChannelSockets::RefuseNew() {

@@ -14,6 +14,8 @@
 
 #include <grpcpp/support/channel_arguments.h>
 
+#include "absl/time/time.h"
+
 namespace holdfast::internal {
 
 class ChannelSockets {
@@ -27,6 +29,8 @@ class ChannelSockets {
 
   // Records a new socket. Returns false if gRPC must not use it.
   bool Admit(int fd);
+  // Returns true if one of the sockets has received a byte within that time.
+  bool HasReceivedWithin(absl::Duration time);
   // Makes all later connection attempts fail before they send anything.
   void RefuseNew();
   // Shuts down the sockets that gRPC still has open. Returns false if there are none.

@@ -12,6 +12,9 @@ namespace {
 constexpr absl::Duration kForkPollInterval = absl::Milliseconds(2);
 // A new connection gets this long to catch up, so that frequent forks cannot starve the mirrors.
 constexpr absl::Duration kCatchUpBetweenForks = absl::Seconds(1);
+// It gets this long if its member is sending, and no connection has caught up for kFreshWithin.
+// That takes about seven round trips over TLS.
+constexpr absl::Duration kDistantCatchUp = absl::Milliseconds(2500);
 // How long a fork waits for a validator that has exceeded its time limit.
 constexpr absl::Duration kOverrunWaitMax = absl::Seconds(1);
 
@@ -27,7 +30,12 @@ void MirrorSet::SuspendConnection() {
   const auto suspend = [this, done] {
     const bool is_busy = uplink_ != nullptr && (checking_in_on_ == connection_ ||
                                                 std::ranges::any_of(feeds_, &Feed::is_starting));
-    if (is_busy && scheduler_->Now() < resumed_at_ + kCatchUpBetweenForks) return false;
+    const absl::Duration now = scheduler_->Now();
+    if (is_busy && now < resumed_at_ + kCatchUpBetweenForks) return false;
+    if (is_busy && now < resumed_at_ + kDistantCatchUp && now > caught_up_at_ + kFreshWithin &&
+        uplinks_->IsSending(options_.endpoints[endpoint_], kCatchUpBetweenForks)) {
+      return false;
+    }
     is_suspended_ = true;
     Disconnect(why_broken_);
     done->set_value();

@@ -84,6 +84,7 @@ void MirrorSet::ContinueStart(Feed& feed, absl::Duration age) {
     Break(absl::UnavailableError("the member's data is old, so it may be cut off"),
           /*by_choice=*/true);
   } else {
+    caught_up_at_ = scheduler_->Now();
     FinishStart(feed);
     if (feed.mirror->awaits_acceptance()) Report();
   }
@@ -100,7 +101,7 @@ void MirrorSet::StartFromCache(Feed& feed) {
 bool MirrorSet::ExpectsResponse(absl::Duration cluster_wait) const {
   // A distant member answers a probe long before a login and a sync are over. After a member that
   // is cut off, the others get the whole wait, however long that member has taken.
-  return has_response_ ||
+  return has_response_ || uplinks_->IsSending(options_.endpoints[endpoint_], cluster_wait) ||
          scheduler_->Now() < absl::Nanoseconds(left_cut_off_at_ns_.load()) + cluster_wait ||
          (options_.monitor != nullptr && options_.monitor->Responds(endpoint_));
 }

@@ -329,6 +329,7 @@ class MirrorSet : public UplinkSink, public std::enable_shared_from_this<MirrorS
   bool closed_ = false;
   bool is_suspended_ = false;
   absl::Duration resumed_at_ = -absl::InfiniteDuration();
+  absl::Duration caught_up_at_ = -absl::InfiniteDuration();  // At a start, or after a fork.
   std::unique_ptr<Uplink> uplink_;
   uint64_t connection_ = 0;
   std::atomic<size_t> endpoint_ = 0;  // Also read by AwaitCluster.

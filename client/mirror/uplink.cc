@@ -530,6 +530,9 @@ class GrpcUplinks : public UplinkFactory {
     return std::make_unique<GrpcUplink>(scheduler_, endpoint, connection, std::move(sink),
                                         slowness_);
   }
+  bool IsSending(const Endpoint& endpoint, absl::Duration time) const override {
+    return HasReceivedWithin(endpoint, time);
+  }
 
  private:
   // The factor by which the next connection may exceed the usual time limit.

@@ -78,6 +78,11 @@ class UplinkFactory {
   // `sink` may go before the connection does.
   virtual std::unique_ptr<Uplink> Connect(const Endpoint& endpoint, uint64_t connection,
                                           std::weak_ptr<UplinkSink> sink) = 0;
+  // Returns true if the endpoint has sent anything within that time, even if only a part of its
+  // handshake. Any thread may call this.
+  virtual bool IsSending(const Endpoint& /*endpoint*/, absl::Duration /*time*/) const {
+    return false;
+  }
 };
 
 // Bytes that one stream of a connection may have handed over and the mirrors not yet taken; then it

@@ -12,6 +12,7 @@
 
 #include "client/call/event_loop.h"
 #include "tests/client/silent_server.h"
+#include "tests/eventually.h"
 
 namespace holdfast::test {
 namespace {
@@ -47,6 +48,23 @@ TEST_P(ChannelTest, DroppingAChannelEndsItsConnectionAttempt) {
   ssize_t received = 1;
   while (received > 0) received = Receive(connection);
   EXPECT_EQ(received, 0) << "the connection is still open";
+  internal::FinishClosingChannels(absl::Minutes(1));
+}
+
+TEST_P(ChannelTest, AServerCountsAsSendingFromItsFirstByte) {
+  const internal::Endpoint endpoint = *internal::ParseEndpoint(server_.endpoint());
+  auto channel = internal::MakeChannel(endpoint, internal::Dialing::kPatiently);
+  channel->GetState(/*try_to_connect=*/true);
+  const base::OwnedFd connection = server_.Accept();
+  ASSERT_GT(Receive(connection), 0);
+  if (GetParam()) {
+    ASSERT_EQ(send(connection.get(), "", 1, MSG_NOSIGNAL), 1);
+    EXPECT_TRUE(Eventually([&] { return internal::HasReceivedWithin(endpoint, absl::Hours(1)); }));
+    EXPECT_FALSE(internal::HasReceivedWithin(endpoint, absl::ZeroDuration()));
+  } else {
+    EXPECT_FALSE(internal::HasReceivedWithin(endpoint, absl::Hours(1)));
+  }
+  channel = nullptr;
   internal::FinishClosingChannels(absl::Minutes(1));
 }
 
