@@ -92,7 +92,7 @@ struct Config {
   // How often an idle watch gets a progress notification, if it has requested them.
   absl::Duration progress_notify_interval = absl::Minutes(10);
   // If true, watches follow what reads return (Agent W7), and a call that had no effect fails with
-  // a code that etcd clients do not hold against the host (Agent R11).
+  // a code that etcd clients do not hold against the host (Agent R12).
   bool plain_clients = false;
   std::optional<size_t> memory;  // The memory limit of this process, in bytes.
 };

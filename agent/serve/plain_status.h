@@ -1,4 +1,4 @@
-// Chooses the status codes for etcd clients that know nothing of Holdfast (Agent R11).
+// Chooses the status codes for etcd clients that know nothing of Holdfast (Agent R12).
 //
 // Such a client takes UNAVAILABLE and RESOURCE_EXHAUSTED to mean that the host is at fault, and may
 // stop sending it anything. But the agent is its only host, and still serves reads. These functions

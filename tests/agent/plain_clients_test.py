@@ -1,5 +1,5 @@
 #!/usr/bin/python3
-"""Tests the setting "plain_clients" with a real agent: rules R11 and W7 to W9 of docs/internals/agent.md.
+"""Tests the setting "plain_clients" with a real agent: rules R12 and W7 to W9 of docs/internals/agent.md.
 
 plain_clients_test.py BUILD_DIR SOURCE_DIR [TEST...]     (built: holdfast-agent, holdfastd, holdfastctl)
 """
