@@ -15,6 +15,7 @@
 #include "agent/serve/load.h"
 #include "agent/serve/mark_bad.h"
 #include "agent/serve/reads.h"
+#include "agent/serve/reports.h"
 #include "agent/serve/watch_call.h"
 #include "agent/serve/writes.h"
 #include "base/log_queue.h"
@@ -49,7 +50,8 @@ const std::unordered_map<std::string, ServeRequest>& OneRequestMethods() {
         {"/etcdserverpb.KV/Txn", ServeTxn},
         {"/holdfast.v1.Mirror/Load", ServeLoad},
         {"/holdfast.v1.Rollouts/MarkBad", ServeMarkBad},
-        {"/holdfast.v1.Rollouts/CheckIn", ForwardUnary},
+        {"/holdfast.v1.Mirror/Report", ServeReport},
+        {"/holdfast.v1.Rollouts/CheckIn", ServeCheckIn},
         {"/etcdserverpb.Cluster/MemberList", ServeMemberList},
         {internal::PathOf(internal::Method::kSessionOpen), ForwardUnary},
         {internal::PathOf(internal::Method::kSessionClose), ForwardUnary}};

@@ -8,6 +8,7 @@
 #include <utility>
 
 #include "agent/messages.h"
+#include "agent/serve/reports.h"
 #include "agent/serve/strand.h"
 #include "agent/store/member_call.h"
 #include "base/strings.h"
@@ -23,8 +24,6 @@ namespace {
 using etcdserverpb::WatchCreateRequest;
 using etcdserverpb::WatchRequest;
 using etcdserverpb::WatchResponse;
-
-constexpr absl::Duration kLeavingReportTimeout = absl::Seconds(5);
 
 // The nonce of the agent's own freshness probe, which asks how far a member has served a watch of a
 // mirrored prefix.
@@ -215,16 +214,8 @@ void WatchCall::Cancel(int64_t id) {
 
 // No member sees this stream end, so writers would go on waiting for the caller's mirrors.
 void WatchCall::OnCallerCancelled() {
-  if (const auto id = Find(envelope_.metadata, internal::kClientIdKey); id && !ended()) {
-    v1::ReportRequest report;
-    report.set_client_id(std::string(*id));
-    report.set_leaving(true);
-    report.set_disconnected(true);
-    Envelope envelope = envelope_;
-    envelope.path = "/holdfast.v1.Mirror/Report";
-    envelope.deadline = agent_.runtime.Now() + kLeavingReportTimeout;
-    MemberCall::Start(&agent_.members, std::move(envelope), Encode(report), [](const Reply&) {});
-  }
+  if (const auto id = Find(envelope_.metadata, internal::kClientIdKey); id && !ended())
+    ReportDisconnect(agent_, call_->listener(), envelope_, *id);
   End(grpc::Status::CANCELLED);
 }
 

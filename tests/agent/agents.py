@@ -179,6 +179,9 @@ class Agent:
             assert found(), f"no '{pattern}' in the agent's log"
             return found()
 
+    def warnings(self) -> list[str]:
+        return re.findall(r"(?m)^\S+ [WE] (.*)", self.log)
+
     def try_reload(self) -> str | None:
         """Requests a graceful reload. Returns the reason if it fails, and otherwise None."""
         since = len(self.log)
