@@ -7,7 +7,6 @@
 #include "agent/config/check_program.h"
 #include "agent/messages.h"
 #include "base/log.h"
-#include "base/log_limit.h"
 #include "base/strings.h"
 #include "base/user_text.h"
 #include "client/common/claim.h"
@@ -21,42 +20,15 @@ namespace {
 // writing a large snapshot to its input.
 constexpr absl::Duration kCheckBudget = absl::Minutes(1);
 
-class MirrorLog final : public Observer {
- public:
-  void OnState(const StateChange& change) override {
-    const auto level = change.why.ok() ? base::LogLevel::kInfo : base::LogLevel::kWarn;
-    base::Log(level, "{} is {}{}{}", base::EscapeForMessage(change.prefix), ToString(change.to),
-              change.why.ok() ? "" : ": ",
-              base::EscapeForMessage(base::Message(change.why), kReasonMax));
-  }
-  void OnRejected(const Rejection& set) override {
-    if (const auto left_out = rejections_.Allow()) {
-      LOG_WARN("{}: revision {} is rejected; the previous data is still served: {}{}",
-               base::EscapeForMessage(set.prefix), set.revision, base::Message(set.why),
-               base::SuppressedSuffix(*left_out));
-    }
-  }
-  void OnTrial(const TrialChange& trial) override {
-    base::Log(trial.why.ok() ? base::LogLevel::kInfo : base::LogLevel::kWarn,
-              "{}: the trial of rollout {} {}{}", base::EscapeForMessage(trial.prefix),
-              trial.rollout,
-              trial.serving    ? "begins"
-              : trial.why.ok() ? "is over"
-                               : "has failed: ",
-              base::EscapeForMessage(base::Message(trial.why), kReasonMax));
-  }
-  void OnDiskProblem(std::string_view prefix, const absl::Status& why) override {
-    if (const auto left_out = disk_problems_.Allow()) {
-      LOG_WARN("disk cache of {}: {}{}", base::EscapeForMessage(prefix), base::Message(why),
-               base::SuppressedSuffix(*left_out));
-    }
-  }
+constexpr absl::Duration kLogCheckEvery = absl::Seconds(1);
 
- private:
-  static constexpr size_t kReasonMax = 500;
-  base::LogLimit rejections_;
-  base::LogLimit disk_problems_;
-};
+// Data from etcd has no age, and that of a held update says nothing about the cluster.
+bool FollowsQuorum(const AgentMirror& mirror) {
+  const Freshness fresh = mirror.impl().RecordsFreshness();
+  return mirror.impl().link() == Link::kLive &&
+         (fresh.Within(kFreshWithin, Proof::kEstimated) || fresh.superseded() ||
+          mirror.position().origin.store.incarnation == 0);
+}
 
 absl::Status RunChecks(const AgentMirror& mirror, const MirrorSnapshot& records, bool is_control) {
   const std::vector<std::string>& command = mirror.settings().check;
@@ -310,7 +282,7 @@ void AgentMirror::DropOldVersions() {
 AgentMirrors::AgentMirrors(base::Runtime* runtime, const Config& config, internal::Engine* engine,
                            internal::Scheduler* scheduler, std::function<uint32_t()> callers) {
   ClientOptions options = config.client;
-  options.observer = std::make_shared<MirrorLog>();
+  options.observer = log_;
   for (size_t i = 0; i < options.prefixes.size(); ++i) {
     auto& [prefix, policy] = options.prefixes[i];
     const PrefixConfig& settings = config.prefix_configs[i];
@@ -334,6 +306,13 @@ AgentMirrors::AgentMirrors(base::Runtime* runtime, const Config& config, interna
       ->OpenMirrors(options, {.start_empty = true, .tap_of = tap_of, .callers = std::move(callers)})
       .IgnoreError();
   for (const auto& mirror : mirrors_) mirror->Attach(engine->mirrors()->Find(mirror->prefix()));
+  LogStalenessPeriodically(scheduler);
+}
+
+void AgentMirrors::LogStalenessPeriodically(internal::Scheduler* scheduler) {
+  for (const auto& mirror : mirrors_)
+    log_->OnCheck(mirror->prefix(), FollowsQuorum(*mirror), scheduler->Now());
+  scheduler->After(kLogCheckEvery, [this, scheduler] { LogStalenessPeriodically(scheduler); });
 }
 
 std::string AgentMirrors::MissingFiles() const {

@@ -21,6 +21,7 @@
 #include "absl/status/statusor.h"
 #include "agent/config/config.h"
 #include "agent/copy/catch_up.h"
+#include "agent/copy/mirror_log.h"
 #include "agent/copy/pending_writes.h"
 #include "agent/copy/watch_hub.h"
 #include "agent/files/file_keeper.h"
@@ -184,6 +185,9 @@ class AgentMirrors {
   WatchHub& hub() { return hub_; }
 
  private:
+  void LogStalenessPeriodically(internal::Scheduler* scheduler);
+
+  const std::shared_ptr<MirrorEventLog> log_ = std::make_shared<MirrorEventLog>();
   WatchHub hub_;
   std::vector<std::unique_ptr<AgentMirror>> mirrors_;
   std::vector<KeySpan> never_stale_;
