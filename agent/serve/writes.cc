@@ -83,7 +83,10 @@ void WriteInSession(const AgentContext& agent, const Call& call, internal::Metho
        .awaits_leader = !server::WantsLeader(call.context())},
       [response, ticket = std::move(ticket),
        then = std::move(then)](const internal::Call::Verdict& result) mutable {
-        if (!result.ok()) return std::move(then)({.status = ToServerStatus(result.status())});
+        if (const absl::Status& error = result.status(); !error.ok()) {
+          return std::move(then)({.status = ToServerStatus(error),
+                                  .sent = MaybeCommitted(error) || !absl::IsUnavailable(error)});
+        }
         Reply reply = {.status = {}, .body = Encode(*response)};
         AddStoreTrailers(result->store, &reply.trailers);
         std::move(then)(std::move(reply));

@@ -40,7 +40,7 @@ struct Envelope {
 
 struct Reply {
   grpc::Status status;
-  bool sent = true;            // False if no member has seen the call.
+  bool sent = true;            // False if no member has executed the call.
   grpc::ByteBuffer body = {};  // The response of a successful unary call.
   Metadata trailers = {};
 };

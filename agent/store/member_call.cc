@@ -1,5 +1,7 @@
 #include "agent/store/member_call.h"
 
+#include <algorithm>
+#include <string_view>
 #include <utility>
 
 #include "base/strings.h"
@@ -24,6 +26,45 @@ ForwardWatchdog::Kind KindOf(const Envelope& envelope) {
   }
   const bool waits = envelope.path.ends_with("/Lock") || envelope.path.ends_with("/Campaign");
   return waits ? ForwardWatchdog::Kind::kWait : ForwardWatchdog::Kind::kRequest;
+}
+
+bool SaysNoLeader(const Reply& reply) {
+  return internal::Classify(reply.status, {}) == internal::Outcome::kNoLeader;
+}
+
+// Returns true if "no leader" proves that the call had no effect. A member may already have queued
+// a lock or a campaign, and removes it later even if another member has granted it meanwhile. Some
+// of Holdfast's own methods write in several steps, and so may those of later releases.
+bool NoLeaderMeansNoEffect(const Envelope& envelope) {
+  constexpr std::string_view kSingleStepPaths[] = {"/etcdserverpb.",
+                                                   "/v3lockpb.",
+                                                   "/v3electionpb.",
+                                                   "/holdfast.v1.Mirror/",
+                                                   "/holdfast.v1.Sessions/",
+                                                   "/holdfast.v1.Access/WhoAmI",
+                                                   "/holdfast.v1.Rollouts/CheckIn"};
+  return KindOf(envelope) != ForwardWatchdog::Kind::kWait &&
+         std::ranges::any_of(kSingleStepPaths, [&envelope](std::string_view start) {
+           return envelope.path.starts_with(start);
+         });
+}
+
+// Handles "no leader" from `endpoint` for a call that cannot be sent again. If another member has a
+// leader, the call ends as if its member had stopped, which makes clients resume or retry it.
+void HideIfOthersHaveLeader(MemberClient& members, size_t endpoint, Reply reply, OnReply done) {
+  members.FindMemberWithLeader(
+      Identity::kCaller,
+      [reply = std::move(reply),
+       done = std::move(done)](const absl::StatusOr<MemberClient::Connection>& other) mutable {
+        if (other.ok() && other->has_leader) {
+          reply.status = {
+              grpc::StatusCode::UNAVAILABLE,
+              "holdfast: the member was cut off from the cluster, and may have executed "
+              "the request: the next one goes to another member"};
+        }
+        std::move(done)(std::move(reply));
+      },
+      internal::EndpointFlags().set(endpoint));
 }
 
 // If the agent cancelled the call because it abandoned the member, changes its status to
@@ -68,14 +109,14 @@ std::shared_ptr<MemberCall> MemberCall::Start(MemberClient* members, Envelope en
 }
 
 void MemberCall::FindMember() {
-  members_.FindConnection(
-      envelope_.identity,
-      [self = shared_from_this()](absl::StatusOr<MemberClient::Connection> connection) {
-        if (connection.ok()) return self->Send(*std::move(connection));
-        self->End(self->replaced_.any() ? std::move(self->rejection_)
-                                        : NoConnectionReply(connection.status()));
-      },
-      replaced_);
+  auto send = [self = shared_from_this()](absl::StatusOr<MemberClient::Connection> connection) {
+    if (connection.ok()) return self->Send(*std::move(connection));
+    self->End(self->rejected_by_.any() ? std::move(self->rejection_)
+                                       : NoConnectionReply(connection.status()));
+  };
+  NoLeaderMeansNoEffect(envelope_)
+      ? members_.FindConnection(envelope_.identity, std::move(send), rejected_by_)
+      : members_.FindMemberWithLeader(envelope_.identity, std::move(send), rejected_by_);
 }
 
 void MemberCall::Send(MemberClient::Connection connection) {
@@ -112,9 +153,15 @@ void MemberCall::OnEnd(Attempt& attempt) {
       resends_++ < kResendsMax) {
     return FindMember();
   }
-  if (internal::Classify(reply.status, {}) == internal::Outcome::kReplaced) {
-    replaced_[attempt.connection.endpoint] = true;
-    rejection_ = std::move(reply);
+  if (SaysNoLeader(reply) && !NoLeaderMeansNoEffect(envelope_)) {
+    return HideIfOthersHaveLeader(
+        members_, attempt.connection.endpoint, std::move(reply),
+        [self = shared_from_this()](Reply last) { self->End(std::move(last)); });
+  }
+  if (SaysNoLeader(reply) || internal::Classify(reply.status, {}) == internal::Outcome::kReplaced) {
+    rejected_by_[attempt.connection.endpoint] = true;
+    // What a replaced store says must not hide the state of the current one.
+    if (!SaysNoLeader(rejection_)) rejection_ = std::move(reply);
     rejection_.sent = false;
     return FindMember();
   }
@@ -154,13 +201,13 @@ std::shared_ptr<MemberStream> MemberStream::Start(MemberClient* members, Envelop
     self->End(MemberClient::OverloadedReply());
     return self;
   }
-  members->FindConnection(self->envelope_.identity,
-                          [self, opened = std::move(opened)](
-                              absl::StatusOr<MemberClient::Connection> connection) mutable {
-                            if (!connection.ok())
-                              return self->End(NoConnectionReply(connection.status()));
-                            self->Open(*std::move(connection), std::move(opened));
-                          });
+  members->FindMemberWithLeader(self->envelope_.identity,
+                                [self, opened = std::move(opened)](
+                                    absl::StatusOr<MemberClient::Connection> connection) mutable {
+                                  if (!connection.ok())
+                                    return self->End(NoConnectionReply(connection.status()));
+                                  self->Open(*std::move(connection), std::move(opened));
+                                });
   return self;
 }
 
@@ -198,6 +245,7 @@ void MemberStream::Read(absl::AnyInvocable<void(grpc::ByteBuffer) &&> then) {
                 CompletionTag([self = shared_from_this(), then = std::move(then)](bool ok) mutable {
                   grpc::ByteBuffer message;
                   message.Swap(&self->incoming_);
+                  if (ok) self->has_responded_ = true;
                   if (self->OnOperationDone(ok)) std::move(then)(message);
                 }));
 }
@@ -238,6 +286,14 @@ void MemberStream::OnFinished() {
   watched_.reset();
   ConvertAbandonedStatus(abandoned_, status_);
   Reply reply = members_.ProcessResult(envelope_, connection_, context_, status_);
+  if (SaysNoLeader(reply)) {
+    return HideIfOthersHaveLeader(members_, connection_.endpoint, std::move(reply),
+                                  [self = shared_from_this()](Reply last) {
+                                    last.sent = self->has_responded_ || !SaysNoLeader(last) ||
+                                                !NoLeaderMeansNoEffect(self->envelope_);
+                                    self->End(std::move(last));
+                                  });
+  }
   if (!NeedsAgentsLogin(envelope_, reply.status)) return End(std::move(reply));
   // The stream's messages are not kept, so the caller has to send them again.
   LogInAgain([self = shared_from_this(), reply = std::move(reply)](bool again) mutable {

@@ -1,8 +1,9 @@
 // gRPC calls from the agent to a member, with raw bytes as messages. A call is sent once, on an
 // established connection (Agent R5). There are exceptions: a read is sent again if its member turns
-// out to be unreachable, and any unary call is sent again if its member rejected it because a
-// restore or a forced recovery has replaced that member's data. A unary call with the agent's own
-// credentials is also repeated once if it was rejected for a missing login.
+// out to be unreachable, and a unary call is sent again if it certainly had no effect because its
+// member has no leader, or because a restore or a forced recovery has replaced that member's data.
+// A unary call with the agent's own credentials is also repeated once if it was rejected for a
+// missing login. No call ends with "no leader" while another member has one (Agent R11).
 //
 // These classes are thread-safe. Callbacks run inside Start or on the client library's thread, and
 // must not block.
@@ -54,8 +55,8 @@ class MemberCall : public std::enable_shared_from_this<MemberCall> {
   OnReply done_;
   bool logged_in_again_ = false;
   int resends_ = 0;
-  internal::EndpointFlags replaced_;  // The endpoints that rejected the call as replaced stores.
-  Reply rejection_;                   // The last of those rejections.
+  internal::EndpointFlags rejected_by_;  // These have no leader, or belong to a replaced store.
+  Reply rejection_;                      // One of their responses.
 
   std::mutex mutex_;
   bool cancelled_ = false;
@@ -108,6 +109,7 @@ class MemberStream : public std::enable_shared_from_this<MemberStream> {
   ForwardWatchdog::Entry watched_;
   uint64_t stores_version_ = 0;          // The version of the known stores at the time of opening.
   std::atomic<bool> abandoned_ = false;  // The member is unreachable or was replaced.
+  std::atomic<bool> has_responded_ = false;
 
   std::mutex mutex_;
   bool busy_ = true;  // The open or a read is in flight. Its completion checks `cancelled_`.

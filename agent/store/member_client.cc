@@ -1,6 +1,7 @@
 #include "agent/store/member_client.h"
 
 #include <algorithm>
+#include <optional>
 #include <utility>
 #include <vector>
 
@@ -22,6 +23,8 @@ using internal::Outcome;
 
 // The time that a channel allows itself for connecting, including TLS.
 constexpr absl::Duration kConnectTimeMax = absl::Milliseconds(1500);
+// A member that has just been cut off needs about this long to notice that it has no leader.
+constexpr absl::Duration kLeaderCheckTimeMax = absl::Seconds(2);
 // A placeholder token. A cluster with auth enabled rejects it, and one without auth ignores it.
 constexpr char kPlaceholderToken[] = "none";
 
@@ -70,14 +73,26 @@ struct MemberClient::Search {
   Identity identity;
   OnConnection done;
   internal::EndpointFlags tried = {};
+  bool prefers_leader = false;
+  std::optional<Connection> without_leader = std::nullopt;
   absl::Duration connect_deadline = {};  // For the endpoint that is being tried.
 };
 
 void MemberClient::FindConnection(Identity identity, OnConnection done,
                                   internal::EndpointFlags excluded) {
-  auto search = std::make_unique<Search>(Search{identity, std::move(done), excluded});
+  Begin(std::make_unique<Search>(Search{identity, std::move(done), excluded}));
+}
+
+void MemberClient::FindMemberWithLeader(Identity identity, OnConnection done,
+                                        internal::EndpointFlags excluded) {
+  const bool has_choice = dispatcher_.endpoints().size() > 1;
+  Begin(std::make_unique<Search>(Search{identity, std::move(done), excluded, has_choice}));
+}
+
+void MemberClient::Begin(std::unique_ptr<Search> search) {
   internal::Logins* const logins = dispatcher_.logins();
-  if (identity == Identity::kCaller || logins == nullptr || logins->current_token().number != 0) {
+  if (search->identity == Identity::kCaller || logins == nullptr ||
+      logins->current_token().number != 0) {
     if (!dispatcher_.monitor().choosing()) return TryNext(std::move(search));
     return dispatcher_.monitor().AfterFirstChoice(
         [this, search = std::move(search)]() mutable { TryNext(std::move(search)); });
@@ -95,6 +110,8 @@ void MemberClient::TryNext(std::unique_ptr<Search> search) {
   const Router::Choice choice =
       dispatcher_.router().Choose(/*needs_quorum=*/true, search->tried, Router::Pay::kFree, now);
   if (choice.kind != Router::Choice::Kind::kTry) {
+    if (search->without_leader.has_value())
+      return std::move(search->done)(*std::move(search->without_leader));
     std::vector<std::string> names;
     for (size_t i = 0; i < dispatcher_.endpoints().size(); ++i) {
       const std::string cause = dispatcher_.connections().Cause(i);
@@ -136,7 +153,37 @@ void MemberClient::AwaitConnected(std::unique_ptr<Search> search, Connection con
   if (search->identity == Identity::kAgent && dispatcher_.logins() != nullptr) {
     connection.agent_token = dispatcher_.logins()->current_token();
   }
+  if (search->prefers_leader) return AskForLeader(std::move(search), std::move(connection));
   std::move(search->done)(std::move(connection));
+}
+
+// AuthStatus needs a leader but no permission. etcd may lack it or ask for a login, but says "no
+// leader" first.
+void MemberClient::AskForLeader(std::unique_ptr<Search> search, Connection connection) {
+  const std::shared_ptr<grpc::Channel> channel = connection.channel;
+  // The watchdog has a silent member probed, so that later calls avoid it.
+  ForwardWatchdog::Entry watched =
+      watchdog_.Add(connection.endpoint, ForwardWatchdog::Kind::kRead, [] {});
+  internal::Rpc::Start(
+      &dispatcher_.loop(), channel,
+      {.method = internal::Method::kAuthStatus,
+       .body = {},
+       .require_leader = true,
+       .timeout = kLeaderCheckTimeMax,
+       .stores = &dispatcher_.stores()},
+      [this, search = std::move(search), connection = std::move(connection),
+       watched = std::move(watched)](const internal::RpcReply& reply) mutable {
+        watched.reset();
+        const Outcome outcome = internal::Classify(reply.status, {.sent = reply.sent});
+        if (internal::Reached(outcome)) dispatcher_.monitor().OnResponse(connection.endpoint);
+        dispatcher_.router().Report(connection.endpoint, outcome, /*needs_quorum=*/true);
+        connection.has_leader =
+            !internal::MayDifferElsewhere(outcome) || outcome == Outcome::kNoLogin;
+        if (connection.has_leader) return std::move(search->done)(std::move(connection));
+        if (!search->without_leader.has_value() || outcome == Outcome::kNoLeader)
+          search->without_leader = std::move(connection);
+        TryNext(std::move(search));
+      });
 }
 
 void MemberClient::PrepareContext(const Envelope& envelope, const Connection& connection,

@@ -66,6 +66,7 @@ class MemberClient {
     size_t endpoint = 0;
     std::shared_ptr<grpc::Channel> channel;
     internal::Logins::IssuedToken agent_token;  // Set only with Identity::kAgent.
+    bool has_leader = false;                    // Set only by FindMemberWithLeader.
   };
   // Receives a connection, or the reason why there is none. In that case nothing has been sent.
   using OnConnection = absl::AnyInvocable<void(absl::StatusOr<Connection>) &&>;
@@ -73,6 +74,11 @@ class MemberClient {
   // credentials but no token yet. The endpoints whose bits are set in `excluded` are not tried.
   // `done` receives Unavailable if no other member can be reached.
   void FindConnection(Identity identity, OnConnection done, internal::EndpointFlags excluded = {});
+  // The same for a call that cannot be sent a second time. It first asks the members in turn
+  // whether they have a leader, and chooses one without a leader only if none has. With a single
+  // endpoint, there is no choice and it does not ask.
+  void FindMemberWithLeader(Identity identity, OnConnection done,
+                            internal::EndpointFlags excluded = {});
 
   // Sets the deadline, the metadata and the auth token in `context`, for the call that `envelope`
   // describes.
@@ -98,8 +104,10 @@ class MemberClient {
 
  private:
   struct Search;
+  void Begin(std::unique_ptr<Search> search);
   void TryNext(std::unique_ptr<Search> search);
   void AwaitConnected(std::unique_ptr<Search> search, Connection connection);
+  void AskForLeader(std::unique_ptr<Search> search, Connection connection);
 
   base::Runtime* const runtime_;
   internal::Dispatcher& dispatcher_;

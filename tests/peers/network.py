@@ -25,6 +25,9 @@ class Connection:
 
     def __init__(self, network: "Network", initiator: socket.socket, listener: socket.socket) -> None:
         self.bytes_forwarded = [0, 0]
+        self.ports = set()  # The local ports of the sockets at both ends.
+        with contextlib.suppress(OSError):
+            self.ports = {end.getpeername()[1] for end in (initiator, listener)}
         self.fault_occurred = False  # Whether a cut or a bit flip has happened.
         self.opening = b""  # What the initiator sent before it received a response.
         self._network, self._sockets = network, (initiator, listener)
