@@ -214,7 +214,8 @@ absl::Status Agent::CheckReloadFits() {
 
 absl::StatusOr<pid_t> Agent::GracefulReload(SuccessorOptions options) {
   if (absl::Status status = CheckReloadFits(); !status.ok()) return status;
-  if (engine_.mirrors() != nullptr) engine_.mirrors()->WriteCopies();
+  // The new process cannot reach the served revision by itself behind a rejected update.
+  if (engine_.mirrors() != nullptr) engine_.mirrors()->WriteCopies(/*at_served_revision=*/true);
   mirrors_.EnableFileUpdates(false);  // Two agents must not write the files at once.
   options.descriptors = listening_;
   if (directory_.lock().valid()) options.descriptors.push_back(directory_.lock().get());

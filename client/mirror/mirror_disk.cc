@@ -99,8 +99,11 @@ void MirrorImpl::WriteCacheFile() {
   }
 }
 
-void MirrorImpl::WriteSoon() {
-  Step([this] { core_.RequestCacheFile(); });
+void MirrorImpl::WriteSoon(bool at_served_revision) {
+  Step([&] {
+    if (at_served_revision) core_.OutdateEarlierCacheFile();
+    core_.RequestCacheFile();
+  });
 }
 
 void MirrorImpl::SetCacheLost(bool is_lost) {

@@ -145,8 +145,9 @@ class MirrorImpl : public MirrorReader, public std::enable_shared_from_this<Mirr
 
   // No rollout is in progress, so nobody needs to hear of crashes during earlier ones.
   void ForgetCrashedRollouts() { RemoveDeadTrials(std::exchange(rollout_records_, {})); }
-  // Hands the served records to the disk's thread, unless it has them.
-  void WriteSoon();
+  // Hands the served records to the disk's thread, unless it has them. See
+  // MirrorSet::WriteCopies for `at_served_revision`.
+  void WriteSoon(bool at_served_revision = false);
   // If the cache files are gone, reports that and has them written again.
   void SetCacheLost(bool is_lost);
   void SetFollowsStore(bool follows_store);

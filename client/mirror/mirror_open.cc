@@ -191,10 +191,10 @@ void MirrorSet::Close() {
   released->WaitForNotification();
 }
 
-void MirrorSet::WriteCopies() {
+void MirrorSet::WriteCopies(bool at_served_revision) {
   const auto handed = std::make_shared<absl::Notification>();
-  scheduler_->Post([self = shared_from_this(), handed] {
-    for (Feed& feed : self->feeds_) feed.mirror->WriteSoon();
+  scheduler_->Post([self = shared_from_this(), handed, at_served_revision] {
+    for (Feed& feed : self->feeds_) feed.mirror->WriteSoon(at_served_revision);
     handed->Notify();
   });
   handed->WaitForNotification();

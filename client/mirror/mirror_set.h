@@ -116,8 +116,9 @@ class MirrorSet : public UplinkSink, public std::enable_shared_from_this<MirrorS
   void LeaveRollouts();
 
   // Blocks until the disk has what is served now, or has refused it. REQUIRES: between Open and
-  // Close, and not on the scheduler's thread.
-  void WriteCopies();
+  // Close, and not on the scheduler's thread. With `at_served_revision`, a cache file that has the
+  // served records under an earlier revision is replaced too.
+  void WriteCopies(bool at_served_revision = false);
 
   // These four take the mirrors through a fork (mirror_fork.cc). REQUIRES: as for WriteCopies.
   void SuspendConnection();

@@ -508,6 +508,30 @@ class GracefulReload(WithStore):
         self.assertIn("neither from the disk cache nor from the store", agent.try_reload())
         self.assertEqual(agent.client().local(KEY).value, "newest")
 
+    def test_while_an_update_is_held_back_after_a_reverted_one(self) -> None:
+        many = {f"/config/many/{number}": "1" for number in range(20)}
+        for settings, bad in (({"check": self.rejecting_check()}, "bad"), ({}, "x" * 9000), ({"max_bytes": 3000}, "x" * 9000)):
+            self.store.put_all({**many, KEY: "good"})
+            agent = self.agent(prefix(**settings))
+
+            def served() -> int:
+                with contextlib.closing(Client(agent.address)) as client:
+                    return client.local(KEY).revision
+
+            agent.await_disk(served())
+            # The revert advances the served revision, but leaves the records as the disk cache has them.
+            agent.await_log(f"revision {self.store.put('/config/new', bad)} is rejected")
+            reverted = self.store.delete("/config/new")
+            eventually(lambda: served() >= reverted and "rejected" not in fetch(agent.address, "/readyz").text)
+            agent.await_log(f"revision {self.store.put('/config/new', bad)} is rejected")
+            for _ in range(2):
+                agent.reload()
+                agent.await_predecessors()
+                self.assertGreaterEqual(served(), reverted)
+                eventually(lambda: "is rejected" in fetch(agent.address, "/readyz").text)
+            agent.stop()
+            self.store.delete("/config/new")
+
     def test_a_reload_that_fails_changes_nothing(self) -> None:
         agent = self.new_agent()
         agent.install(AGENT)

@@ -276,6 +276,11 @@ class MirrorCore {
   void OnOwnOverride(Override file);
   // Receives an age for the cache file's data. It has no effect unless AwaitsEstimatedAge().
   void OnEstimatedAge(const Claim& claim);
+  // Stops counting a cache file of an earlier revision as the served version, although it has the
+  // same records.
+  void OutdateEarlierCacheFile() {
+    if (cache_.revision() < served().revision && !cache_.WasLoaded(served())) cache_.NoteOutdated();
+  }
   // Makes the next TakeCacheFile return the served version, if it may be cached and is not yet.
   void RequestCacheFile() {
     EndGracePeriod();
