@@ -116,19 +116,10 @@ bool AgentMirror::ForbidsForwarding() const {
 bool AgentMirror::ServesDeletedKeyIn(const KeySpan& keys) const {
   // A full sync that was too large may have deleted any key.
   if (IsOverSizeLimit(*impl_) && ForbidsForwarding()) return true;
-  const std::optional<internal::RejectedRecords> rejected = impl_->GetRejectedRecords();
-  const Result<MirrorSnapshot> served = impl_->SnapshotFor(keys.begin, keys.end);
-  if (!rejected.has_value() || !served.ok()) return false;
-  bool is_deleted = false;
-  served->value.ScanFrom(keys.begin, [&](const EntryView& entry) {
-    if (!keys.end.empty() && entry.key >= keys.end) return false;
-    if (rejected->mass_deletion != nullptr && rejected->mass_deletion->contains(entry.key))
-      return true;
-    const std::optional<EntryView> newest = rejected->records.Find(entry.key);
-    is_deleted = !newest.has_value() || newest->create_revision != entry.create_revision;
-    return !is_deleted;
-  });
-  return is_deleted;
+  const std::shared_ptr<const internal::WithdrawnKeys> deleted = impl_->EnforcedKeys();
+  if (deleted == nullptr) return false;
+  const auto first = deleted->lower_bound(keys.begin);
+  return deleted->contains("") || (first != deleted->end() && keys.Contains(*first));
 }
 
 void AgentMirror::NoteLateWrite(const std::vector<KeySpan>& keys, int64_t revision) {

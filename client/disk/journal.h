@@ -47,7 +47,8 @@ struct JournalChange {
   // `withdrawn` lists further keys that the mirror no longer serves.
   uint64_t rejected_revision = 0;
   std::vector<std::string> withdrawn = {};
-  // Keys whose rejected change Accounts has enforced. Only Accounts stops serving these.
+  // Keys whose rejected change Accounts, or an agent's Workers KV, has enforced. Only those readers
+  // stop serving them.
   std::vector<std::string> enforced = {};
 };
 

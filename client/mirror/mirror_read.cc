@@ -431,6 +431,11 @@ std::optional<RejectedRecords> MirrorReader::GetRejectedRecords() const {
   return reported_.rejected_records;
 }
 
+std::shared_ptr<const WithdrawnKeys> MirrorReader::EnforcedKeys() const {
+  const std::lock_guard lock(reported_.mutex);
+  return reported_.rejected_records.enforced;
+}
+
 void MirrorReader::Heartbeat(absl::Duration next_within) {
   const absl::Duration now = options_.scheduler->Now();
   const bool goes_on = next_within != absl::InfiniteDuration();

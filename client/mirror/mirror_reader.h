@@ -135,6 +135,9 @@ class MirrorReader {
   // that a reader such as Accounts has replaced its guards, the checks against mass deletions and
   // sudden growth.
   std::optional<RejectedRecords> GetRejectedRecords() const;
+  // For a mirror with a MirrorTap, returns the served keys that the store has deleted, except in a
+  // rejected mass deletion, or null. The empty key stands for all keys.
+  std::shared_ptr<const WithdrawnKeys> EnforcedKeys() const;
   // Returns the keys that must not be served because a rejected update has changed them, or null.
   // Reads of an adopted mirror do not fail for these keys, so its reader must check them itself.
   std::shared_ptr<const WithdrawnKeys> Withdrawn() const { return Info().withdrawn; }

@@ -34,6 +34,9 @@ class MirrorTap {
   // rejects an update, it also stops serving the keys that the update has changed. A mirror with a
   // fail-closed policy, which prefers errors to stale data, does both anyway. It is called once.
   virtual bool KeepsDeletions() const { return false; }
+  // Returns true if a restart must not forget a deletion, even behind a rejected update. The mirror
+  // then journals its changes and MirrorReader::EnforcedKeys. It is called once.
+  virtual bool JournalsDeletions() const { return false; }
   // Returns true if a validator may give a different result later. A rejected update is then
   // validated again after a growing pause. It is called once.
   virtual bool RepeatsValidation() const { return false; }

@@ -76,6 +76,71 @@ class Outages(KvTest):
         self.kill_store()
         self.assertEqual((kv.get("ann").status, kv.get("bob").status), (503, 200))
 
+    def assert_logouts_survive_restarts(self, reject, **settings):
+        """`reject(namespace)` makes a change that the agent rejects."""
+        self.start_store()
+        direct = self.namespace()
+        for name in ("ann", "bob", "eve", "joe", *(f"k{i}" for i in range(12))):
+            direct.put(name, "in")
+        line = self.line()
+        agent = self.agent(prefix("/kv/", **settings), through=line)
+        agent.stop()
+        kv = direct.at(agent.start().address)
+        kv.binding("DELETE", "joe")  # This comes too soon for a cache file.
+        eventually(lambda: kv.get("joe").status == 404)
+        reject(direct)
+        agent.await_log("is rejected")
+        for name in ("ann", "eve"):
+            direct.binding("DELETE", name)
+        direct.put("eve", "another login")
+        eventually(lambda: kv.get("ann").status != 200 and kv.get("eve").body != b"in")
+        line.cut()
+        for end in (agent.kill, agent.stop, None):
+            if end:
+                end()
+                agent.start()
+            else:
+                agent.reload()
+                agent.await_predecessors()
+            self.assertEqual([kv.get(name).status for name in ("ann", "eve", "joe", "bob", "k0")], [503, 503, 404, 200, 200])
+        line.restore_connectivity()
+        eventually(lambda: "is rejected" in fetch(agent.address, "/readyz").text)
+        self.assertEqual((kv.get("ann").status != 200, kv.get("bob").status), (True, 200))
+        return agent, kv, direct, line
+
+    def test_a_logout_behind_a_guard_survives_a_restart_in_an_outage(self):
+        self.assert_logouts_survive_restarts(lambda direct: direct.put("page", "x" * 50_000), hold_if_grows=2)
+
+    def test_a_logout_behind_a_mass_deletion_survives_a_restart_in_an_outage(self):
+        self.assert_logouts_survive_restarts(lambda direct: direct.rest("POST", "/bulk/delete", [f"k{i}" for i in range(12)]),
+                                             hold_if_deletes=0.3)
+
+    def test_a_logout_behind_a_check_survives_a_restart_until_the_update_is_corrected(self):
+        agent, kv, direct, line = self.assert_logouts_survive_restarts(lambda direct: direct.put("page", "bad"),
+                                                                       check=self.rejecting_check())
+        direct.put("page", "good")
+        eventually(lambda: kv.get("eve").body == b"another login")
+        line.cut()
+        agent.kill()
+        agent.start()
+        self.assertEqual((kv.get("ann").status, kv.get("eve").body), (404, b"another login"))
+
+    def test_a_full_sync_that_is_too_large_for_a_guarded_mirror_may_hide_any_logout(self):
+        self.start_store()
+        direct = self.namespace()
+        direct.put("ann", "in")
+        agent = self.agent(prefix("/kv/", hold_if_deletes=0.3, max_bytes=10_000))
+        agent.stop()
+        direct.put("large", "x" * 20_000)
+        direct.binding("DELETE", "ann")
+        self.store.ask("Compact", revision=self.store.put("/elsewhere", "1"))
+        kv = direct.at(agent.start().address)
+        eventually(lambda: kv.get("ann").status == 404)
+        agent.kill()
+        self.kill_store()
+        agent.start()
+        self.assertEqual(kv.get("ann").status, 503)
+
     def test_a_guard_keeps_the_keys_of_a_mass_deletion_until_they_are_written_again(self):
         self.start_store()
         direct = self.namespace()

@@ -82,7 +82,8 @@ void MirrorCore::StartWithCacheFile(const Loaded& copy, const Version& bare) {
   enforced_.Restore(copy.enforced, copy.withdrawn_until);
   guards_.snapshot_history().Restore(env_.now, copy.info.held_before);
   probation_.Begin(copy, bare, env_.now);
-  guards_.set_holding(copy.info.claim.superseded && !copy.has_journal);
+  // Enforced keys show that the journal has not ended the hold.
+  guards_.set_holding(copy.info.claim.superseded && (!copy.has_journal || !copy.enforced.empty()));
   Publish();
 }
 
@@ -144,14 +145,34 @@ void MirrorCore::JournalEnforcedChanges() {
         takes_effect_(key, served().records, head().records))
       keys.emplace_back(key);
   });
-  std::optional<JournalChange> change =
-      enforced_.Withdraw(served(), head().revision, std::move(keys));
-  if (change.has_value()) change->enforced.swap(change->withdrawn);
+  Enforce(head().revision, std::move(keys));
+}
+
+// A key that was deleted and created again counts too, because its served value was deleted.
+void MirrorCore::EnforceDeletions() {
+  std::vector<std::string> keys;
+  const StoreRecords before = served().store_records();
+  const StoreRecords after = head().store_records();
+  const auto& accident = rejected_records_.mass_deletion;
+  before.ForEachChangedKey(after, [&](std::string_view key) {
+    const std::optional<EntryView> was = before.Find(key);
+    if (was.has_value() && (accident == nullptr || !accident->contains(key)) &&
+        was->create_revision != after.Find(key).value_or(EntryView()).create_revision)
+      keys.emplace_back(key);
+  });
+  Enforce(head().revision, std::move(keys));
+}
+
+void MirrorCore::Enforce(uint64_t revision, std::vector<std::string> keys) {
+  std::optional<JournalChange> change = enforced_.Withdraw(served(), revision, std::move(keys));
+  if (!change.has_value() || (TracksDeletions() && !options_.journals_deletions)) return;
+  change->enforced.swap(change->withdrawn);
   Journal(std::move(change));
 }
 
 bool MirrorCore::JournalChangeTo(const Version& next) {
-  return has_cache_ && has_records() && (KeepsRevocations() || KeepsDeletions()) &&
+  return has_cache_ && has_records() &&
+         (KeepsRevocations() || KeepsDeletions() || options_.journals_deletions) &&
          Journal(JournalChangeBetween(served(), next));
 }
 

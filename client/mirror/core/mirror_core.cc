@@ -74,8 +74,13 @@ void MirrorCore::NoteResumed(const v1::LoadHead& load) {
 }
 
 void MirrorCore::OnTooLarge(const v1::LoadHead& load, size_t bytes) {
-  if (WithdrawsKeys() && StoreOf(load) == served().store && !load.forked())
-    Journal(withdrawal_.WithdrawAll(served(), load.revision()));
+  if (has_records() && StoreOf(load) == served().store && !load.forked()) {
+    if (WithdrawsKeys()) {
+      Journal(withdrawal_.WithdrawAll(served(), load.revision()));
+    } else if (TracksDeletions() && options_.journals_deletions) {
+      Enforce(load.revision(), {""});  // Any key may have been deleted.
+    }
+  }
   Reject(load.revision(), {RejectionCause::Reason::kSize,
                            absl::ResourceExhaustedError(fmt::format(
                                "received more than {} bytes, which exceeds max_bytes ({})", bytes,
@@ -321,7 +326,9 @@ void MirrorCore::RememberReplaced(const Version& next) {
 // The rejected records are available for at least as long as the served ones are superseded.
 void MirrorCore::Publish(effect::LiveSource live_source) {
   if (!startup_.cached.has_value()) guards_.OnServed();
-  if (rejection_.is_active()) EmitRejectedRecords();
+  // After a restart, the deletions are known before the update is rejected again.
+  const bool holds = rejection_.is_active() || (TracksDeletions() && enforced_.keys() != nullptr);
+  if (holds) EmitRejectedRecords();
   const Version& version = served();
   Claim claim = proofs_.served();
   claim.source = version.from_disk ? Source::kDisk : Source::kMirror;
@@ -335,14 +342,14 @@ void MirrorCore::Publish(effect::LiveSource live_source) {
                                 .epoch = version.epoch,
                                 .forks = version.forks,
                                 .claim = claim,
-                                .superseded = rejection_.is_active() || withdrawn != nullptr,
+                                .superseded = holds || withdrawn != nullptr,
                                 .usable = has_records(),
                                 .layer = version.layer,
                                 .hidden = version.hidden,
                                 .withdrawn = withdrawn,
                                 .trial = version.trial},
                        .live_source = live_source});
-  if (!rejection_.is_active()) EmitRejectedRecords();
+  if (!holds) EmitRejectedRecords();
 }
 
 void MirrorCore::EmitRejectedRecords() {
@@ -351,10 +358,13 @@ void MirrorCore::EmitRejectedRecords() {
                                                   guards_.adopted_rule(), guards_.events());
     JournalEnforcedChanges();
     rejected_records_.enforced = enforced_.keys();
-  } else if (rejection_.is_active() && options_.serves_other_programs &&
-             head().SameHistory(served())) {
+  } else if (rejection_.is_active() && TracksDeletions() && head().SameHistory(served())) {
     rejected_records_ = RejectedRecordsForAgent(rejected_records_, head(), served());
-  } else if (rejected_records_.records.revision() != 0) {
+    EnforceDeletions();
+    rejected_records_.enforced = enforced_.keys();
+  } else if (TracksDeletions() && enforced_.keys() != nullptr) {
+    rejected_records_ = {.enforced = enforced_.keys()};
+  } else if (rejected_records_.records.revision() != 0 || rejected_records_.enforced != nullptr) {
     rejected_records_ = {};
   } else {
     return;

@@ -78,6 +78,8 @@ class MirrorCore {
     bool serves_other_programs = false;  // True for an agent's mirror.
     // True if a deletion must stay in effect even after a crash or a rejection.
     bool keeps_deletions = false;
+    // True if the changes, and the deletions behind a rejected update, go into the journal.
+    bool journals_deletions = false;
     // True if an update that a validator has rejected is validated again after a growing pause.
     bool repeats_validation = false;
     // True if the data is kept as files, and ReportHealth has the results of their reloads.
@@ -341,6 +343,7 @@ class MirrorCore {
   // Returns true if the mirror stops serving the keys that a rejected update has changed. The
   // reader of an adopted mirror decides that for itself.
   bool WithdrawsKeys() const { return KeepsDeletions() && !guards_.is_adopted() && has_records(); }
+  bool TracksDeletions() const { return options_.serves_other_programs && !guards_.is_adopted(); }
   bool SkipsProbation() const {
     return FailsClosed() || policy().probation() == absl::ZeroDuration();
   }
@@ -404,6 +407,8 @@ class MirrorCore {
   bool Journal(std::optional<JournalChange> change);
   bool JournalChangeTo(const Version& next);
   void JournalEnforcedChanges();
+  void EnforceDeletions();
+  void Enforce(uint64_t revision, std::vector<std::string> keys);
   bool MayCacheServed() const { return has_cache_ && has_records(); }
   bool ServesGoodRecords() const;
   GenerationInfo DescribeServed() const;
@@ -424,7 +429,8 @@ class MirrorCore {
   Rejection rejection_;
   Withdrawal withdrawal_;
   // The keys whose rejected changes the adopter has acted on, in this process or an earlier one.
-  // They are withdrawn whenever `rejected_records_` lacks those changes.
+  // They are withdrawn whenever `rejected_records_` lacks those changes. In an agent's mirror
+  // without an adopter, they are the served keys that the store has deleted (Agent R10).
   Withdrawal enforced_;
   TakesEffect takes_effect_;
   RejectedRecords rejected_records_;
