@@ -7,7 +7,6 @@
 #include "agent/config/check_program.h"
 #include "agent/messages.h"
 #include "base/log.h"
-#include "base/log_limit.h"
 #include "base/strings.h"
 #include "base/user_text.h"
 #include "client/common/claim.h"
@@ -23,42 +22,15 @@ constexpr absl::Duration kCheckBudget = absl::Minutes(1);
 // A fail-open mirror turns to its defaults by the clock alone, without publishing anything.
 constexpr absl::Duration kCheckDefaultsEvery = absl::Seconds(1);
 
-class MirrorLog final : public Observer {
- public:
-  void OnState(const StateChange& change) override {
-    const auto level = change.why.ok() ? base::LogLevel::kInfo : base::LogLevel::kWarn;
-    base::Log(level, "{} is {}{}{}", base::EscapeForMessage(change.prefix), ToString(change.to),
-              change.why.ok() ? "" : ": ",
-              base::EscapeForMessage(base::Message(change.why), kReasonMax));
-  }
-  void OnRejected(const Rejection& set) override {
-    if (const auto left_out = rejections_.Allow()) {
-      LOG_WARN("{}: revision {} is rejected; the previous data is still served: {}{}",
-               base::EscapeForMessage(set.prefix), set.revision, base::Message(set.why),
-               base::SuppressedSuffix(*left_out));
-    }
-  }
-  void OnTrial(const TrialChange& trial) override {
-    base::Log(trial.why.ok() ? base::LogLevel::kInfo : base::LogLevel::kWarn,
-              "{}: the trial of rollout {} {}{}", base::EscapeForMessage(trial.prefix),
-              trial.rollout,
-              trial.serving    ? "begins"
-              : trial.why.ok() ? "is over"
-                               : "has failed: ",
-              base::EscapeForMessage(base::Message(trial.why), kReasonMax));
-  }
-  void OnDiskProblem(std::string_view prefix, const absl::Status& why) override {
-    if (const auto left_out = disk_problems_.Allow()) {
-      LOG_WARN("disk cache of {}: {}{}", base::EscapeForMessage(prefix), base::Message(why),
-               base::SuppressedSuffix(*left_out));
-    }
-  }
+constexpr absl::Duration kLogCheckEvery = absl::Seconds(1);
 
- private:
-  static constexpr size_t kReasonMax = 500;
-  base::LogLimit rejections_;
-  base::LogLimit disk_problems_;
-};
+// Data from etcd has no age, and that of a held update says nothing about the cluster.
+bool FollowsQuorum(const AgentMirror& mirror) {
+  const Freshness fresh = mirror.impl().RecordsFreshness();
+  return mirror.impl().link() == Link::kLive &&
+         (fresh.Within(kFreshWithin, Proof::kEstimated) || fresh.superseded() ||
+          mirror.position().origin.store.incarnation == 0);
+}
 
 absl::Status RunChecks(const AgentMirror& mirror, const MirrorSnapshot& records, bool is_control) {
   const std::vector<std::string>& command = mirror.settings().check;
@@ -171,19 +143,10 @@ bool AgentMirror::ForbidsForwarding() const {
 bool AgentMirror::ServesDeletedKeyIn(const KeySpan& keys) const {
   // A full sync that was too large may have deleted any key.
   if (IsOverSizeLimit(*impl_) && ForbidsForwarding()) return true;
-  const std::optional<internal::RejectedRecords> rejected = impl_->GetRejectedRecords();
-  const Result<MirrorSnapshot> served = impl_->SnapshotFor(keys.begin, keys.end);
-  if (!rejected.has_value() || !served.ok()) return false;
-  bool is_deleted = false;
-  served->value.ScanFrom(keys.begin, [&](const EntryView& entry) {
-    if (!keys.end.empty() && entry.key >= keys.end) return false;
-    if (rejected->mass_deletion != nullptr && rejected->mass_deletion->contains(entry.key))
-      return true;
-    const std::optional<EntryView> newest = rejected->records.Find(entry.key);
-    is_deleted = !newest.has_value() || newest->create_revision != entry.create_revision;
-    return !is_deleted;
-  });
-  return is_deleted;
+  const std::shared_ptr<const internal::WithdrawnKeys> deleted = impl_->EnforcedKeys();
+  if (deleted == nullptr) return false;
+  const auto first = deleted->lower_bound(keys.begin);
+  return deleted->contains("") || (first != deleted->end() && keys.Contains(*first));
 }
 
 void AgentMirror::NoteLateWrite(const std::vector<KeySpan>& keys, int64_t revision) {
@@ -337,7 +300,7 @@ void AgentMirror::DropOldVersions() {
 AgentMirrors::AgentMirrors(base::Runtime* runtime, const Config& config, internal::Engine* engine,
                            internal::Scheduler* scheduler, std::function<uint32_t()> callers) {
   ClientOptions options = config.client;
-  options.observer = std::make_shared<MirrorLog>();
+  options.observer = log_;
   for (size_t i = 0; i < options.prefixes.size(); ++i) {
     auto& [prefix, policy] = options.prefixes[i];
     const PrefixConfig& settings = config.prefix_configs[i];
@@ -361,6 +324,13 @@ AgentMirrors::AgentMirrors(base::Runtime* runtime, const Config& config, interna
       ->OpenMirrors(options, {.start_empty = true, .tap_of = tap_of, .callers = std::move(callers)})
       .IgnoreError();
   for (const auto& mirror : mirrors_) mirror->Attach(engine->mirrors()->Find(mirror->prefix()));
+  LogStalenessPeriodically(scheduler);
+}
+
+void AgentMirrors::LogStalenessPeriodically(internal::Scheduler* scheduler) {
+  for (const auto& mirror : mirrors_)
+    log_->OnCheck(mirror->prefix(), FollowsQuorum(*mirror), scheduler->Now());
+  scheduler->After(kLogCheckEvery, [this, scheduler] { LogStalenessPeriodically(scheduler); });
 }
 
 std::string AgentMirrors::MissingFiles() const {

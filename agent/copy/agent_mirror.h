@@ -21,6 +21,7 @@
 #include "absl/status/statusor.h"
 #include "agent/config/config.h"
 #include "agent/copy/catch_up.h"
+#include "agent/copy/mirror_log.h"
 #include "agent/copy/pending_writes.h"
 #include "agent/copy/watch_hub.h"
 #include "agent/files/file_keeper.h"
@@ -108,6 +109,8 @@ class AgentMirror final : public internal::MirrorTap {
   // KeepsDeletions is true if a deletion must stay in effect even after a crash or a rejected
   // update. That holds for a Cloudflare Workers KV prefix without guards and validators.
   bool KeepsDeletions() const override { return keeps_deletions_; }
+  // With a guard or a check, only reads of Workers KV are kept from a deleted key (Agent R10).
+  bool JournalsDeletions() const override { return settings_.workers_kv; }
   // Makes the mirror validate a rejected update again later. The result of a check of files also
   // depends on the machine, for example on DNS or a certificate, so it may change.
   bool RepeatsValidation() const override {
@@ -193,6 +196,9 @@ class AgentMirrors {
   WatchHub& hub() { return hub_; }
 
  private:
+  void LogStalenessPeriodically(internal::Scheduler* scheduler);
+
+  const std::shared_ptr<MirrorEventLog> log_ = std::make_shared<MirrorEventLog>();
   WatchHub hub_;
   std::vector<std::unique_ptr<AgentMirror>> mirrors_;
   std::vector<KeySpan> never_stale_;
