@@ -73,11 +73,12 @@ libc.signal(signal.SIGTERM, ctypes.c_void_p(ours)); signal.raise_signal(signal.S
         self.assertEqual(self.python(program, status=-signal.SIGTERM), ["drained"])
         self.assert_no_crash()
 
-    def test_a_failed_handshake_does_not_wait_for_a_full_standard_error(self):
-        self.assertEqual(self.python(f"""import fcntl, holdfast, os
+    def test_a_handshake_that_times_out_does_not_wait_for_a_full_standard_error(self):
+        self.assertEqual(self.python(f"""import fcntl, holdfast, os, socket
+silent = socket.create_server(("127.0.0.1", 0)); address = "https://127.0.0.1:%d" % silent.getsockname()[1]
 stuck = os.pipe()[1]; os.write(stuck, bytes(fcntl.fcntl(stuck, fcntl.F_SETPIPE_SZ, 4096))); os.dup2(stuck, 2)
-with holdfast.Client(endpoints=["https://{self.member.client}"], tls=dict(insecure_skip_verify=True)) as client:
-    try: client.get("/c/a", deadline=2)
+with holdfast.Client(endpoints=[address], tls=dict(insecure_skip_verify=True)) as client:
+    try: client.get("/c/a", deadline=3)
     except holdfast.Error: print("failed")
 with holdfast.Client(endpoints=["{self.member.client}"]) as client: print(client.get("/c/a").value.decode())"""),
                          ["failed", "0"])
