@@ -143,13 +143,18 @@ server::HttpResponse LoginChecks::ResponseTo(const absl::StatusOr<holdfast::Iden
   const bool has_age = age != absl::InfiniteDuration();
   const nlohmann::json age_ms =
       has_age ? nlohmann::json(absl::ToInt64Milliseconds(age)) : nlohmann::json();
+  const std::string user = AsHeaderText(who->name);
+  // The names without a hyphen are for proxies to pass on. PHP and CGI read a client's
+  // Holdfast_User as Holdfast-User, and a proxy replaces only the latter.
   return LoginResponse(200,
                        {{"user", who->name},
                         {"scopes", who->scopes},
                         {"withheld_scopes", who->withheld_scopes},
                         {"age_ms", age_ms},
                         {"proof", ToString(who->fresh.proof())}},
-                       {{"Holdfast-User", AsHeaderText(who->name)},
+                       {{"HoldfastUser", user},
+                        {"HoldfastScopes", scopes},
+                        {"Holdfast-User", user},
                         {"Holdfast-Scopes", scopes},
                         {"Holdfast-Age-Ms", has_age ? age_ms.dump() : "unknown"}});
 }

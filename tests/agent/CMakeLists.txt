@@ -8,7 +8,7 @@ target_link_libraries(fake_machine PRIVATE holdfast_warnings ${CMAKE_DL_LIBS})
 
 # Debian's Python: they need its grpcio.
 foreach(test access_test decisions_test files_test life_test log_test reads_test revocation_test
-    languages_test plain_clients_test process_test rights_test silence_test watch_test)
+    languages_test plain_clients_test process_test proxies_test rights_test silence_test watch_test)
   holdfast_python_test(agent_${test} process REAL_TIME ${test}.py ${CMAKE_BINARY_DIR}
     ${PROJECT_SOURCE_DIR})
 endforeach()

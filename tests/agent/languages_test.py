@@ -1,6 +1,8 @@
 #!/usr/bin/env python3
 """Tests logins and watches through the agent, and the examples in docs/use/languages.md.
 
+proxies_test.py runs the page's recipes for nginx and Traefik.
+
 languages_test.py BUILD_DIR SOURCE_DIR [TEST...]
 (built: holdfastd, holdfastctl, holdfast-agent, holdfast_c)
 """
@@ -28,14 +30,18 @@ def basic(name, password):
     return "Basic " + base64_of(f"{name}:{password}")
 
 
-class Logins(Staged):
+class WithAccounts(Staged):
+    """An agent with the page's settings, and the user ann, whose API key is `key`."""
+
     def setUp(self):
         super().setUp()
         self.start_store()
         self.store.put("/config/limits", "200")
         self.ctl("accounts", "signer")
         self.key = self.add_user("ann")
-        self.subject = self.new_agent(*json.loads(block("json"))["prefixes"])
+        settings = json.loads(block("json"))
+        self.subject = self.new_agent(*settings["prefixes"],
+                                      plain_clients=settings["plain_clients"])
         self.logins = self.subject.listen(serves="logins")
         self.subject.start().await_store()
 
@@ -51,6 +57,8 @@ class Logins(Staged):
         return block(language).replace("127.0.0.1:2479", self.subject.address).replace(
             "127.0.0.1:2480", self.logins)
 
+
+class Logins(WithAccounts):
     def test_each_credential_gives_the_user_the_scopes_and_the_age(self):
         prefixes = [prefix(name, memory_only=True) for name in ("/accounts/", "/accounts-signing/")]
         with holdfast.Client(endpoints=[self.member.client], prefixes=prefixes) as client:
@@ -70,9 +78,11 @@ class Logins(Staged):
         name = 'zoë+%0d;"x",y'
         credential = "Bearer " + self.add_user(name)
         eventually(lambda: self.check(credential).status == 200)
-        header = self.check(credential).headers["Holdfast-User"]
-        self.assertRegex(header, r"(?a)^[\w%]+$")
-        self.assertEqual(unquote(header), name)
+        headers = self.check(credential).headers
+        for start in "Holdfast", "Holdfast-":
+            user, scopes = headers[start + "User"], headers[start + "Scopes"]
+            self.assertRegex(user, r"(?a)^[\w%]+$")
+            self.assertEqual((unquote(user), scopes), (name, "read"))
 
     def test_guesses_are_limited_and_reveal_no_name(self):
         self.kill_store()
@@ -93,34 +103,6 @@ class Logins(Staged):
         self.subject.reload()
         self.kill_store()
         eventually(lambda: self.check("Bearer " + self.key).status == 503)
-
-    def test_nginx_keeps_a_revocation_through_an_outage_and_a_restart(self):
-        if not (nginx := shutil.which("nginx", path="/usr/sbin:/usr/bin")):
-            self.skipTest("nginx is not installed")
-        front, back = f"unix:{self.folder}/front", self.address()
-        paths = "".join(f"{kind}_temp_path temp;"
-                        for kind in ("client_body", "proxy", "fastcgi", "uwsgi", "scgi"))
-        (self.folder / "nginx.conf").write_text(f"""
-            daemon off; master_process off; pid nginx.pid; error_log stderr; events {{}}
-            http {{ access_log off; {paths}
-              server {{ listen {front}; {self.example("nginx").replace("127.0.0.1:8080", back)} }}
-              server {{ listen {back}; return 200 $http_holdfast_user; }} }}""")
-        self.run_program([nginx, "-p", self.folder, "-c", "nginx.conf", "-e", "stderr"], {})
-        eventually((self.folder / "nginx.pid").exists)
-
-        def visit(key):
-            page = fetch(front, "/?a=1", Authorization="Bearer " + key, **{"Holdfast-User": "root"})
-            return page.text if page.status == 200 else page.status
-
-        other = self.add_user("bob")
-        eventually(lambda: visit(other) == "bob")
-        self.subject.await_disk(1, "/accounts/")
-        self.ctl("accounts", "disable", "bob")
-        eventually(lambda: visit(other) == 401)
-        self.kill_store()
-        self.subject.kill()
-        self.subject.start()
-        self.assertEqual([visit(self.key), visit(other)], ["ann", 401])
 
     def run_example(self, language, file, *command, build=()):
         if not shutil.which((build or command)[0]):
