@@ -115,6 +115,26 @@ setup_promtool() {
   rm -rf "$dir"
 }
 
+# Installs Traefik, for the manual's recipe that checks logins. Debian 12 has no package of it.
+setup_traefik() {
+  local conda dir traefik=$BUILD/tools/traefik
+  [ -x "$traefik" ] || command -v traefik >/dev/null && return 0
+  if [ "$DEPS" != apt ] || ! conda=$(conda_program); then
+    say "there is no traefik, so its test is skipped; with --apt, micromamba can install it"
+    return 0
+  fi
+  say "getting Traefik from conda-forge, about 250 MB"
+  mkdir -p "$(dirname "$traefik")"
+  dir=$(realpath "$(mktemp -d "$traefik.XXXXXX")")
+  if "$conda" create --yes --quiet --prefix "$dir/env" --override-channels --channel conda-forge \
+    traefik=3 >"$dir/log" 2>&1; then
+    mv "$dir/env/bin/traefik" "$traefik"
+  else
+    say "there is no traefik, so its test is skipped: $(tail -n 1 "$dir/log")"
+  fi
+  rm -rf "$dir"
+}
+
 # Installs Node's etcd client for tests and drills, in the versions of the lock file.
 setup_etcd3() { setup_npm etcd3 tests/compat/clients node; }
 
@@ -126,6 +146,21 @@ setup_workers() {
     return 0
   fi
   setup_npm "workerd and wrangler" tests/workers_kv/clients workers
+}
+
+# Runs `go build` with Debian's sources of etcd's Go client.
+build_with_clientv3() {
+  install_packages golang-go golang-etcd-server-dev
+  GO111MODULE=off GOPATH=/usr/share/gocode GOFLAGS= CGO_ENABLED=0 \
+    /usr/bin/go build -trimpath "$@"
+}
+
+# Installs the programs that the main tests do not need.
+setup_large_tools() {
+  # This also fills Go's cache, so that the client's test does not compile beside other tests.
+  [ "$DEPS" != apt ] || build_with_clientv3 go.etcd.io/etcd/clientv3
+  setup_workers
+  setup_traefik
 }
 
 # setup_npm WHAT DIRECTORY_OF_PACKAGE_JSON DIRECTORY_UNDER_TOOLS
