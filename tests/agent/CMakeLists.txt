@@ -12,3 +12,10 @@ foreach(test access_test decisions_test files_test life_test log_test reads_test
   holdfast_python_test(agent_${test} process REAL_TIME ${test}.py ${CMAKE_BINARY_DIR}
     ${PROJECT_SOURCE_DIR})
 endforeach()
+
+# One test for each client, because they mostly wait and can do so at the same time.
+foreach(client Go Node Python)
+  string(TOLOWER ${client} name)
+  holdfast_python_test(agent_${name}_client_test process REAL_TIME etcd_clients_test.py
+    ${CMAKE_BINARY_DIR} ${PROJECT_SOURCE_DIR} ${client})
+endforeach()
