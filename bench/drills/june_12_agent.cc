@@ -13,6 +13,7 @@
 #include "absl/strings/numbers.h"
 #include "absl/strings/str_split.h"
 #include "base/strings.h"
+#include "base/user_text.h"
 #include "bench/drills/auth_store.h"
 #include "bench/drills/service_scripts.h"
 #include "bench/drills/standard.h"
@@ -86,7 +87,8 @@ absl::StatusOr<std::unique_ptr<AgentReaders>> AgentReaders::Start(
     DrillRun& run, DrillStore& store, const DrillOracle::History* history) {
   auto agent = AgentProcess::Start({.program = run.options().agent.program,
                                     .endpoints = store.direct(),
-                                    .prefix = kConfigPrefix},
+                                    .prefix = kConfigPrefix,
+                                    .plain_clients = true},
                                    store.cluster(), run.cancelled());
   if (!agent.ok()) return agent.status();
   std::unique_ptr<AgentReaders> readers(new AgentReaders(run, store, history));
@@ -108,7 +110,9 @@ absl::Status AgentReaders::StartNode() {
         "setup`");
     return absl::OkStatus();
   }
-  return StartScript("Node", *node, {"-e", kNodeConfigReader, *etcd3});
+  absl::Status status = StartScript("Node", *node, {"-e", kNodeConfigReader, *etcd3});
+  if (status.ok()) node_ = &scripts_.back();
+  return status;
 }
 
 absl::Status AgentReaders::StartGo() {
@@ -211,6 +215,12 @@ absl::Status AgentReaders::Add(const std::string& language, const std::string& c
 
 void AgentReaders::Stop() {
   for (const Service& service : services_) service.caller->Stop();
+  if (node_ == nullptr) return;
+  const auto writes = std::exchange(node_, nullptr)->Exchange("\n");
+  if (writes.ok()) {
+    run_.Note(fmt::format("the Node service also wrote a status key through the agent: {}",
+                          base::Trim(*writes)));
+  }
 }
 
 std::vector<const Track*> AgentReaders::tracks() const {

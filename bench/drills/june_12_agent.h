@@ -9,6 +9,9 @@
 // guaranteed bound, and CONSISTENCY is "linearizable" if the read was. Any other line is an error.
 // The Go service is etcdctl, which does not show trailers.
 //
+// The Node service also writes a status key, because its client stops reading from a host whose
+// writes fail as Unavailable. It responds to an empty line with the outcomes of those writes.
+//
 // The client library also reads through the same agent, with each of its kinds of read. The drill's
 // checker, DrillOracle, compares every reported age (the upper bound on a read's staleness) with
 // the times at which writes were acknowledged.
@@ -94,6 +97,7 @@ class AgentReaders {
   const DrillOracle::History* const history_;
   std::unique_ptr<AgentProcess> agent_;
   std::list<LineProcess> scripts_;
+  LineProcess* node_ = nullptr;  // One of scripts_, while the Node service reads.
   std::unique_ptr<Client> plain_client_;
   std::unique_ptr<Client> mirror_client_;
   std::list<Service> services_;  // Declared last, because their threads use the fields above.

@@ -11,4 +11,7 @@ declare module 'node:process' {
 declare module 'node:readline' {
   export function createInterface(options: { input: object }): AsyncIterable<string>;
 }
+declare module 'node:timers' {
+  export function setInterval(callback: () => unknown, ms: number): { unref(): void };
+}
 declare function require(name: string): unknown;
