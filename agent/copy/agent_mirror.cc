@@ -158,6 +158,14 @@ void AgentMirror::NoteLateWrite(const std::vector<KeySpan>& keys, int64_t revisi
   writes_.Save();
 }
 
+bool AgentMirror::LacksWriteTo(const std::vector<KeySpan>& keys) const {
+  return writes_.Overlap(keys, [this](const KeySpan& written) {
+    if (!written.is_single_key()) return false;
+    const Result<MirrorSnapshot> read = impl_->SnapshotFor(written.begin, written.end);
+    return read.ok() && read->fresh.source() == Source::kOverride;
+  });
+}
+
 void AgentMirror::DropServedWrites(const Position& served) {
   // The revision of a store that has been replaced says nothing about these writes.
   const uint64_t incarnation = served.origin.store.incarnation;

@@ -96,8 +96,9 @@ class AgentMirror final : public internal::MirrorTap {
 
   // Records a write through this agent that the mirror has not reached in time (Agent R4).
   void NoteLateWrite(const std::vector<KeySpan>& keys, int64_t revision);
-  // Returns true if the mirror still lacks such a write to one of `keys`.
-  bool LacksWriteTo(const std::vector<KeySpan>& keys) const { return writes_.Overlap(keys); }
+  // Returns true if the mirror still lacks such a write to one of `keys`, unless an override
+  // has replaced its key.
+  bool LacksWriteTo(const std::vector<KeySpan>& keys) const;
 
   // Keeps `version`, a snapshot of the mirror, available to FindVersion, for a client that reads in
   // pages and will request the same revision again.

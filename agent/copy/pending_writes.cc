@@ -55,10 +55,13 @@ void PendingWrites::DropUpTo(uint64_t incarnation, int64_t revision) {
   });
 }
 
-bool PendingWrites::Overlap(const std::vector<KeySpan>& keys) const {
+bool PendingWrites::Overlap(const std::vector<KeySpan>& keys,
+                            absl::FunctionRef<bool(const KeySpan&)> is_replaced) const {
   const std::lock_guard lock(mutex_);
   return std::ranges::any_of(writes_, [&](const Write& write) {
-    return std::ranges::any_of(keys, [&](const KeySpan& one) { return one.Overlaps(write.keys); });
+    return std::ranges::any_of(keys,
+                               [&](const KeySpan& one) { return one.Overlaps(write.keys); }) &&
+           !is_replaced(write.keys);
   });
 }
 

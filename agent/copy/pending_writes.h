@@ -9,6 +9,7 @@
 #include <string>
 #include <vector>
 
+#include "absl/functional/function_ref.h"
 #include "absl/status/status.h"
 #include "agent/key_span.h"
 
@@ -26,7 +27,9 @@ class PendingWrites {
   void Add(const KeySpan& keys, uint64_t incarnation, int64_t revision);
   // Drops the writes up to this revision, and those of other histories, which a restore has ended.
   void DropUpTo(uint64_t incarnation, int64_t revision);
-  bool Overlap(const std::vector<KeySpan>& keys) const;
+  // A write whose keys satisfy `is_replaced` does not count.
+  bool Overlap(const std::vector<KeySpan>& keys,
+               absl::FunctionRef<bool(const KeySpan&)> is_replaced) const;
   // Replaces the file, without fsync. A failure is logged.
   void Save();
 
