@@ -9,6 +9,7 @@
 
 #include "agent/messages.h"
 #include "agent/serve/reports.h"
+#include "agent/serve/resumable_watches.h"
 #include "agent/serve/strand.h"
 #include "agent/store/member_call.h"
 #include "base/strings.h"
@@ -45,7 +46,9 @@ class WatchCall : public OnStrand<WatchCall> {
       : agent_(agent),
         call_(std::move(call)),
         envelope_(call_->ToEnvelope(agent.runtime)),
-        wants_leader_(server::WantsLeader(call_->context())) {}
+        wants_leader_(server::WantsLeader(call_->context())),
+        is_plain_(call_->listener().plain_clients &&
+                  !Find(envelope_.metadata, internal::kClientIdKey)) {}
 
   void Start();
 
@@ -66,6 +69,9 @@ class WatchCall : public OnStrand<WatchCall> {
     std::map<int64_t, CatchUpWatch> catching_up;  // Keyed by the caller's watch id.
     std::deque<WatchRequest> unsent;      // At most one per watch. The first is being written.
     etcdserverpb::ResponseHeader header;  // The last header received.
+    // The watches that are being resumed, in the order of their requests. All of these precede
+    // that of `pending_create_`. kNoWatchId stands for one that was cancelled meanwhile.
+    std::deque<int64_t> resuming;
     bool open = false;
     bool reading = false;
   };
@@ -92,8 +98,19 @@ class WatchCall : public OnStrand<WatchCall> {
   void CreateLater() { agent_.timers.After(kCreateAgainAfter, WeakStep(&WatchCall::Create)); }
   void RejectCreate(const absl::Status& why);
   int64_t NewId();
-  bool Has(int64_t id) const { return local_->Has(id) || upstream_.members_id.contains(id); }
+  bool IsForwarded(int64_t id) const {
+    return upstream_.members_id.contains(id) || resumable_.requests().contains(id);
+  }
+  bool Has(int64_t id) const { return local_->Has(id) || IsForwarded(id); }
 
+  // These keep the forwarded watches of a plain client alive without a member (Agent W10).
+  bool resumes_watches() const { return is_plain_ && !wants_leader_ && !knows_age_; }
+  void AwaitMember();
+  bool CreateWithoutMember();
+  void Resume();
+  void OnResumed(const WatchResponse& response);
+
+  void OpenUpstream();
   void CreateAtMember();
   void SendToMember(const WatchRequest& request);
   // `number` identifies the stream to the member that the callback belongs to.
@@ -124,12 +141,15 @@ class WatchCall : public OnStrand<WatchCall> {
   const std::shared_ptr<Call> call_;
   const Envelope envelope_;
   const bool wants_leader_;
+  const bool is_plain_;
   std::optional<WatchHub::Stream> local_;  // Reset when the call ends.
   EndlessStreams::Entry endless_;
   std::set<AgentMirror*> mirrors_;  // The mirrors that this stream has ever watched.
   std::optional<PendingCreate> pending_create_;
   int64_t next_id_ = 0;
   Upstream upstream_;
+  ResumableWatches resumable_;
+  bool awaits_member_ = false;  // A timer for Resume is set.
   uint64_t upstream_number_ = 0;
   bool reading_ = false;  // Also stays true once the caller has finished sending.
   bool writing_ = false;
@@ -140,8 +160,7 @@ class WatchCall : public OnStrand<WatchCall> {
 
 void WatchCall::Start() {
   local_.emplace(&agent_.mirrors.hub(), WeakStep(&WatchCall::Pump));
-  if (call_->listener().plain_clients && !Find(envelope_.metadata, internal::kClientIdKey))
-    local_->FollowReads(call_->listener().by_token);
+  if (is_plain_) local_->FollowReads(call_->listener().by_token);
   endless_ = agent_.endless_streams.Add(WeakStep(&WatchCall::End));
   call_->SetCancelCallback(
       Step(&WatchCall::OnCallerCancelled));  // This keeps the object alive as long as the call.
@@ -153,7 +172,7 @@ void WatchCall::Start() {
 
 void WatchCall::Pump() {
   if (ended()) return;
-  local_->SetHasForwardedWatches(!upstream_.members_id.empty());
+  local_->SetHasForwardedWatches(!upstream_.members_id.empty() || !resumable_.requests().empty());
   if (WatchResponse response; !writing_ && local_->Next(&response)) {
     writing_ = true;
     call_->Write(Encode(response), Step(&WatchCall::OnWritten));
@@ -214,7 +233,7 @@ void WatchCall::OnRequest(const std::optional<grpc::ByteBuffer>& bytes) {
 // The agent responds itself even if a member serves the watch, so that the id is free for the next
 // request.
 void WatchCall::Cancel(int64_t id) {
-  if (!upstream_.members_id.contains(id)) return local_->Cancel(id);
+  if (!IsForwarded(id)) return local_->Cancel(id);
   WatchResponse response;
   *response.mutable_header() = upstream_.header;
   response.set_watch_id(id);
@@ -318,15 +337,22 @@ int64_t WatchCall::NewId() {
 
 // --- Watches that a member serves ---
 
+void WatchCall::OpenUpstream() {
+  if (upstream_.stream != nullptr) return;
+  upstream_.stream = MemberStream::Start(
+      &agent_.members, envelope_, std::bind_front(Step(&WatchCall::OnOpened), upstream_number_),
+      std::bind_front(Step(&WatchCall::OnEnded), upstream_number_));
+}
+
 void WatchCall::CreateAtMember() {
   if (!pending_create_.has_value()) return;
-  pending_create_->at_member = true;
-  if (upstream_.stream == nullptr) {
-    upstream_.stream = MemberStream::Start(
-        &agent_.members, envelope_, std::bind_front(Step(&WatchCall::OnOpened), upstream_number_),
-        std::bind_front(Step(&WatchCall::OnEnded), upstream_number_));
-    return;
+  // While other watches wait for a member, this one must not delay those after it either.
+  if (!upstream_.open && !resumable_.requests().empty() && pending_create_->mirror == nullptr &&
+      CreateWithoutMember()) {
+    return Pump();
   }
+  pending_create_->at_member = true;
+  if (!upstream_.open) return OpenUpstream();
   WatchRequest request;
   *request.mutable_create_request() = pending_create_->request;
   request.mutable_create_request()->set_watch_id(0);
@@ -342,6 +368,9 @@ void WatchCall::SendToMember(const WatchRequest& request) {
 
 // Later responses of the member for this watch are dropped, because its id is no longer mapped.
 void WatchCall::CancelAtMember(int64_t id) {
+  resumable_.Remove(id);
+  std::ranges::replace(upstream_.resuming, id, kNoWatchId);
+  if (!upstream_.members_id.contains(id)) return;
   WatchRequest request;
   request.mutable_cancel_request()->set_watch_id(upstream_.members_id[id]);
   upstream_.callers_id.erase(upstream_.members_id[id]);
@@ -353,7 +382,13 @@ void WatchCall::CancelAtMember(int64_t id) {
 void WatchCall::OnOpened(uint64_t number) {
   if (!IsCurrentUpstream(number)) return;
   upstream_.open = true;
-  CreateAtMember();
+  for (const auto& [id, create] : resumable_.requests()) {
+    WatchRequest request;
+    *request.mutable_create_request() = create;
+    upstream_.resuming.push_back(id);
+    SendToMember(request);
+  }
+  if (pending_create_.has_value() && pending_create_->at_member) CreateAtMember();
   Pump();
 }
 
@@ -373,7 +408,9 @@ void WatchCall::OnResponse(uint64_t number, const grpc::ByteBuffer& bytes) {
   WatchResponse response;
   if (!Decode(bytes, &response)) return End(server::ToGrpc(MalformedResponseError()));
   upstream_.header = response.header();
-  if (response.created()) {
+  if (response.created() && !upstream_.resuming.empty()) {
+    OnResumed(response);
+  } else if (response.created()) {
     OnCreated(std::move(response));
   } else if (response.watch_id() == kNoWatchId) {
     OnProgress(std::move(response));
@@ -387,6 +424,7 @@ void WatchCall::OnResponse(uint64_t number, const grpc::ByteBuffer& bytes) {
 
 void WatchCall::OnWatchResponse(int64_t id, WatchResponse response) {
   response.set_watch_id(id);
+  resumable_.Advance(id, response);
   const auto catching_up = upstream_.catching_up.find(id);
   if (catching_up == upstream_.catching_up.end() || response.canceled()) {
     if (response.canceled()) CancelAtMember(id);
@@ -444,6 +482,8 @@ void WatchCall::OnCreated(WatchResponse response) {
       probe.mutable_holdfast_mark()->set_watch_id(response.watch_id());
       probe.mutable_holdfast_mark()->set_nonce(kOwnNonce);
       SendToMember(probe);
+    } else if (resumes_watches()) {
+      resumable_.Add(id, pending_create_->request, response.header().revision());
     }
     response.set_watch_id(id);
   } else if (pending_create_->mirror != nullptr) {
@@ -469,7 +509,8 @@ void WatchCall::OnLogin(const WatchResponse& rejection, bool again) {
 
 // A member's progress notification covers only the watches that the member serves (Agent W5).
 void WatchCall::OnProgress(WatchResponse response) {
-  if (local_->empty()) return local_->Push(std::move(response));
+  for (const auto& [id, members_id] : upstream_.members_id) resumable_.Advance(id, response);
+  if (local_->empty() && upstream_.resuming.empty()) return local_->Push(std::move(response));
   for (const auto& [id, members_id] : upstream_.members_id) {
     response.set_watch_id(id);
     local_->Push(response);
@@ -479,8 +520,12 @@ void WatchCall::OnProgress(WatchResponse response) {
 void WatchCall::OnEnded(uint64_t number, const Reply& reply) {
   if (!IsCurrentUpstream(number)) return;
   const bool unavailable = reply.status.error_code() == grpc::StatusCode::UNAVAILABLE;
-  const bool had_watches = !upstream_.members_id.empty();
+  const bool had_watches = !upstream_.members_id.empty() || !resumable_.requests().empty();
+  // A client resumes a watch that was catching up by itself, and that needs no member.
+  const bool goes_on =
+      unavailable && resumes_watches() && resumable_.CanResume() && upstream_.catching_up.empty();
   DropUpstream();
+  if (goes_on) return AwaitMember();
   if (!had_watches && pending_create_.has_value() && pending_create_->at_member) {
     pending_create_->at_member = false;
     if (pending_create_->mirror != nullptr)
@@ -498,14 +543,79 @@ void WatchCall::OnEnded(uint64_t number, const Reply& reply) {
 }
 
 void WatchCall::DropUpstreamIfIdle() {
-  if (upstream_.members_id.empty() && !(pending_create_ && pending_create_->at_member))
+  if (upstream_.members_id.empty() && resumable_.requests().empty() &&
+      !(pending_create_ && pending_create_->at_member)) {
     DropUpstream();
+  }
 }
 
 void WatchCall::DropUpstream() {
   if (upstream_.stream != nullptr) upstream_.stream->Cancel();
   upstream_ = {};
   ++upstream_number_;
+}
+
+// --- Forwarded watches without a member ---
+
+void WatchCall::AwaitMember() {
+  if (pending_create_.has_value() && std::exchange(pending_create_->at_member, false)) {
+    if (pending_create_->mirror != nullptr) {
+      CreateLocally();
+    } else if (!CreateWithoutMember()) {
+      CreateLater();
+    }
+  }
+  if (!resumable_.requests().empty() && !std::exchange(awaits_member_, true))
+    agent_.timers.After(kCreateAgainAfter, WeakStep(&WatchCall::Resume));
+  Pump();
+}
+
+// Returns false if the agent knows no revision from which the watch could start.
+bool WatchCall::CreateWithoutMember() {
+  if (!pending_create_.has_value()) return true;
+  WatchResponse response;
+  etcdserverpb::ResponseHeader& header = *response.mutable_header();
+  // The cluster may be further, so the watch may begin with events from before its creation.
+  for (const auto& mirror : agent_.mirrors.all()) {
+    const Position served = mirror->position();
+    if (served.revision <= header.revision()) continue;
+    header.set_revision(served.revision);
+    header.set_cluster_id(served.origin.store.cluster_id);
+  }
+  const WatchCreateRequest& request = pending_create_->request;
+  if (request.start_revision() > 0) {
+    header.set_revision(request.start_revision() - 1);
+  } else if (header.revision() == 0) {
+    return false;
+  }
+  response.set_watch_id(NewId());
+  response.set_created(true);
+  resumable_.Add(response.watch_id(), request, header.revision());
+  local_->Push(std::move(response));
+  pending_create_.reset();
+  return true;
+}
+
+void WatchCall::Resume() {
+  awaits_member_ = false;
+  if (!ended() && !resumable_.requests().empty()) OpenUpstream();
+}
+
+void WatchCall::OnResumed(const WatchResponse& response) {
+  const int64_t id = upstream_.resuming.front();
+  upstream_.resuming.pop_front();
+  if (id != kNoWatchId && response.canceled()) {
+    // The client then creates the watch itself, with a new token if need be, and learns the reason.
+    return End({grpc::StatusCode::UNAVAILABLE, response.cancel_reason()});
+  }
+  if (id != kNoWatchId) {
+    upstream_.callers_id[response.watch_id()] = id;
+    upstream_.members_id[id] = response.watch_id();
+  } else if (!response.canceled()) {
+    WatchRequest request;
+    request.mutable_cancel_request()->set_watch_id(response.watch_id());
+    SendToMember(request);
+  }
 }
 
 // --- Periodic checks ---
