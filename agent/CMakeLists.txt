@@ -16,7 +16,7 @@ add_library(holdfast_agent STATIC
   store/permission_cache.cc store/forward_watchdog.cc serve/load.cc start/first_process.cc
   serve/call.cc serve/endless_streams.cc serve/forward.cc serve/reads.cc serve/routes.cc
   serve/login_checks.cc serve/mark_bad.cc serve/watch_call.cc serve/writes.cc
-  serve/reports.cc copy/mirror_log.cc
+  serve/reports.cc serve/unknown_writes.cc copy/mirror_log.cc
   serve/workers_kv_backend.cc serve/listener.cc start/reload_request.cc start/sockets.cc agent.cc)
 target_link_libraries(holdfast_agent PUBLIC holdfast_workers_kv holdfast::holdfast holdfast_key_files
   OpenSSL::Crypto)

@@ -19,6 +19,7 @@
 #include "absl/status/status.h"
 #include "agent/config/config.h"
 #include "agent/serve/plain_status.h"
+#include "agent/serve/unknown_writes.h"
 #include "agent/store/envelope.h"
 #include "base/runtime.h"
 #include "wire/grpc/call_context.h"
@@ -56,6 +57,8 @@ class Call final : public server::BidiReactor<grpc::ByteBuffer, grpc::ByteBuffer
   // Sends a message. `then` receives false if the client has disconnected.
   void Write(const grpc::ByteBuffer& message, absl::AnyInvocable<void(bool) &&> then);
 
+  // Lets Finish tell whether the call repeats one of `unknown_writes`, and add it to them.
+  void NoteRequest(const grpc::ByteBuffer& request, UnknownWrites* unknown_writes);
   // Declares that the request changes nothing, although its method could. Call it before Finish.
   void SetReadOnly() { is_read_only_ = true; }
   // Ends the call. If a write is in flight, this takes effect after it.
@@ -91,6 +94,9 @@ class Call final : public server::BidiReactor<grpc::ByteBuffer, grpc::ByteBuffer
   const ListenerConfig& listener_;
   const bool is_of_plain_client_;
   bool is_read_only_ = false;
+  bool repeats_unknown_write_ = false;
+  UnknownWrites* unknown_writes_ = nullptr;
+  grpc::ByteBuffer request_;    // Kept only together with `unknown_writes_`.
   std::shared_ptr<Call> self_;  // Keeps this object alive until OnDone.
   grpc::ByteBuffer incoming_;
   grpc::ByteBuffer outgoing_;

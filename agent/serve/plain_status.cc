@@ -9,14 +9,12 @@
 namespace holdfast::agent {
 namespace {
 
-// The methods whose outcome cannot be in doubt. A lease that was renewed without a response only
-// lasts longer than its holder expects, and a login only makes a token.
+// A lease that was renewed without a response only lasts longer than its holder expects.
 constexpr std::string_view kHarmlessPaths[] = {"/etcdserverpb.KV/Range",
                                                "/etcdserverpb.KV/RangeStream",
                                                "/etcdserverpb.Lease/LeaseKeepAlive",
                                                "/etcdserverpb.Lease/LeaseTimeToLive",
                                                "/etcdserverpb.Lease/LeaseLeases",
-                                               "/etcdserverpb.Auth/Authenticate",
                                                "/etcdserverpb.Auth/AuthStatus",
                                                "/etcdserverpb.Cluster/MemberList",
                                                "/etcdserverpb.Maintenance/Status",
@@ -31,20 +29,31 @@ bool IsOfPlainClient(const server::CallContext& context) {
          !context.Metadata(kWorkersKvKey).has_value();
 }
 
-grpc::Status StatusForPlainClient(std::string_view path, bool is_read_only,
-                                  const grpc::Status& status) {
-  if (status.error_code() != grpc::StatusCode::UNAVAILABLE &&
-      status.error_code() != grpc::StatusCode::RESOURCE_EXHAUSTED) {
+bool IsHeldAgainstHost(const grpc::Status& status) {
+  return status.error_code() == grpc::StatusCode::UNAVAILABLE ||
+         status.error_code() == grpc::StatusCode::RESOURCE_EXHAUSTED;
+}
+
+bool IsHarmlessMethod(std::string_view path) {
+  return std::ranges::count(kHarmlessPaths, path) > 0;
+}
+
+grpc::Status StatusForPlainClient(const PlainCall& call, const grpc::Status& status) {
+  // Go's client logs in for each Watch stream, and gives its watches up after any other code.
+  if (!IsHeldAgainstHost(status) || call.path == "/etcdserverpb.Watch/Watch" ||
+      call.path == "/etcdserverpb.Auth/Authenticate") {
     return status;
   }
-  // Go's client resumes a watch only after UNAVAILABLE.
-  if (path == "/etcdserverpb.Watch/Watch") return status;
   const bool has_no_effect =
-      is_read_only || std::ranges::count(kHarmlessPaths, path) > 0 ||
+      call.is_read_only || IsHarmlessMethod(call.path) ||
       protocol::HasReason(status.error_message(), protocol::Reason::kNotSent) ||
       internal::CertainlyNoEffect(internal::Classify(status, {.write = true}));
   if (!has_no_effect) return status;
-  return {grpc::StatusCode::FAILED_PRECONDITION, status.error_message()};
+  if (!call.is_repeated) return {grpc::StatusCode::FAILED_PRECONDITION, status.error_message()};
+  return {grpc::StatusCode::DATA_LOSS,
+          "holdfast: the outcome is unknown: an equal request may just have been applied, and this "
+          "one has failed: " +
+              status.error_message()};
 }
 
 }  // namespace holdfast::agent

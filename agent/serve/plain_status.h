@@ -17,10 +17,18 @@ namespace holdfast::agent {
 // KV API, which rely on a member's codes.
 bool IsOfPlainClient(const server::CallContext& context);
 
-// Returns `status` with the code FAILED_PRECONDITION if a client would hold its code against the
-// host, and the call has certainly changed nothing. `path` is the call's method. `is_read_only` is
-// true if the request changes nothing although that method could.
-grpc::Status StatusForPlainClient(std::string_view path, bool is_read_only,
-                                  const grpc::Status& status);
+// Returns true for the codes of an outage that clients hold against the host.
+bool IsHeldAgainstHost(const grpc::Status& status);
+// Returns true for a method whose outcome cannot be in doubt.
+bool IsHarmlessMethod(std::string_view path);
+
+struct PlainCall {
+  std::string_view path;      // Its method.
+  bool is_read_only = false;  // The request changes nothing, although its method could.
+  bool is_repeated = false;   // An equal request has just ended with an unknown outcome.
+};
+// Returns `status` with another code if a client would hold its own against the host, and the call
+// has certainly changed nothing. That code is FAILED_PRECONDITION, or DATA_LOSS for a repetition.
+grpc::Status StatusForPlainClient(const PlainCall& call, const grpc::Status& status);
 
 }  // namespace holdfast::agent

@@ -1,11 +1,12 @@
 #!/usr/bin/python3
-"""Tests the setting "plain_clients" with a real agent: rules R12 and W7 to W9 of docs/internals/agent.md.
+"""Tests the setting "plain_clients" with a real agent: rules R12 and W7 to W10 of docs/internals/agent.md.
 
 plain_clients_test.py BUILD_DIR SOURCE_DIR [TEST...]     (built: holdfast-agent, holdfastd, holdfastctl)
 """
 
+import grpc
 from agent.agents import AgentTest, holdfastctl, main, prefix, refusal_of, run
-from agent.calls import NOT_SENT, fetch, put_op, span, told
+from agent.calls import NOT_SENT, fetch, path_of, put_op, span, told
 from harness.waiting import eventually
 
 KEY = "/config/k"
@@ -132,6 +133,36 @@ class Watches(Plain):
         self.assertFalse(agent.client().ask("Txn", **swap).body.succeeded)
         self.assertTrue(self.store.ask("Txn", **swap).body.succeeded)
 
+    def test_forwarded_watches_wait_for_a_member_and_hold_up_no_others(self) -> None:
+        line = self.line()
+        agent = self.plain_agent(through=line)
+        stream = agent.client().watches()
+        before = stream.create("/other/").watch_id
+        first = self.store.put("/other/a", "1")
+        self.assertEqual(stream.events(first), [(first, "/other/a", "1")])
+        eventually(lambda: agent.client().local(KEY).revision >= first)
+        line.cut()
+        self.await_no_member(agent.client())
+        during, dropped, mirrored = (stream.create(key).watch_id for key in ("/other/", "/other/", KEY))
+        stream.send(cancel_request={"watch_id": dropped})
+        self.assertEqual(stream.canceled().watch_id, dropped)
+        agent.override("--put", f"{KEY}=mine", "--note", "a")
+        self.assertEqual(stream.events_by_watch(1), {mirrored: [(first, KEY, "mine")]})
+        missed = [(self.store.put("/other/a", "2"), "/other/a", "2")]
+        line.restore_connectivity()
+        self.assertEqual(stream.events_by_watch(2), {before: missed, during: missed})
+
+    def test_an_override_replaces_a_rejected_write_through_the_agent(self) -> None:
+        agent = self.plain_agent(check=self.rejecting_check())
+        client = agent.client()
+        client.put(KEY, "bad")
+        agent.await_rejected_or_denied()
+        self.kill_store()
+        self.assertIsNotNone(refusal_of(lambda: client.get("/config/")))
+        agent.override("--put", f"{KEY}=mine", "--note", "a")
+        eventually(lambda: client.local(KEY).value == "mine")
+        self.assertEqual(client.get("/config/").values, {KEY: "mine"})
+
     def test_without_the_setting_its_file_is_removed(self) -> None:
         agent = self.plain_agent()
         self.assertEqual(len(list(agent.disk.glob("*.served"))), 1)
@@ -166,6 +197,21 @@ class Codes(Plain):
         relay.simulate_crash()
         self.assertEqual(refusal_of(write).code, "UNAVAILABLE")
         self.assertEqual(self.store.get(KEY).value, "second")
+
+    def test_the_repetition_of_an_unknown_write_is_not_called_a_failure(self) -> None:
+        relay = self.relay()
+        client = self.plain_agent(through=relay).client()
+        texts = iter(["etcdserver: request timed out", *["etcdserver: no leader"] * 2])
+        relay.mocks[path_of("Put")] = lambda call, _: call.context.abort(grpc.StatusCode.UNAVAILABLE, next(texts))
+        codes = [refusal_of(lambda: client.put(KEY, value)).code for value in ("a", "a", "b")]
+        self.assertEqual(codes, ["UNAVAILABLE", "DATA_LOSS", "FAILED_PRECONDITION"])
+
+    def test_a_login_keeps_the_code_after_which_go_tries_again(self) -> None:
+        client = self.plain_agent().client()
+        self.kill_store()
+        self.await_no_member(client)
+        with self.refused("UNAVAILABLE", NOT_SENT):
+            client.ask("Authenticate", name="a", password="b")
 
 
 if __name__ == "__main__":
