@@ -15,6 +15,7 @@
 #include "base/steady.h"
 #include "base/strings.h"
 #include "base/user_text.h"
+#include "client/disk/override_file.h"
 
 namespace holdfast::agent {
 namespace {
@@ -108,11 +109,26 @@ absl::Status Agent::TakeOverFrom(const Predecessor& predecessor) {
         fmt::format("cannot read the handoff state from the previous agent: {}",
                     base::Message(state.status())));
   }
+  if (absl::Status status = CheckKeepsOverrides(*state); !status.ok()) return status;
   if (absl::Status status = AwaitMirrors(*state); !status.ok()) return status;
   RestoreEventBuffers(*state);
   StartWatches(&*state);
   authorizer_.Restore(*state, asked);
   return AwaitFirstFiles();
+}
+
+// Watches that have followed an override would keep its values, because no member knows of them.
+absl::Status Agent::CheckKeepsOverrides(const v1::AgentEstate& state) const {
+  for (const v1::AgentEstate::Ring& buffer : state.rings()) {
+    if (buffer.served().empty() || MirrorFor(buffer) != nullptr) continue;
+    const absl::StatusOr<internal::Override> file = internal::ReadOverride(
+        internal::OverridePath(config_.client.disk_dir, buffer.prefix()), buffer.prefix());
+    if (!file.ok() || !file->present) continue;
+    return absl::FailedPreconditionError(
+        fmt::format("{} would no longer be mirrored, but has an override: clear that first",
+                    base::EscapeForMessage(buffer.prefix())));
+  }
+  return absl::OkStatus();
 }
 
 // Fails a reload whose new directories cannot be written, because a start would not become ready.
@@ -246,6 +262,7 @@ absl::StatusOr<pid_t> Agent::GracefulReload(SuccessorOptions options) {
   for (const auto& mirror : mirrors_.all()) {
     if (!successor.ok()) mirrors_.hub().TakeBack(mirror->topic());
   }
+  has_successor_ = successor.ok();
   successor.ok() ? authorizer_.Close(/*for_successor=*/true) : mirrors_.EnableFileUpdates(true);
   successor.ok() ? directory_.CloseLock() : directory_.WritePid();
   return successor;
@@ -263,7 +280,8 @@ void Agent::Stop() {
            std::ranges::any_of(listeners_, &Listener::HasPendingHandshakes));
   runtime_->Sleep(kFirstRequestTime);
   for (const auto& listener : listeners_) listener->Drain();
-  endless_streams_.EndAll();
+  // Without a successor, the first clients would wait for the last. npm's etcd3 gives up after 1 s.
+  endless_streams_.EndAll(/*at_once=*/config_.plain_clients && !has_successor_);
   for (const auto& listener : listeners_) listener->DrainHttp1();
   const absl::Duration deadline = runtime_->Now() + kCallsTimeMax;
   for (const auto& listener : listeners_) listener->AwaitCalls(deadline);

@@ -57,6 +57,7 @@ class Agent {
  private:
   absl::Status TakeOverFrom(const Predecessor& predecessor);
   absl::Status AwaitMirrors(const v1::AgentEstate& state);
+  absl::Status CheckKeepsOverrides(const v1::AgentEstate& state) const;
   absl::Status AwaitFirstFiles();
   absl::Status CheckReloadFits();
   void RestoreEventBuffers(const v1::AgentEstate& state);
@@ -72,6 +73,7 @@ class Agent {
   std::vector<server::ListenSockets> sockets_;  // Moved to the listeners by Serve.
   std::vector<int> listening_;
   std::vector<std::unique_ptr<Listener>> listeners_;
+  bool has_successor_ = false;
   std::atomic<bool> has_listeners_ = false;  // Once true, listeners_ no longer changes.
 
   RuntimeScheduler timers_{runtime_, "hf-timers"};

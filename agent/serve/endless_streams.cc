@@ -19,11 +19,12 @@ EndlessStreams::Entry EndlessStreams::Add(End end) {
           }};
 }
 
-void EndlessStreams::EndAll() {
+void EndlessStreams::EndAll(bool at_once) {
   const std::lock_guard lock(mutex_);
   ending_ = true;
   int64_t place = 0;
-  for (const auto& [number, end] : ends_) EndAfter(kSpread * ++place / (ends_.size() + 1), end);
+  const absl::Duration spread = at_once ? absl::ZeroDuration() : kSpread;
+  for (const auto& [number, end] : ends_) EndAfter(spread * ++place / (ends_.size() + 1), end);
 }
 
 void EndlessStreams::EndAfter(absl::Duration delay, End end) {

@@ -30,7 +30,8 @@ class EndlessStreams {
   Entry Add(End end);
   // Ends all registered streams, and also those that are added later. It returns without waiting
   // for them.
-  void EndAll();
+  // With `at_once`, the streams that are open now end without that delay.
+  void EndAll(bool at_once = false);
 
  private:
   void EndAfter(absl::Duration delay, End end);

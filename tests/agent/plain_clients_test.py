@@ -163,6 +163,19 @@ class Watches(Plain):
         eventually(lambda: client.local(KEY).value == "mine")
         self.assertEqual(client.get("/config/").values, {KEY: "mine"})
 
+    def test_a_reload_drops_no_prefix_whose_override_watches_have(self) -> None:
+        agent = self.plain_agent()
+        follower = Follower(agent)
+        agent.override("--put", f"{KEY}=mine", "--note", "a")
+        follower.until({KEY: "mine"})
+        agent.settings["prefixes"] = [prefix("/config/edge/")]
+        agent.write()
+        self.assertIsNotNone(agent.try_reload())
+        agent.await_log("has an override: clear that first")
+        agent.override("--clear")
+        follower.until({KEY: "first"})
+        agent.reload()
+
     def test_without_the_setting_its_file_is_removed(self) -> None:
         agent = self.plain_agent()
         self.assertEqual(len(list(agent.disk.glob("*.served"))), 1)
