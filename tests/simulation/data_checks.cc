@@ -160,6 +160,14 @@ std::vector<ReadSource> SourcesOf(const World& world, const ObservedRead& readin
                   (reading.from_mirror && MirrorMayHaveUnseen(store, reading.revision));
     if (revision != 0 || unknown) sources.push_back({&store, revision});
   }
+  if (!sources.empty() || reading.from_mirror) return sources;
+  for (const Store& store : world.cluster.stores()) {
+    const int64_t raised = store.timeline.RaisedFrom(reading.revision);
+    if (reading.ended >= store.began_at && raised != reading.revision &&
+        Shows(reading, store.timeline, raised)) {
+      sources.push_back({&store, raised});
+    }
+  }
   return sources;
 }
 

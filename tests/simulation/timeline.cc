@@ -81,6 +81,12 @@ void Timeline::Load(int64_t revision, const Versions& all, absl::Duration now) {
   last_ = revision;
 }
 
+int64_t Timeline::RaisedFrom(int64_t revision) const {
+  if (revisions_.empty() || revision <= kRestoreBumpMin) return revision;
+  const int64_t first = revisions_.begin()->first;
+  return first - revision >= kRestoreBumpMin ? first : revision;
+}
+
 bool Timeline::InGap(int64_t revision) const {
   const auto next = revisions_.lower_bound(revision);
   return next != revisions_.end() && !Knows(revision) && next->first - revision < kRestoreBumpMin;

@@ -57,6 +57,9 @@ class Timeline {
   int64_t last() const { return last_; }
   // Returns whether the keys at this revision are known, from events or from Load.
   bool Knows(int64_t revision) const { return revision == 1 || revisions_.contains(revision); }
+  // A restored member serves its keys at a provisional revision until its first leader raises it.
+  // Returns the raised revision if the timeline begins only there, and otherwise `revision`.
+  int64_t RaisedFrom(int64_t revision) const;
   // Returns whether the store may have had this revision although Load has skipped it.
   bool InGap(int64_t revision) const;
   // Returns whether InGap holds for any revision after `from`, up to `to`.
