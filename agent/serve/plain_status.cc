@@ -3,6 +3,7 @@
 #include <algorithm>
 
 #include "agent/serve/reads.h"
+#include "agent/store/member_call.h"
 #include "client/call/outcome.h"
 #include "protocol/reasons.h"
 
@@ -44,10 +45,13 @@ grpc::Status StatusForPlainClient(const PlainCall& call, const grpc::Status& sta
       call.path == "/etcdserverpb.Auth/Authenticate") {
     return status;
   }
+  const internal::Outcome outcome = internal::Classify(status, {.write = true});
+  const bool is_refused = outcome == internal::Outcome::kNoLeader
+                              ? NoLeaderMeansNoEffect(call.path)
+                              : internal::CertainlyNoEffect(outcome);
   const bool has_no_effect =
       call.is_read_only || IsHarmlessMethod(call.path) ||
-      protocol::HasReason(status.error_message(), protocol::Reason::kNotSent) ||
-      internal::CertainlyNoEffect(internal::Classify(status, {.write = true}));
+      protocol::HasReason(status.error_message(), protocol::Reason::kNotSent) || is_refused;
   if (!has_no_effect) return status;
   if (!call.is_repeated) return {grpc::StatusCode::FAILED_PRECONDITION, status.error_message()};
   return {grpc::StatusCode::DATA_LOSS,

@@ -20,33 +20,20 @@ bool NeedsAgentsLogin(const Envelope& envelope, const grpc::Status& status) {
 // In a cluster of five, a read may try two unreachable members.
 constexpr int kResendsMax = 2;
 
+bool IsWaitingMethod(std::string_view path) {
+  return path.ends_with("/Lock") || path.ends_with("/Campaign");
+}
+
 ForwardWatchdog::Kind KindOf(const Envelope& envelope) {
   if (envelope.from_agent || envelope.path == internal::PathOf(internal::Method::kRange)) {
     return ForwardWatchdog::Kind::kRead;
   }
-  const bool waits = envelope.path.ends_with("/Lock") || envelope.path.ends_with("/Campaign");
-  return waits ? ForwardWatchdog::Kind::kWait : ForwardWatchdog::Kind::kRequest;
+  return IsWaitingMethod(envelope.path) ? ForwardWatchdog::Kind::kWait
+                                        : ForwardWatchdog::Kind::kRequest;
 }
 
 bool SaysNoLeader(const Reply& reply) {
   return internal::Classify(reply.status, {}) == internal::Outcome::kNoLeader;
-}
-
-// Returns true if "no leader" proves that the call had no effect. A member may already have queued
-// a lock or a campaign, and removes it later even if another member has granted it meanwhile. Some
-// of Holdfast's own methods write in several steps, and so may those of later releases.
-bool NoLeaderMeansNoEffect(const Envelope& envelope) {
-  constexpr std::string_view kSingleStepPaths[] = {"/etcdserverpb.",
-                                                   "/v3lockpb.",
-                                                   "/v3electionpb.",
-                                                   "/holdfast.v1.Mirror/",
-                                                   "/holdfast.v1.Sessions/",
-                                                   "/holdfast.v1.Access/WhoAmI",
-                                                   "/holdfast.v1.Rollouts/CheckIn"};
-  return KindOf(envelope) != ForwardWatchdog::Kind::kWait &&
-         std::ranges::any_of(kSingleStepPaths, [&envelope](std::string_view start) {
-           return envelope.path.starts_with(start);
-         });
 }
 
 // Handles "no leader" from `endpoint` for a call that cannot be sent again. If another member has a
@@ -79,6 +66,19 @@ bool ConvertAbandonedStatus(bool abandoned, grpc::Status& status) {
 }
 
 }  // namespace
+
+bool NoLeaderMeansNoEffect(std::string_view path) {
+  constexpr std::string_view kSingleStepPaths[] = {"/etcdserverpb.",
+                                                   "/v3lockpb.",
+                                                   "/v3electionpb.",
+                                                   "/holdfast.v1.Mirror/",
+                                                   "/holdfast.v1.Sessions/",
+                                                   "/holdfast.v1.Access/WhoAmI",
+                                                   "/holdfast.v1.Rollouts/CheckIn"};
+  return !IsWaitingMethod(path) &&
+         std::ranges::any_of(kSingleStepPaths,
+                             [path](std::string_view start) { return path.starts_with(start); });
+}
 
 struct MemberCall::Attempt {
   MemberClient::Connection connection;
@@ -114,7 +114,7 @@ void MemberCall::FindMember() {
     self->End(self->rejected_by_.any() ? std::move(self->rejection_)
                                        : NoConnectionReply(connection.status()));
   };
-  NoLeaderMeansNoEffect(envelope_)
+  NoLeaderMeansNoEffect(envelope_.path)
       ? members_.FindConnection(envelope_.identity, std::move(send), rejected_by_)
       : members_.FindMemberWithLeader(envelope_.identity, std::move(send), rejected_by_);
 }
@@ -153,7 +153,7 @@ void MemberCall::OnEnd(Attempt& attempt) {
       resends_++ < kResendsMax) {
     return FindMember();
   }
-  if (SaysNoLeader(reply) && !NoLeaderMeansNoEffect(envelope_)) {
+  if (SaysNoLeader(reply) && !NoLeaderMeansNoEffect(envelope_.path)) {
     return HideIfOthersHaveLeader(
         members_, attempt.connection.endpoint, std::move(reply),
         [self = shared_from_this()](Reply last) { self->End(std::move(last)); });
@@ -290,7 +290,7 @@ void MemberStream::OnFinished() {
     return HideIfOthersHaveLeader(members_, connection_.endpoint, std::move(reply),
                                   [self = shared_from_this()](Reply last) {
                                     last.sent = self->has_responded_ || !SaysNoLeader(last) ||
-                                                !NoLeaderMeansNoEffect(self->envelope_);
+                                                !NoLeaderMeansNoEffect(self->envelope_.path);
                                     self->End(std::move(last));
                                   });
   }

@@ -13,6 +13,7 @@
 #include <memory>
 #include <mutex>
 #include <optional>
+#include <string_view>
 
 #include <grpcpp/generic/generic_stub.h>
 
@@ -26,6 +27,12 @@ using OnReply = absl::AnyInvocable<void(Reply) &&>;
 // Returns the status for a stream that was rejected because the agent's token was outdated. It
 // tells the caller to retry.
 grpc::Status RetryAfterLoginStatus();
+
+// Returns true if "no leader" proves that a call of this method had no effect. A member may already
+// have queued a lock or a campaign, and removes it later even if another member has granted it
+// meanwhile. Some of Holdfast's own methods write in several steps, and so may those of later
+// releases.
+bool NoLeaderMeansNoEffect(std::string_view path);
 
 // A unary call.
 class MemberCall : public std::enable_shared_from_this<MemberCall> {

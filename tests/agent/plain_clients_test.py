@@ -219,6 +219,14 @@ class Codes(Plain):
         codes = [refusal_of(lambda: client.put(KEY, value)).code for value in ("a", "a", "b")]
         self.assertEqual(codes, ["UNAVAILABLE", "DATA_LOSS", "FAILED_PRECONDITION"])
 
+    def test_a_lock_that_has_lost_its_leader_is_not_called_a_failure(self) -> None:
+        relay = self.relay()
+        client = self.plain_agent(through=relay).client()
+        relay.mocks[path_of("Lock")] = lambda call, _: call.context.abort(grpc.StatusCode.UNAVAILABLE,
+                                                                          "etcdserver: no leader")
+        with self.refused("UNAVAILABLE", "etcdserver: no leader"):
+            client.ask("Lock", name=b"a")
+
     def test_a_login_keeps_the_code_after_which_go_tries_again(self) -> None:
         client = self.plain_agent().client()
         self.kill_store()
