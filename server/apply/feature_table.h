@@ -123,13 +123,20 @@ inline constexpr Feature kPrefixLimits = {
     .message =
         "holdfast: before the first limit on a prefix, every member must confirm that its "
         "holdfastd supports limits; nothing was changed"};
+// A limit on the bytes per second that a prefix accepts.
+inline constexpr Feature kByteRates = {
+    .cluster_version = 10,
+    .release = "0.16.0",
+    .message =
+        "holdfast: before the first rate in bytes, every member must confirm that its holdfastd "
+        "supports such rates; nothing was changed"};
 
 // All features, in the order of their cluster versions.
 inline constexpr std::array kFeatures = {
     &kUsers,         &kTokenMaintenance,         &kRootRecovery, &kUserMarkerKeys,
     &kAuthBootstrap, &kAuthBootstrapWithoutKeys, &kSegments,     &kRevisionRaise,
     &kKeyAttributes, &kStagedRollouts,           &kSpaceReserve, &kSpaceReserveInFormat2,
-    &kPrefixLimits};
+    &kPrefixLimits, &kByteRates};
 // The highest cluster version that this binary supports.
 inline constexpr uint32_t kMaxClusterVersion = kFeatures.back()->cluster_version;
 
