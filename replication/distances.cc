@@ -1,6 +1,7 @@
 #include "replication/distances.h"
 
 #include <algorithm>
+#include <utility>
 #include <vector>
 
 namespace holdfast::raft {
@@ -35,6 +36,11 @@ void Distances::OnReport(NodeId from, const Report& report, absl::Duration now) 
   peer.round_trips.push_back(std::max(now - sent->second - report.echo_held, absl::ZeroDuration()));
   if (peer.round_trips.size() > kRoundTripSamples) peer.round_trips.pop_front();
   peer.measured_at = now;
+  if (now >= peer.period_ends_at) {
+    peer.shortest_before = std::exchange(peer.shortest, absl::InfiniteDuration());
+    peer.period_ends_at = now + kIdleRoundTripMemory;
+  }
+  peer.shortest = std::min(peer.shortest, peer.round_trips.back());
   peer.unanswered.erase(peer.unanswered.begin(), sent + 1);
 }
 
@@ -74,7 +80,30 @@ absl::Duration Distances::RoundTrip(NodeId peer, absl::Duration now) const {
   return Ranked(known->round_trips, std::max<size_t>(known->round_trips.size(), 2) - 2);
 }
 
+absl::Duration Distances::IdleRoundTrip(NodeId peer, absl::Duration now) const {
+  const Peer* const known = FindMeasuredPeer(peer, now);
+  return known == nullptr ? absl::InfiniteDuration()
+                          : std::min(known->shortest, known->shortest_before);
+}
+
 absl::Duration Distances::Cost(const Membership& members, absl::Duration now) const {
+  return CostBy(&Distances::RoundTrip, members, now);
+}
+
+absl::Duration Distances::IdleWriteTime(NodeId leader, const Membership& members,
+                                        absl::Duration now) const {
+  const absl::Duration own_cost = CostBy(&Distances::IdleRoundTrip, members, now);
+  if (leader == self_) return own_cost;
+  const Report* const report = ReportOf(leader, now);
+  if (report == nullptr) return absl::InfiniteDuration();
+  // The leader's figure includes full buffers. It could always reach a majority by way of this
+  // member.
+  const absl::Duration to_leader = IdleRoundTrip(leader, now);
+  return to_leader + std::min(report->cost, to_leader + own_cost);
+}
+
+absl::Duration Distances::CostBy(RoundTripOf round_trip, const Membership& members,
+                                 absl::Duration now) const {
   std::vector<absl::Duration> stored_after;
   for (const NodeId voter : members.voters) {
     const Report* const report = ReportOf(voter, now);
@@ -82,7 +111,7 @@ absl::Duration Distances::Cost(const Membership& members, absl::Duration now) co
       stored_after.push_back(flush_);
     } else {
       stored_after.push_back(report == nullptr ? absl::InfiniteDuration()
-                                               : RoundTrip(voter, now) + report->flush);
+                                               : (this->*round_trip)(voter, now) + report->flush);
     }
   }
   // A leader applies an entry only after its own flush, whichever majority has committed it.

@@ -25,6 +25,8 @@ class Distances {
  public:
   static constexpr size_t kRoundTripSamples = 10;
   static constexpr size_t kFlushSamples = 9;
+  // A bulk job can keep a link's buffers full for minutes, and that is not part of its distance.
+  static constexpr absl::Duration kIdleRoundTripMemory = absl::Minutes(10);
   // A member counts as unreachable after this many intervals without a report.
   static constexpr int kUnreachableIntervals = 4;
 
@@ -57,6 +59,9 @@ class Distances {
   // Returns how long a write would take if this member were the leader. It is infinite if no
   // majority is reachable.
   absl::Duration Cost(const Membership& members, absl::Duration now) const;
+  // Returns how long a write at this member takes under `leader` if the links are idle (Placement
+  // M4). It is infinite if that is not known.
+  absl::Duration IdleWriteTime(NodeId leader, const Membership& members, absl::Duration now) const;
 
  private:
   static constexpr size_t kUnansweredMax = 32;
@@ -68,9 +73,17 @@ class Distances {
     absl::Duration report_received_at;
     std::deque<absl::Duration> round_trips;
     absl::Duration measured_at;
+    // The shortest round trips of this period of kIdleRoundTripMemory and of the one before.
+    absl::Duration shortest = absl::InfiniteDuration();
+    absl::Duration shortest_before = absl::InfiniteDuration();
+    absl::Duration period_ends_at;
   };
 
   const Peer* FindMeasuredPeer(NodeId peer, absl::Duration now) const;
+  absl::Duration IdleRoundTrip(NodeId peer, absl::Duration now) const;
+  using RoundTripOf = absl::Duration (Distances::*)(NodeId peer, absl::Duration now) const;
+  absl::Duration CostBy(RoundTripOf round_trip, const Membership& members,
+                        absl::Duration now) const;
 
   const NodeId self_;
   const absl::Duration unreachable_after_;

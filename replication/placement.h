@@ -41,6 +41,8 @@ struct PlacementOptions {
 struct PlacementStatus {
   // How long a write would take if this member were the leader (Placement M3).
   absl::Duration cost = absl::InfiniteDuration();
+  // How long a small write at this member takes under the present leader (Placement M4).
+  absl::Duration write_time = absl::InfiniteDuration();
   uint64_t moves = 0;         // How often it has transferred leadership automatically.
   bool pinned = false;        // Whether it is the leader because an operator chose it.
   absl::Duration pause_left;  // The time until the next move is allowed.

@@ -27,6 +27,7 @@ std::vector<Message> PlacementDriver::OnTick(int64_t now_ns) {
   flush_wanted_ = true;
   distances_.KeepOnly(core_.membership());
   cost_ = distances_.Cost(core_.membership(), now);
+  write_time_ = distances_.IdleWriteTime(core_.leader(), core_.membership(), now);
   commits_.push_back(core_.commit());
   if (commits_.size() > kLagIntervals + 1) commits_.pop_front();
   UpdateDistantPeersAndLeader(now);
@@ -76,6 +77,7 @@ void PlacementDriver::OnDurable(uint64_t seq, int64_t now_ns) {
 PlacementStatus PlacementDriver::status() const {
   const bool leads = core_.role() == Role::kLeader && led_term_ == core_.term();
   return {.cost = cost_,
+          .write_time = write_time_,
           .moves = moves_,
           .pinned = leads && placement_.pinned(),
           .pause_left = pause_left_};

@@ -62,6 +62,7 @@ class PlacementDriver {
   Placement placement_;
   absl::Duration next_report_;
   absl::Duration cost_ = absl::InfiniteDuration();
+  absl::Duration write_time_ = absl::InfiniteDuration();
   absl::Duration pause_left_;
   uint64_t moves_ = 0;
   Term led_term_;

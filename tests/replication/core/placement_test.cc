@@ -187,6 +187,19 @@ TEST(Placement, TheCostIsTheFlushTimeOrTheRoundTripToAMajority) {
   EXPECT_EQ(sites.Cost(kB), absl::Milliseconds(80));
 }
 
+TEST(Placement, TheWriteTimeFollowsTheLeaderAndForgetsNoIdleRoundTripForMinutes) {
+  Sites sites(kA);
+  sites.MoveLeader(kC);
+  sites.Run(3);
+  EXPECT_EQ(sites.Status(kC).write_time, absl::Milliseconds(70));
+  EXPECT_EQ(sites.Status(kA).write_time, absl::Milliseconds(140));
+  sites.SetRoundTrips(210, 270, 280);
+  sites.Run(60);
+  EXPECT_EQ(sites.Status(kC).write_time, absl::Milliseconds(70));
+  sites.Run(20 * 60);
+  EXPECT_EQ(sites.Status(kC).write_time, absl::Milliseconds(270));
+}
+
 TEST(Placement, ADistantLeaderTransfersOnceAfterTenSeconds) {
   Sites sites(kC);
   EXPECT_EQ(sites.Run(8), kC);
