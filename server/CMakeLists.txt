@@ -36,7 +36,7 @@ add_library(holdfast_server STATIC
   peers/peer_snapshot_sender.cc peers/peer_stream.cc peers/peer_transport.cc
   request/admission.cc request/response_helpers.cc request/background_task.cc request/write_metadata.cc request/request_pipeline.cc
   request/client_table.cc
-  request/responders.cc
+  request/responders.cc request/write_queue.cc request/write_window.cc
   features/features.cc features/format_raiser.cc
   metrics/measured_storage.cc metrics/metrics.cc metrics/process_metrics.cc metrics/rpc_metrics.cc
   metrics/server_metrics.cc

@@ -263,6 +263,7 @@ class KvStateMachineImpl : public KvStateMachine {
   bool has_segments() const override { return has_segments_.load(); }
   bool has_attributes() const override { return has_attributes_.load(); }
   uint64_t staging_version() const override { return staging_version_.load(); }
+  uint64_t bytes_of_others() const override { return bytes_of_others_.load(); }
   uint64_t logged_time_ms() const override { return logged_time_ms_.load(); }
 
   std::shared_ptr<const AuthTables> auth() const override {
@@ -304,6 +305,7 @@ class KvStateMachineImpl : public KvStateMachine {
   std::atomic<uint64_t> checkpoints_ = 0;
   std::atomic<uint64_t> applied_;
   std::atomic<uint64_t> logged_time_ms_;
+  std::atomic<uint64_t> bytes_of_others_ = 0;
   std::atomic<bool> has_segments_;
   std::atomic<bool> has_attributes_;
   std::atomic<uint64_t> staging_version_ = 0;
@@ -401,6 +403,7 @@ absl::Status KvStateMachineImpl::ApplyEntry(const storage::Entry& entry,
         fmt::format("log entry {} is not a command that this release can read", entry.index.value));
   }
   const bool own = options_.pipeline != nullptr && command_.origin() == options_.pipeline->origin();
+  if (!own) bytes_of_others_.fetch_add(entry.payload.size(), std::memory_order_relaxed);
   const ApplyContext context = {.index = entry.index,
                                 .term = entry.term,
                                 .alarms = &alarms_,

@@ -90,6 +90,8 @@ class KvStateMachine : public raft::StateMachine {
   virtual std::shared_ptr<const LimitRules> limits() const { return nullptr; }
   // Whether the count of a limited prefix is incomplete.
   virtual bool is_counting() const { return false; }
+  // The size of the entries from other members that this process has applied.
+  virtual uint64_t bytes_of_others() const { return 0; }
   // Stands still without a quorum (Auth T2).
   virtual uint64_t logged_time_ms() const = 0;
 

@@ -153,8 +153,13 @@ class ExchangeStream : public BidiReactor<grpc::ByteBuffer, grpc::ByteBuffer>,
   bool ProposeSome(Writes& writes, absl::Duration slice_end);
   // Has the attribute gate opened for the next write, and then goes on with the queue.
   void OpenGate(Writes& writes);
+  // Returns false if the writes must wait in the member's write queue. ProposeQueued is then called
+  // when they have left it.
+  bool ProposeInTurn(const BatchPtr& batch, const Slots& slots, const Caller& caller,
+                     WritePacer::Permit turn);
+  absl::Status CheckAfterWait(const Batch& batch, uint32_t slot, const Caller& caller);
   void ProposeNow(const BatchPtr& batch, const Slots& slots, const Caller& caller,
-                  WritePacer::Permit turn);
+                  WritePacer::Permit turn, WriteQueue::Ticket ticket);
   // In the scan pool. The slices of a batch must not wait for the same caller's long reads.
   std::string BatchQueue() const { return peer_ + " batches"; }
   void OnResults(const BatchPtr& batch, const Slots& slots,

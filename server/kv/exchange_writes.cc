@@ -6,6 +6,7 @@
 
 #include "protocol/key_attributes.h"
 #include "server/apply/apply_staging.h"
+#include "server/apply/kv_validate.h"
 #include "server/kv/exchange_request.h"
 #include "server/kv/exchange_stream.h"
 
@@ -73,7 +74,7 @@ bool ExchangeStream::ProposeSome(Writes& writes, absl::Duration slice_end) {
       }
       cheap.push_back(writes.slots[writes.next]);
     }
-    if (!cheap.empty()) ProposeNow(batch, cheap, writes.caller, nullptr);
+    if (!cheap.empty() && !ProposeInTurn(batch, cheap, writes.caller, nullptr)) return false;
     if (writes.next == writes.slots.size()) break;
     const auto self = shared_from_this();
     if (at_gate) {
@@ -92,8 +93,8 @@ bool ExchangeStream::ProposeSome(Writes& writes, absl::Duration slice_end) {
         self->AnswerError(batch, slot, turn.status());
       } else if (self->IsAbandoned(*batch, slot)) {
         self->AnswerError(batch, slot, absl::CancelledError("the caller has disconnected"));
-      } else {
-        self->ProposeNow(batch, {slot}, caller, std::exchange(*turn, nullptr));
+      } else if (!self->ProposeInTurn(batch, {slot}, caller, std::exchange(*turn, nullptr))) {
+        return;
       }
       if (turn.ok()) turn->reset();
       self->ProposeQueued();
@@ -129,8 +130,44 @@ void ExchangeStream::OpenGate(Writes& writes) {
                                            first.has_txn() ? &first.txn() : nullptr, resume);
 }
 
+bool ExchangeStream::ProposeInTurn(const BatchPtr& batch, const Slots& slots, const Caller& caller,
+                                   WritePacer::Permit turn) {
+  WriteQueue& queue = host_->reads->writes();
+  size_t bytes = slots.size() * WriteQueue::kOverheadBytes;
+  // Check has computed the sizes.
+  for (const uint32_t slot : slots) bytes += RequestIn(batch->request(slot)).GetCachedSize();
+  if (std::optional<WriteQueue::Ticket> ticket = queue.TryEnter(bytes)) {
+    ProposeNow(batch, slots, caller, std::move(turn), *std::move(ticket));
+    return true;
+  }
+  auto start = [self = shared_from_this(), batch, slots, caller,
+                turn = std::move(turn)](absl::StatusOr<WriteQueue::Ticket> ticket) mutable {
+    Slots wanted;
+    for (const uint32_t slot : slots) {
+      const absl::Status status =
+          ticket.ok() ? self->CheckAfterWait(*batch, slot, caller) : ticket.status();
+      status.ok() ? wanted.push_back(slot) : self->AnswerError(batch, slot, status);
+    }
+    if (ticket.ok()) self->ProposeNow(batch, wanted, caller, std::move(turn), *std::move(ticket));
+    self->ProposeQueued();
+  };
+  queue.Wait(caller.user_id, peer_, bytes, std::move(start));
+  return false;
+}
+
+absl::Status ExchangeStream::CheckAfterWait(const Batch& batch, uint32_t slot,
+                                            const Caller& caller) {
+  if (IsAbandoned(batch, slot)) return absl::CancelledError("the caller has disconnected");
+  // The writes before this one may have taken the space that was free when it arrived. A push has
+  // taken its space from the reserve.
+  const v1::ExchangeRequest& request = batch.request(slot);
+  if (IsPushWithPut(request) || !(request.has_put() || Puts(request.txn())))
+    return absl::OkStatus();
+  return host_->admission->CheckSpace(caller, RequestIn(request).GetCachedSize());
+}
+
 void ExchangeStream::ProposeNow(const BatchPtr& batch, const Slots& asked, const Caller& caller,
-                                WritePacer::Permit turn) {
+                                WritePacer::Permit turn, WriteQueue::Ticket ticket) {
   std::vector<command::v1::Command*> commands;
   commands.reserve(asked.size());
   Slots slots;
@@ -156,9 +193,11 @@ void ExchangeStream::ProposeNow(const BatchPtr& batch, const Slots& asked, const
   // The audit hook has already recorded the denial of a caller that was denied on arrival.
   AuditHook* const audit_hook = caller == caller_ ? audit_hook_.get() : nullptr;
   host_->pipeline->ProposeBatch(
-      commands, [self = shared_from_this(), batch, slots, audit_hook,
-                 turn = std::move(turn)](absl::Span<RequestPipeline::SlotResult> results) mutable {
+      commands,
+      [self = shared_from_this(), batch, slots, audit_hook, turn = std::move(turn),
+       ticket = std::move(ticket)](absl::Span<RequestPipeline::SlotResult> results) mutable {
         turn.reset();
+        ticket.End(results.front().result.status.ok());
         for (const RequestPipeline::SlotResult& one : results) {
           if (audit_hook == nullptr || one.result.status.ok()) continue;
           audit_hook->OnRejected(RequestIn(batch->request(slots[one.slot])), one.result.status);

@@ -29,6 +29,19 @@ KeyValues::KeyValues(const MemberContext& member, const Options& options)
       sessions_(member, {.ttl = options.session_ttl}),
       session_clock_(member, {.election_timeout = options.election_timeout}) {}
 
+void KeyValues::RegisterMetrics(MetricsRegistry* registry) {
+  exchange_->RegisterMetrics(registry);
+  WriteQueue* const writes = &kv_->reads()->writes();
+  registry->AddGauge("holdfast_write_window_bytes",
+                     "How many bytes of writes this member may have in flight.",
+                     [writes] { return static_cast<double>(writes->stats().window_bytes); });
+  registry->AddGauge("holdfast_writes_waiting", "The writes and batches that wait for their turn.",
+                     [writes] { return static_cast<double>(writes->stats().waiting); });
+  registry->AddCounterOf("holdfast_writes_delayed_total",
+                         "The writes and batches that had to wait for their turn.",
+                         [writes] { return static_cast<double>(writes->stats().delayed); });
+}
+
 void KeyValues::Stop() {
   session_clock_.Stop();
   exchange_->Stop();

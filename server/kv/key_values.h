@@ -41,7 +41,7 @@ class KeyValues : public Component {
   std::vector<RpcService*> client_services() override {
     return {kv_->service(), exchange_->service(), &sessions_};
   }
-  void RegisterMetrics(MetricsRegistry* registry) override { exchange_->RegisterMetrics(registry); }
+  void RegisterMetrics(MetricsRegistry* registry) override;
   void Stop() override;
 
  private:

@@ -22,6 +22,7 @@
 #include "server/request/admission.h"
 #include "server/request/answer_budget.h"
 #include "server/request/scan_pool.h"
+#include "server/request/write_queue.h"
 #include "server/rpc/member_context.h"
 
 namespace holdfast::server {
@@ -87,6 +88,7 @@ class KvReads {
 
   ScanPool& scans() { return scans_; }
   WritePacer& pacer() { return pacer_; }
+  WriteQueue& writes() { return writes_; }
   AnswerBudget& answers() { return answers_; }
 
  private:
@@ -105,6 +107,7 @@ class KvReads {
   const MemberContext member_;
   const Options options_;
   AnswerBudget answers_;
+  WriteQueue writes_{member_};
   WritePacer pacer_;
   ScanPool scans_;
 };

@@ -45,6 +45,17 @@ constexpr size_t kSmallResponseBytes = 4096;
 // Physical compactions that wait for the next flush; one flush serves all of them.
 constexpr size_t kMaxWaitingFlushes = 1024;
 
+void SetOperation(const PutRequest& put, Command* command) { *command->mutable_put() = put; }
+void SetOperation(const TxnRequest& txn, Command* command) { *command->mutable_txn() = txn; }
+void SetOperation(const DeleteRangeRequest& deletion, Command* command) {
+  *command->mutable_delete_range() = deletion;
+}
+
+// A push does not count, because it has taken its space from the reserve.
+bool AddsData(const PutRequest& put) { return put.holdfast_push().empty(); }
+bool AddsData(const TxnRequest& txn) { return txn.holdfast_push().empty() && Puts(txn); }
+bool AddsData(const DeleteRangeRequest& /*deletion*/) { return false; }
+
 // Of a read: holds a long answer's memory until the port is done with the call.
 class ScanReactor : public UnaryReactor {
  public:
@@ -86,6 +97,7 @@ class KvServiceImpl : public KvService, public RpcService {
   KvReads* reads() override { return &reads_; }
 
   void Stop() override {
+    reads_.writes().Stop();
     reads_.pacer().Stop();
     reads_.scans().Stop();
     stopping_ = true;
@@ -134,15 +146,30 @@ class KvServiceImpl : public KvService, public RpcService {
   void AnswerIfSmall(const R& read);
   template <class R>
   std::optional<absl::Status> Evaluate(const R& read, std::optional<absl::Duration>* age);
-  template <class Response>
-  UnaryReactor* ProposeWrite(CallContext* context, Command command, Response* response,
-                             WritePacer::Write write, const PutRequest* put = nullptr);
-  template <class Response>
-  void Pace(CallContext* context, Command command, Response* response, UnaryReactor* reactor,
-            WritePacer::Write write);
-  template <class Response>
-  void Propose(CallContext* context, Command command, Response* response, UnaryReactor* reactor,
-               WritePacer::Permit turn);
+
+  // A write that has been admitted. Its request is copied into a command only when it is its turn,
+  // so a write that waits takes no more memory than the client port has counted for it.
+  template <class Request, class Response>
+  struct Write {
+    CallContext* context;
+    const Request* request;
+    Response* response;
+    UnaryReactor* reactor;
+    std::optional<command::v1::SessionStamp> stamp;
+    std::string why;
+    AttributeGate* gate = nullptr;  // Null unless a put has attributes.
+    WritePacer::Permit permit = nullptr;
+  };
+  // A write passes these steps in order, and may wait in each but the last.
+  template <class Request, class Response>
+  UnaryReactor* StartWrite(CallContext* context, const Request* request, Response* response,
+                           WritePacer::Write reads, const PutRequest* put = nullptr);
+  template <class W>
+  void Pace(W write, WritePacer::Write reads);
+  template <class W>
+  void Enqueue(W write);
+  template <class W>
+  void Propose(W write, WriteQueue::Ticket ticket);
 
   template <class Request>
   absl::Status CheckSize(const Request& request) const {
@@ -187,9 +214,7 @@ UnaryReactor* KvServiceImpl::Put(CallContext* context, const PutRequest* request
   if (status.ok()) status = CheckSize(*request);
   if (status.ok()) status = CheckRateAndSpace(context, *request);
   if (!status.ok()) return FinishWith(context, ToGrpc(status));
-  Command command;
-  *command.mutable_put() = *request;
-  return ProposeWrite(context, std::move(command), response, {}, request);
+  return StartWrite(context, request, response, {}, request);
 }
 
 UnaryReactor* KvServiceImpl::DeleteRange(CallContext* context, const DeleteRangeRequest* request,
@@ -197,9 +222,7 @@ UnaryReactor* KvServiceImpl::DeleteRange(CallContext* context, const DeleteRange
   absl::Status status = CheckDeleteRange(*request);
   if (status.ok()) status = CheckSize(*request);
   if (!status.ok()) return FinishWith(context, ToGrpc(status));
-  Command command;
-  *command.mutable_delete_range() = *request;
-  return ProposeWrite(context, std::move(command), response, {.deletion = request});
+  return StartWrite(context, request, response, {.deletion = request});
 }
 
 UnaryReactor* KvServiceImpl::Txn(CallContext* context, const TxnRequest* request,
@@ -214,9 +237,7 @@ UnaryReactor* KvServiceImpl::Txn(CallContext* context, const TxnRequest* request
     status = CheckRateAndSpace(context, *request);
     if (!status.ok()) return FinishWith(context, ToGrpc(status));
   }
-  Command command;
-  *command.mutable_txn() = *request;
-  return ProposeWrite(context, std::move(command), response, {.txn = request});
+  return StartWrite(context, request, response, {.txn = request});
 }
 
 template <class Request, class Response>
@@ -321,66 +342,96 @@ void KvServiceImpl::Answer(R read) {
   read.reactor->Finish(ToGrpc(*status));
 }
 
-template <class Response>
-UnaryReactor* KvServiceImpl::ProposeWrite(CallContext* context, Command command, Response* response,
-                                          WritePacer::Write write, const PutRequest* put) {
+template <class Request, class Response>
+UnaryReactor* KvServiceImpl::StartWrite(CallContext* context, const Request* request,
+                                        Response* response, WritePacer::Write reads,
+                                        const PutRequest* put) {
   if (absl::Status status = member_.admission->Admit(*context, Admission::Call::kWrite);
       !status.ok()) {
     return FinishWith(context, ToGrpc(status));
   }
-  if (absl::Status status = member_.admission->CheckRevocations(command); !status.ok())
-    return FinishWith(context, ToGrpc(status));
   auto stamp = SessionStampOf(*context);
   if (!stamp.ok()) return FinishWith(context, ToGrpc(stamp.status()));
-  if (stamp->has_value()) *command.mutable_session() = **std::move(stamp);
-  const absl::StatusOr<std::string> why = WhyOf(*context);
+  absl::StatusOr<std::string> why = WhyOf(*context);
   if (!why.ok()) return FinishWith(context, ToGrpc(why.status()));
-  command.set_note(EncodeWithTime(RevisionMetadataOf(*context, *why), member_.runtime->WallTime()));
-  MarkIfPush(&command);
-  Sign(context->caller(), &command);
-  if (command.denied()) write = {};  // It has been emptied.
-  write.is_push = !PushReason(command).empty() && (put != nullptr || Puts(command.txn()));
-  UnaryReactor* reactor = context->DefaultReactor();
-  AttributeGate* const gate = member_.admission->attribute_gate();
-  const bool attributed = put != nullptr ? protocol::HasAttributes(*put)
-                                         : write.txn != nullptr && HasAttributedPut(*write.txn);
-  if (gate == nullptr || !attributed) {
-    Pace(context, std::move(command), response, reactor, write);
+  UnaryReactor* const reactor = context->DefaultReactor();
+  Write<Request, Response> write = {context, request,           response,
+                                    reactor, *std::move(stamp), *std::move(why)};
+  if (context->caller().kind == Caller::Kind::kDeniedUser) {  // It is emptied, and does nothing.
+    Enqueue(std::move(write));
     return reactor;
   }
-  auto pass = [=, this, command = std::move(command)](absl::Status status) mutable {
-    if (status.ok()) status = gate->Resolve(&command);
-    if (!status.ok()) return reactor->Finish(ToGrpc(status));
-    Pace(context, std::move(command), response, reactor, write);
-  };
-  gate->IsOpen() ? pass(absl::OkStatus())
-                 : gate->Open(context->caller(), put, write.txn, std::move(pass));
+  reads.is_push = !request->holdfast_push().empty() &&
+                  (put != nullptr || (reads.txn != nullptr && Puts(*reads.txn)));
+  if (put != nullptr ? protocol::HasAttributes(*put)
+                     : reads.txn != nullptr && HasAttributedPut(*reads.txn))
+    write.gate = member_.admission->attribute_gate();
+  AttributeGate* const gate = write.gate;
+  if (gate == nullptr || gate->IsOpen()) {
+    Pace(std::move(write), reads);
+    return reactor;
+  }
+  gate->Open(context->caller(), put, reads.txn,
+             [this, reads, write = std::move(write)](const absl::Status& status) mutable {
+               status.ok() ? Pace(std::move(write), reads) : write.reactor->Finish(ToGrpc(status));
+             });
   return reactor;
 }
 
-template <class Response>
-void KvServiceImpl::Pace(CallContext* context, Command command, Response* response,
-                         UnaryReactor* reactor, WritePacer::Write write) {
-  if (!reads_.pacer().IsCostly(write)) {
-    return Propose(context, std::move(command), response, reactor, nullptr);
-  }
-  auto go = [=, this,
-             command = std::move(command)](absl::StatusOr<WritePacer::Permit> turn) mutable {
-    if (!turn.ok()) return reactor->Finish(ToGrpc(turn.status()));
-    if (context->IsCancelled()) return reactor->Finish(grpc::Status::CANCELLED);
-    Propose(context, std::move(command), response, reactor, *std::move(turn));
+template <class W>
+void KvServiceImpl::Pace(W write, WritePacer::Write reads) {
+  if (!reads_.pacer().IsCostly(reads)) return Enqueue(std::move(write));
+  UnaryReactor* const reactor = write.reactor;
+  const std::string peer = write.context->peer();
+  auto go = [this, write = std::move(write)](absl::StatusOr<WritePacer::Permit> permit) mutable {
+    if (!permit.ok()) return write.reactor->Finish(ToGrpc(permit.status()));
+    if (write.context->IsCancelled()) return write.reactor->Finish(grpc::Status::CANCELLED);
+    write.permit = *std::move(permit);
+    Enqueue(std::move(write));
   };
-  const absl::Status paced = reads_.pacer().Pace(write, context->peer(), std::move(go));
+  const absl::Status paced = reads_.pacer().Pace(reads, peer, std::move(go));
   if (!paced.ok()) reactor->Finish(ToGrpc(paced));
 }
 
-template <class Response>
-void KvServiceImpl::Propose(CallContext* context, Command command, Response* response,
-                            UnaryReactor* reactor, WritePacer::Permit turn) {
+template <class W>
+void KvServiceImpl::Enqueue(W write) {
+  // CheckSize has computed the size.
+  const size_t bytes = write.request->GetCachedSize() + WriteQueue::kOverheadBytes;
+  if (std::optional<WriteQueue::Ticket> ticket = reads_.writes().TryEnter(bytes))
+    return Propose(std::move(write), *std::move(ticket));
+  const CallContext& context = *write.context;
+  auto go = [this, write = std::move(write)](absl::StatusOr<WriteQueue::Ticket> ticket) mutable {
+    if (!ticket.ok()) return write.reactor->Finish(ToGrpc(ticket.status()));
+    if (write.context->IsCancelled()) return write.reactor->Finish(grpc::Status::CANCELLED);
+    // The writes before this one may have taken the space that was free when it arrived.
+    if (AddsData(*write.request)) {
+      const absl::Status fits =
+          member_.admission->CheckSpace(write.context->caller(), write.request->GetCachedSize());
+      if (!fits.ok()) return write.reactor->Finish(ToGrpc(fits));
+    }
+    Propose(std::move(write), *std::move(ticket));
+  };
+  reads_.writes().Wait(context.caller().user_id, context.peer(), bytes, std::move(go));
+}
+
+template <class W>
+void KvServiceImpl::Propose(W write, WriteQueue::Ticket ticket) {
+  Command command;
+  SetOperation(*write.request, &command);
+  absl::Status status = member_.admission->CheckRevocations(command);
+  if (status.ok() && write.gate != nullptr) status = write.gate->Resolve(&command);
+  if (!status.ok()) return write.reactor->Finish(ToGrpc(status));
+  if (write.stamp.has_value()) *command.mutable_session() = *std::move(write.stamp);
+  command.set_note(
+      EncodeWithTime(RevisionMetadataOf(*write.context, write.why), member_.runtime->WallTime()));
+  MarkIfPush(&command);
+  Sign(write.context->caller(), &command);
   member_.pipeline->ProposeShort(
       std::move(command),
-      [this, context, response, reactor, turn = std::move(turn)](ApplyResult result) mutable {
-        turn.reset();
+      [this, context = write.context, response = write.response, reactor = write.reactor,
+       permit = std::move(write.permit), ticket = std::move(ticket)](ApplyResult result) mutable {
+        permit.reset();
+        ticket.End(result.status.ok());
         if (result.finality != ApplyResult::Finality::kNone) {
           context->AddTrailingMetadata(
               kDeduplicatedKey, result.finality == ApplyResult::Finality::kRepeated ? "1" : "0");
@@ -388,7 +439,7 @@ void KvServiceImpl::Propose(CallContext* context, Command command, Response* res
         if (result.status.ok()) {
           AddStore(context, member_.machine->store_id());
           CHECK(result.response != nullptr);
-          response->Swap(static_cast<Response*>(result.response.get()));
+          response->Swap(static_cast<decltype(response)>(result.response.get()));
           reads_.FillHeader(response->mutable_header());
         }
         reactor->Finish(ToGrpc(result.status));

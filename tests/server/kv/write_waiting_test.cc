@@ -1,0 +1,102 @@
+// Tests what happens to writes that wait in a member's write queue (Wire W13).
+#include <grpcpp/grpcpp.h>
+#include <gtest/gtest.h>
+
+#include <atomic>
+#include <optional>
+#include <string>
+#include <utility>
+
+#include "absl/synchronization/notification.h"
+#include "server/request/write_queue.h"
+#include "tests/eventually.h"
+#include "tests/server/kv/kv_test_member.h"
+#include "wire/etcd/etcd_errors.h"
+
+namespace holdfast::server {
+namespace {
+
+// Begins with a full window.
+class WaitingWriteTest : public ::testing::Test, protected testing::TestMember {
+ protected:
+  WaitingWriteTest() : TestMember({}) {
+    put_.set_key("key");
+    put_.mutable_value()->resize(WriteWindow::kSmallWriteBytes);
+  }
+
+  WriteQueue& queue() { return service_->reads()->writes(); }
+  void StartPut() {
+    stub_->async()->Put(&context_, &put_, &response_, [this](grpc::Status status) {
+      status_ = std::move(status);
+      done_.Notify();
+    });
+    ASSERT_TRUE(Eventually([this] { return queue().stats().waiting == 1; }));
+  }
+  std::string ErrorOfPut() {
+    done_.WaitForNotification();
+    return status_.error_message();
+  }
+  int64_t revision() const { return machine_->applied_state().revision; }
+
+  std::optional<WriteQueue::Ticket> blocker_ = queue().TryEnter(WriteWindow::kBytesMax);
+  grpc::ClientContext context_;
+  etcdserverpb::PutRequest put_;
+  etcdserverpb::PutResponse response_;
+  grpc::Status status_;
+  absl::Notification done_;
+};
+
+TEST_F(WaitingWriteTest, ItIsAppliedInItsTurn) {
+  StartPut();
+  EXPECT_EQ(revision(), 1);
+  blocker_.reset();
+  EXPECT_EQ(ErrorOfPut(), "");
+  EXPECT_EQ(revision(), 2);
+}
+
+class SetTimeRuntime final : public base::SystemRuntime {
+ public:
+  ~SetTimeRuntime() override { Drain(); }
+  absl::Duration Now() const override {
+    return SystemRuntime::Now() + absl::Seconds(ahead_seconds.load());
+  }
+
+  std::atomic<int64_t> ahead_seconds = 0;
+};
+
+TEST_F(WaitingWriteTest, HoweverLongItWaitsOnlyATimeoutBeforeItRejectsIt) {
+  SetTimeRuntime runtime;
+  MemberContext member = member_;
+  member.runtime = &runtime;
+  for (const bool succeeded : {true, false}) {
+    absl::Status result;
+    absl::Notification started;
+    WriteQueue slow(member);
+    std::optional<WriteQueue::Ticket> first = slow.TryEnter(WriteWindow::kBytesMax);
+    slow.Wait(0, "", 1, [&](const absl::StatusOr<WriteQueue::Ticket>& ticket) {
+      result = ticket.status();
+      started.Notify();
+    });
+    runtime.ahead_seconds += 60;
+    if (first.has_value()) first->End(succeeded);
+    started.WaitForNotification();
+    EXPECT_EQ(result, succeeded ? absl::OkStatus() : ErrTooManyRequests());
+  }
+}
+
+TEST_F(WaitingWriteTest, ItIsRejectedIfTheSpaceHasRunOutMeanwhile) {
+  StartPut();
+  admission_->SetShortOfSpace(true);
+  blocker_.reset();
+  EXPECT_EQ(ErrorOfPut(), "etcdserver: mvcc: database space exceeded");
+  EXPECT_EQ(revision(), 1);
+}
+
+TEST_F(WaitingWriteTest, AMemberThatStopsLetsItFinish) {
+  StartPut();
+  queue().Stop();
+  EXPECT_EQ(ErrorOfPut(), "");
+}
+
+}  // namespace
+}  // namespace holdfast::server
