@@ -840,8 +840,8 @@ void RejectEmptyOptionValues(int argc, char** argv) {
     if (word.ends_with("-password=") || word.ends_with("-user=") || word == "--why=" ||
         word == "--push=" || word == "--steps=" || word == "--check=" || word == "--max-bytes=" ||
         word == "--max-keys=" || word == "--max-value-bytes=" || word == "--max-rate=" ||
-        word == "--max-delete=" || word == "--max-growth=" || word == "--service-dir=" ||
-        word == "--read=" || word == "--write=") {
+        word == "--max-byte-rate=" || word == "--max-delete=" || word == "--max-growth=" ||
+        word == "--service-dir=" || word == "--read=" || word == "--write=") {
       throw CLI::ValidationError(std::string(word.substr(0, word.size() - 1)), CheckTextOption(""));
     }
   }

@@ -133,10 +133,11 @@ inline constexpr Feature kByteRates = {
 
 // All features, in the order of their cluster versions.
 inline constexpr std::array kFeatures = {
-    &kUsers,         &kTokenMaintenance,         &kRootRecovery, &kUserMarkerKeys,
-    &kAuthBootstrap, &kAuthBootstrapWithoutKeys, &kSegments,     &kRevisionRaise,
-    &kKeyAttributes, &kStagedRollouts,           &kSpaceReserve, &kSpaceReserveInFormat2,
-    &kPrefixLimits, &kByteRates};
+    &kUsers,          &kTokenMaintenance, &kRootRecovery,
+    &kUserMarkerKeys, &kAuthBootstrap,    &kAuthBootstrapWithoutKeys,
+    &kSegments,       &kRevisionRaise,    &kKeyAttributes,
+    &kStagedRollouts, &kSpaceReserve,     &kSpaceReserveInFormat2,
+    &kPrefixLimits,   &kByteRates};
 // The highest cluster version that this binary supports.
 inline constexpr uint32_t kMaxClusterVersion = kFeatures.back()->cluster_version;
 

@@ -17,6 +17,10 @@ namespace holdfast::server {
 // The most prefixes with limits. Adding another one fails with ResourceExhausted.
 inline constexpr size_t kLimitedPrefixesMax = 4096;
 
+inline bool HasRate(const v1::PrefixLimits& limits) {
+  return limits.max_writes_per_second() > 0 || limits.max_bytes_per_second() > 0;
+}
+
 class LimitRules {
  public:
   struct Rule {

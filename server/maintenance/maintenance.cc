@@ -55,6 +55,13 @@ void Maintenance::RegisterMetrics(MetricsRegistry* registry) {
       "holdfast_history_max_bytes",
       "Size to which history older than 15 minutes is compacted; 0 if the size is not considered.",
       [this] { return static_cast<double>(history_.bytes_max); });
+  registry->AddGauge(
+      "holdfast_history_room_bytes",
+      "Size that the history can reach before recent revisions are compacted.", [this] {
+        const SpaceUse use = space_guard_.MeasureRoom();
+        return std::max(
+            static_cast<double>(history_.bytes) + static_cast<double>(use.room - use.margin), 0.0);
+      });
   registry->AddGauge("holdfast_history_age_seconds", "How far back a rollback reaches.",
                      [this] { return HistoryAgeSeconds(); });
   registry->AddCounterOf(

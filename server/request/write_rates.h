@@ -1,5 +1,5 @@
-// Enforces the write rates of limited prefixes at this member (Limits L5). Each prefix has a token
-// bucket that holds the writes of one second. Thread-safe.
+// Enforces the write rates of limited prefixes at this member (Limits L5, L7). Each prefix has
+// one token bucket for the writes of a second, and one for the bytes of a minute. Thread-safe.
 #pragma once
 
 #include <cstdint>
@@ -13,13 +13,17 @@
 #include "etcd/rpc.pb.h"
 #include "wire/grpc/call_context.h"
 
+namespace holdfast::v1 {
+class PrefixLimits;
+}  // namespace holdfast::v1
+
 namespace holdfast::server {
 
 class LimitRules;
 
 class WriteRates {
  public:
-  // Takes one token from each prefix under which the request may put a key, or takes none and
+  // Charges the request to each prefix under which it may put a key, or charges nothing and
   // returns ErrTooManyRequests with a RateRejection. `now` is monotonic.
   absl::Status Take(const LimitRules& rules, const etcdserverpb::PutRequest& put,
                     absl::Duration now);
@@ -34,7 +38,13 @@ class WriteRates {
 
  private:
   struct Bucket : Totals {
-    int64_t full_at_ns = 0;
+    absl::Status Check(const v1::PrefixLimits& limits, int64_t now_ns) const;
+    double BytesOwed(int64_t rate, int64_t now_ns) const;
+
+    int64_t full_at_ns = 0;  // For the rate in writes.
+    // For the rate in bytes: how many had not been paid off at that time.
+    double bytes = 0;
+    int64_t bytes_at_ns = 0;
   };
 
   template <class Request>

@@ -6,6 +6,7 @@
 #include <string>
 
 #include "base/user_text.h"
+#include "protocol/prefix_limits.h"
 #include "server/apply/marker_keys.h"
 #include "server/apply/marker_writes.h"
 
@@ -14,8 +15,8 @@ namespace {
 
 bool HasAnyLimit(const v1::PrefixLimits& limits) {
   return limits.has_max_bytes() || limits.has_max_keys() || limits.has_max_value_bytes() ||
-         limits.has_max_writes_per_second() || limits.has_max_delete_percent() ||
-         limits.has_max_growth();
+         limits.has_max_writes_per_second() || limits.has_max_bytes_per_second() ||
+         limits.has_max_delete_percent() || limits.has_max_growth();
 }
 
 v1::PrefixLimits MergeLimits(const v1::PrefixLimits& before, const v1::PrefixLimits& change) {
@@ -27,6 +28,7 @@ v1::PrefixLimits MergeLimits(const v1::PrefixLimits& before, const v1::PrefixLim
   if (limits.max_keys() == kRemove) limits.clear_max_keys();
   if (limits.max_value_bytes() == kRemove) limits.clear_max_value_bytes();
   if (limits.max_writes_per_second() == kRemove) limits.clear_max_writes_per_second();
+  if (limits.max_bytes_per_second() == kRemove) limits.clear_max_bytes_per_second();
   if (limits.max_delete_percent() == kRemove) limits.clear_max_delete_percent();
   if (limits.max_growth() == kRemove) limits.clear_max_growth();
   const bool adds_guard = (limits.has_max_delete_percent() && !before.has_max_delete_percent()) ||
@@ -49,6 +51,11 @@ std::string ProblemOfLimits(const v1::PrefixLimits& limits) {
   const int64_t rate = limits.max_writes_per_second();
   if (limits.has_max_writes_per_second() && (rate < 1 || rate > kWritesPerSecondMax))
     return fmt::format("the rate must be from 1 to {} writes per second", kWritesPerSecondMax);
+  if (const int64_t bytes = limits.max_bytes_per_second();
+      limits.has_max_bytes_per_second() && (bytes < 1 || bytes > protocol::kBytesPerSecondMax)) {
+    return fmt::format("the rate must be from 1 to {} bytes per second",
+                       protocol::kBytesPerSecondMax);
+  }
   const double percent = limits.max_delete_percent();
   if (std::isnan(percent) || percent < 0 || percent > 100)
     return "the share that a write may delete must be from 0% to 100%";

@@ -80,11 +80,13 @@ void LimitedPrefixes::RegisterMetrics(MetricsRegistry* registry) {
         if (limits.has_max_value_bytes()) sample("value_bytes", limits.max_value_bytes());
         if (limits.has_max_writes_per_second())
           sample("writes_per_second", limits.max_writes_per_second());
+        if (limits.has_max_bytes_per_second())
+          sample("bytes_per_second", limits.max_bytes_per_second());
       });
   add("holdfast_prefix_writes_total",
       "The writes that this member has checked against the rate of a prefix.", MetricKind::kCounter,
       "result", [this](const v1::LimitedPrefix& one, auto sample) {
-        if (!one.limits().has_max_writes_per_second()) return;
+        if (!HasRate(one.limits())) return;
         const WriteRates::Totals totals =
             member_.admission->rates().TotalsOf(one.limits().prefix());
         sample("admitted", totals.admitted);

@@ -249,7 +249,8 @@ absl::Status RolloutsService::SetLimits(CallContext& context, const v1::SetLimit
   const LimitRules::Shared rules = parts_.machine->limits();
   const LimitRules none;
   absl::StatusOr<RolloutPlan> plan = PlanSetLimits(rules != nullptr ? *rules : none, request);
-  status = plan.ok() ? RaiseClusterVersion(kPrefixLimits) : plan.status();
+  const Feature& feature = request.limits().max_bytes_per_second() > 0 ? kByteRates : kPrefixLimits;
+  status = plan.ok() ? RaiseClusterVersion(feature) : plan.status();
   return status.ok() ? Write(context, *std::move(plan), response->mutable_header()) : status;
 }
 

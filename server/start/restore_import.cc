@@ -139,7 +139,8 @@ class Importer {
   absl::Status Run();
   // After Run: the cluster version that the keys need, apart from users and roles.
   uint32_t level() const {
-    return has_limits_       ? kPrefixLimits.cluster_version
+    return has_byte_rates_   ? kByteRates.cluster_version
+           : has_limits_     ? kPrefixLimits.cluster_version
            : has_rules_      ? kStagedRollouts.cluster_version
            : has_attributes_ ? kKeyAttributes.cluster_version
                              : 0;
@@ -153,7 +154,12 @@ class Importer {
   absl::Status WriteLeases();
   absl::Status WriteAuth();
   absl::Status Put(const mvccpb::KeyValue& kv) {
-    has_limits_ |= kv.key().starts_with(kLimitKeys);
+    if (kv.key().starts_with(kLimitKeys)) {
+      v1::PrefixLimits limits;
+      has_limits_ = true;
+      has_byte_rates_ |=
+          ParseStagingRecord(kv.value(), &limits) && limits.has_max_bytes_per_second();
+    }
     has_rules_ |= has_limits_ || DecodeRule(kv.key(), kv.value()).has_value();
     has_attributes_ |= kv.holdfast_expires() != 0 || !kv.holdfast_metadata().empty();
     return store_.Put({kv.key(), kv.value(), kv.create_revision(), kv.mod_revision(), kv.version(),
@@ -168,6 +174,7 @@ class Importer {
   std::map<int64_t, int64_t> leases_;  // id -> TTL in seconds
   AuthImport auth_;
   bool has_limits_ = false;
+  bool has_byte_rates_ = false;
   bool has_rules_ = false;  // A staged prefix stays staged after a restore.
   bool has_attributes_ = false;
 };
@@ -321,7 +328,7 @@ absl::Status ImportData(const RestorePlan& plan, const std::string& data_dir,
     return absl::FailedPreconditionError(fmt::format(
         "the backup has {}, which --store-format=2 does not allow: start the member '{}' without "
         "that flag, or restore an earlier backup",
-        importer.level() == kPrefixLimits.cluster_version     ? "limits on prefixes"
+        importer.level() >= kPrefixLimits.cluster_version     ? "limits on prefixes"
         : importer.level() == kStagedRollouts.cluster_version ? "rules for staged prefixes"
                                                               : "keys with an expiry or metadata",
         base::EscapeForMessage(plan.name)));

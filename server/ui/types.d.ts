@@ -132,7 +132,8 @@ interface RolloutProgress {
 interface StagedPrefix { rule: Rule, rollouts?: Rollout[], progress?: RolloutProgress }
 interface PrefixLimits {
   prefix: Base64; max_bytes?: Int64; max_keys?: Int64; max_value_bytes?: Int64;
-  max_writes_per_second?: Int64; max_delete_percent?: number; max_growth?: number;
+  max_writes_per_second?: Int64; max_bytes_per_second?: Int64;
+  max_delete_percent?: number; max_growth?: number;
 }
 interface LimitedPrefix { limits: PrefixLimits; bytes?: Int64; keys?: Int64; counting?: boolean }
 interface RolloutStatus extends Reply { prefixes?: StagedPrefix[]; limited?: LimitedPrefix[] }

@@ -23,6 +23,8 @@ struct RolloutArgs {
   std::string prefix;
   v1::Rule rule;            // The rule's own prefix is not set.
   v1::PrefixLimits limits;  // The limits to change, also without their prefix.
+  // If this is not 0, the rate in bytes is this share of the one that the members' disks allow.
+  double byte_rate_percent = 0;
   bool removes_limits = false;
   v1::SteerRequest::Action action = v1::SteerRequest::NO_ACTION;
   // If this is not 0, the command applies only to the rollout with this id.

@@ -146,6 +146,18 @@ absl::StatusOr<double> ParseGrowthGuard(std::string_view text) {
   return absl::InvalidArgumentError("write a factor above 1, such as 2 or 1.5, or off");
 }
 
+void StoreByteRate(RolloutArgs* args, const std::string& text) {
+  if (const absl::StatusOr<int64_t> bytes = ParseByteLimit(text); bytes.ok() || text == "none")
+    return args->limits.set_max_bytes_per_second(bytes.value_or(-1));
+  double& percent = args->byte_rate_percent;
+  if (text.ends_with('%') && absl::SimpleAtod(text.substr(0, text.size() - 1), &percent) &&
+      percent > 0 && percent <= 100)
+    return;
+  throw CLI::ValidationError(
+      "--max-byte-rate",
+      "write a size such as 256K, or a share above 0% and up to 100%; none removes the limit");
+}
+
 void AddRuleLimit(CLI::App& rules, CommandLine& line) {
   using Limits = v1::PrefixLimits;
   CLI::App& limit = *rules.add_subcommand(
@@ -169,6 +181,13 @@ void AddRuleLimit(CLI::App& rules, CommandLine& line) {
       "The size of one value");
   add("--max-rate", "N", ParseCountLimit, &Limits::set_max_writes_per_second,
       "Writes per second, at each member");
+  limit
+      .add_option_function<std::string>("--max-byte-rate",
+                                        std::bind_front(StoreByteRate, &line.rollouts),
+                                        "Bytes per second at each member, such as 256K. A share "
+                                        "such as 25% refers to the rate at "
+                                        "which the members' disks keep 15 minutes of history")
+      ->type_name("SIZE|PERCENT");
   add("--max-delete", "PERCENT", ParseDeleteGuard, &Limits::set_max_delete_percent,
       "The share of its keys that one write may delete, such as 30%; off also turns this guard off "
       "in mirrors");

@@ -1,5 +1,6 @@
 // Implements `holdfastctl rule`, which sets, removes and lists the rules that stage or limit
 // prefixes.
+#include <algorithm>
 #include <chrono>
 #include <map>
 #include <string>
@@ -16,7 +17,9 @@
 #include "client/ctl/changes/moment.h"
 #include "client/ctl/rollouts/rollout_commands.h"
 #include "client/ctl/rollouts/rollout_text.h"
+#include "holdfast/overview.grpc.pb.h"
 #include "holdfast/rollouts.grpc.pb.h"
+#include "protocol/prefix_limits.h"
 
 namespace holdfast::ctl {
 namespace {
@@ -78,6 +81,8 @@ std::string LimitsText(const v1::LimitedPrefix& limited) {
     text += fmt::format("; values up to {} bytes", limits.max_value_bytes());
   if (limits.has_max_writes_per_second())
     text += fmt::format("; {} per second", Pluralize(limits.max_writes_per_second(), "write"));
+  if (limits.has_max_bytes_per_second())
+    text += fmt::format("; {} per second", Pluralize(limits.max_bytes_per_second(), "byte"));
   if (const double percent = limits.max_delete_percent(); limits.has_max_delete_percent())
     text += "; deletion guard " + (percent == 100 ? "off" : fmt::format("{:g}%", percent));
   if (const double factor = limits.max_growth(); limits.has_max_growth())
@@ -96,6 +101,8 @@ nlohmann::json LimitsJson(const v1::LimitedPrefix& limited) {
   if (limits.has_max_value_bytes()) json["max_value_bytes"] = limits.max_value_bytes();
   if (limits.has_max_writes_per_second())
     json["max_writes_per_second"] = limits.max_writes_per_second();
+  if (limits.has_max_bytes_per_second())
+    json["max_bytes_per_second"] = limits.max_bytes_per_second();
   if (limits.has_max_delete_percent()) json["max_delete_percent"] = limits.max_delete_percent();
   if (limits.has_max_growth()) json["max_growth"] = limits.max_growth();
   return json;
@@ -121,6 +128,28 @@ absl::StatusOr<v1::LimitedPrefix> AwaitCount(ChangesRemote& remote, const std::s
   }
 }
 
+// Returns `percent` of the rate at which 15 minutes of history take a quarter of the smallest disk
+// (Limits L7).
+absl::StatusOr<int64_t> ShareOfByteRate(ChangesRemote& remote, double percent) {
+  constexpr int64_t kDiskDivisor = 4;
+  const auto overview = remote.Read(&v1::Overview::Stub::Get, v1::OverviewRequest());
+  if (!overview.ok()) return overview.status();
+  uint64_t disk = UINT64_MAX;
+  for (const v1::MemberOverview& member : overview->members()) {
+    if (member.state().disk_total_bytes() == 0) {
+      return absl::FailedPreconditionError(
+          fmt::format("the member {} has not told the size of its disk, so nothing was changed: "
+                      "start it, or give --max-byte-rate a size such as 256K",
+                      base::EscapeForMessage(member.name())));
+    }
+    disk = std::min(disk, member.state().disk_total_bytes());
+  }
+  const double rate = static_cast<double>(disk) / kDiskDivisor /
+                      static_cast<double>(protocol::HistoryBytesPerRate(overview->members_size()));
+  return std::clamp<int64_t>(static_cast<int64_t>(rate * percent / 100), 1,
+                             protocol::kBytesPerSecondMax);
+}
+
 }  // namespace
 
 ExitCode SetLimits(const Common& common, const RolloutArgs& args, Io io) {
@@ -129,6 +158,11 @@ ExitCode SetLimits(const Common& common, const RolloutArgs& args, Io io) {
   v1::SetLimitsRequest request;
   *request.mutable_limits() = args.limits;
   request.mutable_limits()->set_prefix(args.prefix);
+  if (args.byte_rate_percent > 0) {
+    const absl::StatusOr<int64_t> rate = ShareOfByteRate(*remote, args.byte_rate_percent);
+    if (!rate.ok()) return Complain(rate.status(), io.err);
+    request.mutable_limits()->set_max_bytes_per_second(*rate);
+  }
   request.set_remove(args.removes_limits);
   request.set_why(common.why);
   const auto response = remote->Write(&v1::Rollouts::Stub::SetLimits, request);
@@ -136,6 +170,12 @@ ExitCode SetLimits(const Common& common, const RolloutArgs& args, Io io) {
     io.err << "holdfastctl: limits need Holdfast 0.15.0 on every member; nothing was changed\n";
     return kRefused;
   }
+  // An older member ignores the field, and rejects the request only if it has no other limit.
+  const bool has_byte_rate = request.limits().max_bytes_per_second() > 0;
+  constexpr std::string_view kNeedsRelease =
+      "--max-byte-rate needs Holdfast 0.16.0 on every member";
+  if (has_byte_rate && absl::IsInvalidArgument(response.status()))
+    io.err << fmt::format("holdfastctl: note that {}\n", kNeedsRelease);
   if (!response.ok() && !absl::IsUnknown(response.status()))
     return Complain(response.status(), io.err);
   const auto limited = response.ok() ? AwaitCount(*remote, args.prefix, io) : response.status();
@@ -156,6 +196,11 @@ ExitCode SetLimits(const Common& common, const RolloutArgs& args, Io io) {
   if (limited->limits().has_max_delete_percent() != limited->limits().has_max_growth())
     io.err << "holdfastctl: mirrors keep their own guards until the prefix has both --max-delete "
               "and --max-growth, either of which may be off\n";
+  if (has_byte_rate && !limited->limits().has_max_bytes_per_second()) {
+    io.err << fmt::format("holdfastctl: only the other limits were set, because {}\n",
+                          kNeedsRelease);
+    return kRefused;
+  }
   return kOk;
 }
 

@@ -1137,11 +1137,13 @@ function limitsCard(limited) {
   const guard = (value, off, unit) =>
     value === undefined ? '' : value === off ? 'off' : `${value} ${unit}`;
   return limited && card('limits', h('h2.grow', 'Limited prefixes'), table(
-    ['Prefix', 'Size', 'Keys', 'Value limit', 'Writes/s', 'Deletion guard', 'Growth guard'],
+    ['Prefix', 'Size', 'Keys', 'Value limit', 'Writes/s', 'Bytes/s', 'Deletion guard',
+      'Growth guard'],
     limited.map(({limits, bytes, keys, counting}) => row(limits.prefix,
       [prefixLink(limits.prefix), counting && h('small', ' still counting')],
       use(num(bytes), num(limits.max_bytes), size), use(num(keys), num(limits.max_keys), String),
       limits.max_value_bytes && size(limits.max_value_bytes), limits.max_writes_per_second,
+      limits.max_bytes_per_second && size(limits.max_bytes_per_second),
       guard(limits.max_delete_percent, 100, '%'), guard(limits.max_growth, 0, 'times')))));
 }
 

@@ -235,7 +235,7 @@ TEST_F(LimitedStore, ExpiryLeasesRevertsAndRevocationsPass) {
 TEST_F(LimitedStore, InvalidLimitsChangeNothing) {
   for (const char* limits :
        {"", "max_keys: 0", "max_bytes: -2", "max_keys: -1", "max_growth: 1", "max_growth: inf",
-        "max_delete_percent: nan", "max_writes_per_second: 2000000000"})
+        "max_delete_percent: nan", "max_writes_per_second: 2000000000", "max_bytes_per_second: 0"})
     EXPECT_NE(Limit("a/", limits), "ok") << limits;
   for (const char* prefix : {"", "hold", "holdfast/x"})
     EXPECT_NE(Limit(prefix, "max_keys: 1"), "ok");
@@ -257,6 +257,30 @@ TEST_F(LimitedStore, ARateAllowsABurstAndThenNamesTheWait) {
   EXPECT_EQ(wait_ms(DeleteOp("a/k") + PutOp("b", 1), 0), 0);
   EXPECT_EQ(wait_ms(PutOp("a/k", 1) + "holdfast_push: 'now'", 0), 0);
   for (const uint64_t wait : {0, 250}) EXPECT_EQ(wait_ms(PutOp("a/k", 1), 250), wait);
+}
+
+TEST_F(LimitedStore, ARateInBytesAdmitsAMinuteAtOnceAndAValueOfAnySize) {
+  Limit("a/", "max_bytes_per_second: 1000");
+  WriteRates rates;
+  const auto put_of = [](size_t bytes) {
+    etcdserverpb::RequestOp op;
+    op.mutable_request_put()->set_key("a/k");
+    op.mutable_request_put()->mutable_value()->resize(bytes - 3 - protocol::kPutOverheadBytes);
+    return op;
+  };
+  const auto wait_ms = [&](size_t bytes, int at_seconds) {
+    etcdserverpb::TxnRequest txn;
+    *txn.add_success() = put_of(bytes / 2);
+    *txn.add_success()->mutable_request_txn()->add_failure() = put_of(bytes / 2);
+    *txn.add_failure() = put_of(bytes - 1);  // Only the larger branch counts.
+    const absl::Status status = rates.Take(*machine_->limits(), txn, absl::Seconds(at_seconds));
+    return RateRejection::Of(status).value_or(RateRejection()).retry_after_ms;
+  };
+  for (const uint64_t wait : {0, 0, 0, 0, 20'000}) EXPECT_EQ(wait_ms(20'000, 1), wait);
+  EXPECT_EQ(wait_ms(1'000'000, 21), 0);
+  EXPECT_EQ(wait_ms(1000, 22), 999'000);
+  Limit("a/", "max_bytes_per_second: 1000000");  // A higher rate also pays off the debt sooner.
+  EXPECT_EQ(wait_ms(1000, 22), 0);
 }
 
 TEST_F(LimitedStore, ARuleApprovesOnlyWhatBothOfItsGuardsHaveSeen) {

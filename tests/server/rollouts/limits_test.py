@@ -7,6 +7,7 @@ limits_test.py BUILD_DIR SOURCE_DIR [TEST...]
 
 import contextlib
 import json
+import shutil
 
 from agent.agents import await_result, main, prefix, refusal_of
 from agent.calls import base64_of, connect, fetch
@@ -182,6 +183,46 @@ class Rates(Limited):
             plain.delete("/config/a")
             for _ in range(5):
                 library.put("/config/a", "v", deadline=PATIENCE)
+
+    def test_a_rate_in_bytes_stops_overwrites_and_survives_a_restore(self):
+        self.start_store()
+        self.assertIn("10 bytes per second", self.limit("--max-byte-rate=10"))
+        for is_restored in False, True:
+            self.assertRegex(self.ctl("-w", "json", "status"), r'"level": ?10\b')
+            plain = self.client(self.member.client)
+            plain.put("/config/a", "v" * 100_000)
+            refusal = refusal_of(lambda: plain.put("/config/a", "v"))
+            self.assertEqual(refusal.text, "etcdserver: too many requests")
+            self.assertIn("/config/ is limited to 10 bytes", refusal.trailers["holdfast-rate-limit"])
+            self.ctl("put", "/config/a", "v", "--push=urgent")
+            plain.delete("/config/a")
+            if not is_restored:
+                self.ctl("backup", "backup")
+                self.restore()
+        self.assertIn("no longer limited", self.limit("--max-byte-rate=none"))
+
+    def test_a_share_refers_to_the_disk(self):
+        self.start_store()
+        self.limit("--max-byte-rate=50%")
+        history_bytes = self.limits()[0]["max_bytes_per_second"] * 2 * 16 * 60
+        self.assertAlmostEqual(history_bytes, shutil.disk_usage(self.folder).total / 8, delta=2 * 16 * 60)
+        for wrong in "", "0", "0%", "101%", "nan%", "%", "fast", "-1":
+            self.limit(f"--max-byte-rate={wrong}", code=USAGE)
+
+    def test_doctor_names_limits_that_do_not_protect_the_history(self):
+        def problems():
+            found = json.loads(self.ctl("-w", "json", "doctor", code=1))["problems"]
+            return "\n".join(one["text"] for one in found if one["kind"] == "wide-limits")
+
+        self.start_store()
+        self.limit("--max-delete=30%")
+        self.assertEqual(problems(), "")
+        self.limit("--max-bytes=1M", "--max-rate=100")
+        self.assertIn("/config/ have no rate in bytes", problems())
+        self.limit("--max-value-bytes=1024G")
+        self.assertRegex(problems(), "^member a has room for .* those of /config/$")
+        self.limit("--max-byte-rate=1K", of="/conf")
+        self.assertEqual(problems(), "")
 
     def test_a_denied_user_neither_uses_the_rate_nor_sees_or_changes_it(self):
         self.start_store()
