@@ -47,7 +47,7 @@ class Preparation(unittest.TestCase):
         plan = make_plan({
             "members": list(members), "agents": agents,
             "hosts": {name: {"ansible_host": f"127.0.0.{ord(name)}", **prefixed(hosts.get(name, {}))} for name in members},
-            "common": prefixed({"dir": str(self.dir), "services": {}, "backup": False, "renew": False, "renew_days": 90,
+            "common": prefixed({"dir": str(self.dir), "services": {}, "limits": {}, "backup": False, "renew": False, "renew_days": 90,
                                 "certificate_days": 730, "wait_seconds": 1, **(common or {})})})
         plan["machines"] = {name: {"has_data": name == "a" and installed, "running": False, "managed": False,
                                    "revocations": base64.b64encode(self.installed_lists),
@@ -76,6 +76,8 @@ class Preparation(unittest.TestCase):
         self.refuses("must be less", common={"certificate_days": "30"})
         self.refuses("absolute path", common={"dir": "prod"})
         self.refuses("lists of prefixes", common={"services": {"edge": {"read": "/config/"}}})
+        self.refuses("options of `rule limit`", common={"limits": {"/a/": {"max-size": 1}}})
+        self.refuses("a dict, by prefix", common={"limits": ["/a/"]})
         self.refuses("must name one of", agents=["a"])
 
     def test_members_change_only_by_an_explicit_replacement(self):

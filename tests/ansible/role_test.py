@@ -140,6 +140,7 @@ class Life(Operator):
         for member in self.members:
             member.run("""test ! -r /etc/holdfast/peer.key; systemctl is-enabled holdfastd
                 sudo grep 'state = "existing"' /etc/holdfast/holdfastd.toml""")
+        self.assertRegex(self.ctl("rule list"), r"/config/ is limited: .* bytes per second")
         before = self.starts()
         self.assertEqual(self.play(), 0)
         self.assertEqual(self.starts(), before)

@@ -48,6 +48,7 @@ class Values(unittest.TestCase):
                              ("member.count=3", "member"), ("backup.every=soon", "every"),
                              ("clients.root.read={/}", "root"), ("clients.A B.read={/}", "A B"),
                              ("clients.a.raed={/}", "raed"), ("clients.a.read[0]=", "read"),
+                             ("limits./a/.max-size=1", "max-size"),
                              ("members.settings.client-cert-auth=false", "client-cert-auth"),
                              ("members.settings.force-new-cluster=true", "force-new-cluster")):
             with self.subTest(value):
@@ -60,6 +61,14 @@ class Values(unittest.TestCase):
         done = self.render("--set=members.count=5", "--set-json=members.settings=" + json.dumps(settings))
         [files] = [one["data"] for one in yaml.safe_load_all(done.stdout) if one["metadata"]["name"] == "kv-settings"]
         self.assertLessEqual((settings | {"name": "kv-4"}).items(), tomllib.loads(files["kv-4.toml"]).items())
+
+    def test_limited_prefixes_share_the_rate_of_the_volumes(self) -> None:
+        limits = {f"/{number}/": {} for number in range(7)} | {"/big/": {"max-keys": 10_000_000, "max-byte-rate": "1M"}}
+        done = self.render("--set-json=limits=" + json.dumps(limits))
+        [job] = [one for one in yaml.safe_load_all(done.stdout) if one["metadata"]["name"].startswith("kv-users-")]
+        arguments = " ".join(job["spec"]["template"]["spec"]["containers"][0]["args"])
+        self.assertEqual(arguments.count("option --max-byte-rate=12.5% limit"), 7)
+        self.assertIn("option --max-byte-rate=1M option --max-keys=10000000 limit /big/", arguments)
 
     def test_a_bare_clients_key_means_no_clients(self) -> None:
         with tempfile.NamedTemporaryFile("w") as file:
@@ -200,6 +209,7 @@ class Chart(WithApiServer):
         before = self.secrets()
         self.sh(check)
         eventually(lambda: "No problems" in self.sh("ctl doctor || true"), interval=1)
+        self.assertRegex(self.sh("ctl rule list"), r"/config/ is limited: .* bytes per second")
         self.assertEqual(self.secrets(), before)
         self.assertEqual({ZONES[self.nodes.pod(name).spec["nodeName"]] for name in MEMBERS}, set(ZONES.values()))
         self.assertIn("cannot be changed", self.sh("! change --set members.count=5 2>&1"))

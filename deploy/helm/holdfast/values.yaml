@@ -43,6 +43,11 @@ tls:
 #   edge: {read: [/config/], readwrite: [/jobs/]}
 clients: {}
 
+# The limits of each prefix, as the options of `holdfastctl rule limit`. Without max-byte-rate, a
+# prefix gets a rate at which the members' volumes keep 15 minutes of history:
+#   /jobs/: {max-bytes: 1G, max-keys: 100000}
+limits: {}
+
 backup:
   every: 5m
   keepDays: 14

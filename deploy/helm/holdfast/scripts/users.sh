@@ -1,7 +1,9 @@
 #!/bin/bash
 # users.sh RUN [role ROLE [read PREFIX | readwrite PREFIX]... user USER]...
+#              [[option OPTION]... limit PREFIX]...
 # Gives each user its role. A role's name depends on its permissions, so a change grants a new role
-# before it deletes the old one. Roles that the chart did not create are left alone.
+# before it deletes the old one. Roles that the chart did not create are left alone. The limits
+# come last, because they need every member, and a revocation must not wait for that.
 set -euo pipefail
 run=$1
 shift
@@ -18,7 +20,7 @@ ctl() {
 users=$(ctl user list)
 roles=$(ctl role list)
 wanted=
-while (($#)); do
+while (($#)) && [ "$1" != option ]; do
   case $1 in
     role)
       role=$2
@@ -38,3 +40,13 @@ while read -r role; do
     ctl role delete "$role" </dev/null
   fi
 done <<<"$roles"
+options=()
+while (($#)); do
+  if [ "$1" = option ]; then
+    options+=("$2")
+  else
+    ctl rule limit "${options[@]}" -- "$2"
+    options=()
+  fi
+  shift 2
+done

@@ -7,6 +7,8 @@
 {{- $mirrored = append $mirrored .prefix }}
 {{- end }}
 {{- $users := set (deepCopy $clients) "agent" (dict "read" $mirrored) }}
+{{- $limits := .Values.limits | default dict }}
+{{- $share := printf "%.4g%%" (divf 100 (max 4 (len $limits))) }}
 {{- $run := list .Values .Chart.Version .Release.Revision | toJson | sha256sum | trunc 8 }}
 {{- $labels := include "holdfast.labels" (list . "users") }}
 # Helm leaves the job of a failed upgrade behind. Only the one that is named here may act.
@@ -51,6 +53,14 @@ spec:
             {{- end }}
             - user
             - {{ quote $user }}
+            {{- end }}
+            {{- range $prefix, $options := $limits }}
+            {{- range $name, $value := merge (deepCopy $options) (dict "max-byte-rate" $share) }}
+            - option
+            - {{ printf "--%s=%s" $name (toJson $value | trimAll "\"") | replace "$" "$$" | toJson }}
+            {{- end }}
+            - limit
+            - {{ replace "$" "$$" $prefix | toJson }}
             {{- end }}
           {{- include "holdfast.admin" . | nindent 10 }}
           resources: {{ toJson .Values.backup.resources }}

@@ -1,6 +1,7 @@
 # docs/run/ansible.md describes these. The first group is for the whole cluster.
 holdfast_dir: ~/prod
 holdfast_services: {}
+holdfast_limits: {}
 holdfast_backup: true
 holdfast_certificate_days: 730
 holdfast_renew_days: 90

@@ -27,6 +27,22 @@ def doctor(plan: Json) -> str:
         return str(report)
 
 
+def set_limits(plan: Json) -> None:
+    cluster = Cluster(Path(plan["dir"]))
+
+    def current() -> list[Json]:
+        listed = json.loads(cluster.run("rule", "list", "-w", "json"))["limits"]
+        return [{name: value for name, value in one.items() if name.startswith("max_")}
+                for one in listed]
+
+    before = current()
+    for prefix, limits in plan["limits"].items():
+        cluster.run("rule", "limit", *(f"--{name}={value}" for name, value in limits.items()),
+                    "--", prefix)
+    if current() != before:
+        print("changed the limits")
+
+
 def main(command: str, name: str = "") -> None:
     given = json.load(sys.stdin)
     if command == "plan":
@@ -46,6 +62,8 @@ def main(command: str, name: str = "") -> None:
         result = holdfastctl("-w", "json", "service", "add", given["dir"], name, *options)
         if json.loads(result)["changed"]:
             print(f"changed the service {name}")
+    elif command == "limits":
+        set_limits(given)
     elif command == "doctor":
         Directory(given).require_unrevoked()
         print(doctor(given))

@@ -12,6 +12,7 @@ NAME = re.compile(r"[A-Za-z0-9][A-Za-z0-9._@-]{0,63}")
 HOST = re.compile(r"[A-Za-z0-9:][A-Za-z0-9.:_-]*")
 OF_A_HOST = {"address": str, "names": list, "settings": dict, "replaces": str, "archive": str,
              "service": str, "agent_settings": dict}
+LIMIT = re.compile(r"max-(bytes|keys|value-bytes|rate|byte-rate|delete|growth)")
 NOT_SETTABLE = re.compile(r"name|initial-(cluster|advertise).*|force-new-cluster")
 OLD_CRON_FILE = Path("/etc/cron.d/holdfast-backup")
 OLD_CRON_JOB = ("*/5 * * * * {} . ~/prod/clients/root/env && "
@@ -29,6 +30,19 @@ def require(condition: object, message: str) -> None:
 
 def are_texts(value: object) -> bool:
     return isinstance(value, list) and all(isinstance(one, str) and one for one in value)
+
+
+def limits_plan(limits: Json) -> Json:
+    """Gives each prefix without a rate in bytes an equal share of what the disks allow."""
+    require(isinstance(limits, dict), "holdfast_limits must be a dict, by prefix.")
+    for prefix, options in limits.items():
+        require(prefix and isinstance(options, dict) and all(map(LIMIT.fullmatch, options)),
+                f"The prefix {prefix!r} takes the options of `rule limit`, such as max-bytes.")
+    share = f"{100 / max(len(limits), 4):.4g}%"
+    # YAML reads `off` as false.
+    return {prefix: {"max-byte-rate": share}
+            | {name: "off" if value is False else value for name, value in options.items()}
+            for prefix, options in limits.items()}
 
 
 def cluster_plan(common: Json) -> Json:
@@ -53,6 +67,7 @@ def cluster_plan(common: Json) -> Json:
         require(isinstance(service, dict) and set(service) <= {"read", "write"}
                 and all(map(are_texts, service.values())) and any(service.values()),
                 f"The service {name} takes lists of prefixes in `read` and `write`.")
+    plan["limits"] = limits_plan(plan["limits"])
     return plan
 
 

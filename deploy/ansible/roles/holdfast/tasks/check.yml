@@ -22,7 +22,7 @@
       {{ {'members': members, 'agents': agents, 'hosts': hosts, 'common': common} | to_json }}
   vars:
     ansible_become: false
-    hf_common: ^holdfast_(dir|services|backup|renew|(certificate|renew)_days|wait_seconds)$
+    hf_common: ^holdfast_(dir|services|limits|backup|renew|(certificate|renew)_days|wait_seconds)$
   register: hf_checked
   changed_when: false
 
