@@ -1,6 +1,7 @@
 // Steps in which one writer, one reader or one disk reaches a limit. That must not stop the others
 // or erase recent history, and a member must stay within its disk and its memory (G14, G19).
 #include <fstream>
+#include <memory>
 #include <utility>
 
 #include "tests/simulation/lone_member.h"
@@ -113,6 +114,55 @@ void FloodStore(World& world, Dice dice) {
       .Expect(deletion.ok(), "{}", deletion.errors);
 }
 
+// The job has many connections, and more data in flight than the links carry in ten seconds.
+void ImportOverSlowLinks(World& world, Dice dice) {
+  constexpr int64_t kLinkBytesPerSecond = 500'000;
+  constexpr int kConnections = 40;
+  constexpr absl::Duration kDelayMax = absl::Seconds(2);
+  const OperatorLock lock(world.filling);
+  world.quota_may_be_full = true;  // Each write claims its space when it arrives.
+  const Moment began = Now();
+  const std::vector<Member*> members = world.cluster.Members();
+  const std::string address = dice.Pick(members)->Address();
+  LogStory("imports through {} over slow links", address);
+  for (const Member* member : members) member->host->bytes_per_second = kLinkBytesPerSecond;
+  const auto is_running = std::make_shared<bool>(true);
+  for (int i = 0; i < kConnections; ++i) {
+    Spawn([&world, address, is_running, value = "load." + dice.Bytes(kLoadValueBytes / 2)] {
+      EtcdClient job(address, world.RootUser());
+      auto put = etcdserverpb::PutRequest();
+      put.set_key("/import");
+      put.set_value(value);
+      while (*is_running) {
+        if (!job.Put(put).ok()) Sleep(absl::Seconds(1));
+      }
+    });
+    Sleep(absl::Milliseconds(50));
+  }
+  EtcdClient other(dice.Pick(members)->Address(), world.RootUser());
+  const auto judge = [&](std::string_view what, const std::function<absl::Status()>& call) {
+    const Moment called_at = Now();
+    const absl::Status status = call();
+    Judge<"G19/one-writer-delays-all">()
+        .Unless(!world.IsHealthy(began, Now()), kDuringFault)
+        .Expect(status.ok() && Now() - called_at <= kDelayMax, "{} took {}: {}", what,
+                SecondsText(Now() - called_at), status.ToString());
+  };
+  const auto read = RequestFor<etcdserverpb::RangeRequest>("/heartbeat");
+  other.Range(read);  // It logs in.
+  for (int round = 0; round < 3; ++round) {
+    etcdserverpb::PutRequest put;
+    put.set_key(read.key());
+    put.set_value(world.NewValue("beat"));
+    judge("a put", [&] { return other.Put(put).status; });
+    judge("a linearizable read", [&] { return other.Range(read).status; });
+    Sleep(absl::Seconds(1));
+  }
+  DisableAccount(world, dice.Fork());
+  *is_running = false;
+  for (const Member* member : members) member->host->bytes_per_second = 0;
+}
+
 void DeleteByMistake(World& world, Dice dice) {
   const OperatorLock lock(world.filling);
   LoadOldData(world, "/catalog/", dice.Pick({50, 60}), dice);
@@ -161,7 +211,29 @@ void SqueezeOneDisk(World& world, Dice dice) {
   world.Require("a write", [&] { return world.RunQuietly({"put", "/heartbeat", "again"}).ok(); });
 }
 
-// The last two steps use a cluster of their own, so that their data is stored only once.
+// The remaining steps use a cluster of their own, so that their data is stored only once.
+void OverwriteLimitedPrefix(World& world, Dice dice) {
+  LoneMember small(world);
+  small.member().host->disk_bytes = kSmallDiskBytes / 2;
+  small.Start({"--log-bytes=1M", "--store-memory-bytes=16M"});
+  const CommandResult limit = small.Run({"rule", "limit", "/report", "--max-byte-rate=100%"});
+  EtcdClient client(small.member().Address(), world.RootUser());
+  auto read = RequestFor<etcdserverpb::RangeRequest>("/report");
+  read.set_revision(client.Range(read)->header().revision());
+  // The job ignores errors, and sends more than the disk holds.
+  for (uint64_t sent = 0; limit.ok() && sent < kSmallDiskBytes / 2; sent += kLoadValueBytes) {
+    etcdserverpb::PutRequest put;
+    put.set_key(read.key());
+    put.set_value("load." + dice.Bytes(kLoadValueBytes));
+    client.Put(put);
+    Sleep(absl::Milliseconds(50));
+  }
+  const absl::Status status = client.Range(read).status;
+  Judge<"G19/limited-writer-erases-history">()
+      .Unless(world.settings.keeps_format, "G12 forbids the cluster version that limits need")
+      .Expect(limit.ok() && status.ok(), "{}{}", limit.errors, status.ToString());
+}
+
 void RewriteOnSmallDisk(World& world, Dice dice) {
   LoneMember small(world);
   small.member().host->disk_bytes = kSmallDiskBytes;

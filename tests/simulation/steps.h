@@ -214,6 +214,8 @@ void SettleCounts(World& world);
 // overload.cc: one writer, reader or disk reaches a limit.
 void FloodLimitedPrefix(World& world, Dice dice);
 void FloodStore(World& world, Dice dice);
+void ImportOverSlowLinks(World& world, Dice dice);
+void OverwriteLimitedPrefix(World& world, Dice dice);
 void DeleteByMistake(World& world, Dice dice);
 void ReplaceDataSet(World& world, Dice dice);
 void SqueezeOneDisk(World& world, Dice dice);

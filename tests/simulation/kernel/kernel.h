@@ -34,6 +34,8 @@ struct Host {
   absl::Duration thread_delay;
   // The one-way latency between this machine and the center of the network.
   absl::Duration distance;
+  // The rate of each connection from here to a machine that runs a member. 0 is unlimited.
+  int64_t bytes_per_second = 0;
   absl::Duration sync_time;   // The average duration of a file sync.
   Moment disk_stalled_until;  // No sync completes before this time.
   // The free space that its disk reports. Without `disk_bytes`, writes do not reduce it, and only 0

@@ -197,7 +197,10 @@ class TcpSocket final : public Descriptor, public std::enable_shared_from_this<T
 
   void Send(Packet::Kind kind, std::string bytes = "") {
     const Nanos jitter = static_cast<Nanos>(Random() % static_cast<uint64_t>(Latency() / 4));
-    outbox_.push_back({kind, Clock() + Latency() + jitter, std::move(bytes)});
+    sent_until_ = std::max(sent_until_, Clock());
+    if (const int64_t rate = owner_->host->bytes_per_second; rate > 0 && remote_host_->runs_member)
+      sent_until_ += std::ssize(bytes) * kSecond / rate;
+    outbox_.push_back({kind, sent_until_ + Latency() + jitter, std::move(bytes)});
     if (!std::exchange(sending_, true)) SendAt(outbox_.front().arrives_at);
   }
 
@@ -275,6 +278,7 @@ class TcpSocket final : public Descriptor, public std::enable_shared_from_this<T
   size_t unacknowledged_ = 0;
   bool sending_ = false;  // Whether DeliverDue is scheduled.
   Nanos resend_after_ = 0;
+  Nanos sent_until_ = 0;  // When the last packet has left the machine.
   bool lost_ack_ = false;
   bool done_ = false;  // Whether this end has finished sending.
   bool peer_done_ = false;
