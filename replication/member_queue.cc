@@ -27,13 +27,13 @@ absl::Status Unknown(std::string_view why) {
 }
 
 // The voter that would take over with the least delay; 0: nobody is there to do it.
-NodeId BestSuccessor(const RaftCore& core) {
+NodeId BestSuccessor(const RaftCore& core, const DiskPressure& disks) {
   NodeId best;
   Index best_match;
   uint32_t best_silence = 0;
   for (const auto& [peer, p] : core.progress()) {
     if (!core.membership().voters.contains(peer) || p.state != ProgressState::kReplicate ||
-        p.silent_ticks >= core.options().election_ticks) {
+        p.silent_ticks >= core.options().election_ticks || disks.IsPaused(peer)) {
       continue;
     }
     const bool better = !best || p.match_index > best_match ||
@@ -48,21 +48,22 @@ NodeId BestSuccessor(const RaftCore& core) {
 
 // The change could never be committed, and nobody be elected, if most of those that are left were
 // silent: `target` counts from the moment it is appended (etcd's --strict-reconfig-check).
-absl::Status CheckQuorumOf(const Membership& target, const RaftCore& core) {
+absl::Status CheckQuorumOf(const Membership& target, const RaftCore& core,
+                           const DiskPressure& disks) {
   std::map<NodeId, bool> active{{core.id(), true}};
   for (const auto& [peer, p] : core.progress()) {
-    active[peer] = p.silent_ticks < core.options().election_ticks;
+    active[peer] = p.silent_ticks < core.options().election_ticks && !disks.IsPaused(peer);
   }
   if (CountVotes(target, active) == VoteOutcome::kWon) return absl::OkStatus();
   return Precondition(RaftNode::kUnhealthyText,
-                      ": most of the remaining voters are unreachable; bring them back, or replace "
-                      "or remove the unreachable ones first");
+                      ": most of the remaining voters are unreachable or have paused; bring them "
+                      "back, or replace or remove those first");
 }
 
 }  // namespace
 
-void MemberQueue::Change(RaftCore& core, const MemberChange& change, int64_t deadline_ns,
-                         RaftNode::ChangeDone done) {
+void MemberQueue::Change(RaftCore& core, const DiskPressure& disks, const MemberChange& change,
+                         int64_t deadline_ns, RaftNode::ChangeDone done) {
   const auto refuse = [&done](const absl::Status& why) { std::move(done)(why); };
   if (core.role() != Role::kLeader) return refuse(NotLeader(core));
   if (changing_.size() >= kMaxWaiters) {
@@ -71,11 +72,12 @@ void MemberQueue::Change(RaftCore& core, const MemberChange& change, int64_t dea
   if (!core.membership_settled()) return refuse(Precondition(RaftNode::kChangePendingText, ""));
   const auto target = TargetOf(core.membership(), change);
   if (!target.ok()) return refuse(target.status());
-  if (change.kind == MemberChange::Kind::kPromote && !core.KeepsUp(change.id)) {
+  if (change.kind == MemberChange::Kind::kPromote &&
+      (!core.KeepsUp(change.id) || disks.IsPaused(change.id))) {
     return refuse(Precondition(RaftNode::kNotReadyText, "; let it catch up, and try again"));
   }
   if (change.kind == MemberChange::Kind::kRemove || change.kind == MemberChange::Kind::kDemote) {
-    const absl::Status enough = CheckQuorumOf(*target, core);
+    const absl::Status enough = CheckQuorumOf(*target, core, disks);
     if (!enough.ok()) return refuse(enough);
   }
   const auto index = core.ProposeMembers(*target);
@@ -83,15 +85,15 @@ void MemberQueue::Change(RaftCore& core, const MemberChange& change, int64_t dea
   changing_.push_back({core.term(), *index, deadline_ns, false, std::move(done)});
 }
 
-void MemberQueue::Transfer(RaftCore& core, NodeId to, int64_t deadline_ns,
-                           RaftNode::TransferDone done) {
+void MemberQueue::Transfer(RaftCore& core, const DiskPressure& disks, NodeId to,
+                           int64_t deadline_ns, RaftNode::TransferDone done) {
   if (core.role() != Role::kLeader) return std::move(done)(NotLeader(core));
   if (transferring_.size() >= kMaxWaiters) {
     return std::move(done)(
         absl::ResourceExhaustedError("too many leadership transfers are queued"));
   }
   const bool chosen = bool(to);
-  if (!to) to = BestSuccessor(core);
+  if (!to) to = BestSuccessor(core, disks);
   if (!to) return std::move(done)(absl::UnavailableError("no other voter is up to date"));
   const absl::Status begun = core.TransferLeadership(to, chosen);
   if (!begun.ok()) return std::move(done)(begun);

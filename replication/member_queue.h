@@ -7,6 +7,7 @@
 #include <cstdint>
 #include <vector>
 
+#include "replication/disk_pressure.h"
 #include "replication/raft_core.h"
 #include "replication/raft_node.h"
 
@@ -14,9 +15,11 @@ namespace holdfast::raft {
 
 class MemberQueue {
  public:
-  void Change(RaftCore& core, const MemberChange& change, int64_t deadline_ns,
-              RaftNode::ChangeDone done);
-  void Transfer(RaftCore& core, NodeId to, int64_t deadline_ns, RaftNode::TransferDone done);
+  // To both, a member that has paused counts as one that is down.
+  void Change(RaftCore& core, const DiskPressure& disks, const MemberChange& change,
+              int64_t deadline_ns, RaftNode::ChangeDone done);
+  void Transfer(RaftCore& core, const DiskPressure& disks, NodeId to, int64_t deadline_ns,
+                RaftNode::TransferDone done);
   // After every turn: tells those whose answer has come.
   void Offer(const RaftCore& core, int64_t now_ns);
   // The node stops: what was asked may still happen.

@@ -457,7 +457,9 @@ void RaftNodeImpl::OnSnapshotReceived(NodeId from, Term term, const storage::Log
 void RaftNodeImpl::ChangeMembers(MemberChange change, absl::Duration timeout, ChangeDone done) {
   auto waiting = std::make_shared<ChangeDone>(std::move(done));
   const auto begin = [this, change = std::move(change), deadline = DeadlineAfter(timeout),
-                      waiting] { members_.Change(core_, change, deadline, std::move(*waiting)); };
+                      waiting] {
+    members_.Change(core_, disks_, change, deadline, std::move(*waiting));
+  };
   if (inbox_.TryPush(begin, kInputOverhead)) return;
   std::move (*waiting)(inbox_.closed()
                            ? absl::UnavailableError("the node is stopping")
@@ -467,7 +469,7 @@ void RaftNodeImpl::ChangeMembers(MemberChange change, absl::Duration timeout, Ch
 void RaftNodeImpl::TransferLeadership(NodeId to, absl::Duration timeout, TransferDone done) {
   auto waiting = std::make_shared<TransferDone>(std::move(done));
   const auto begin = [this, to, deadline = DeadlineAfter(timeout), waiting] {
-    members_.Transfer(core_, to, deadline, std::move(*waiting));
+    members_.Transfer(core_, disks_, to, deadline, std::move(*waiting));
   };
   if (inbox_.TryPush(begin, kInputOverhead)) return;
   std::move (*waiting)(inbox_.closed()
@@ -862,6 +864,7 @@ void RaftNodeImpl::Publish() {
   published_.room_of_others = disks_.room_of_others();
   if (ticked_) disks_.TakeAbandonedAlarms(&abandoned_alarms_);
   published_.is_paused = disks_.is_paused() || disks_.is_stuck();
+  published_.hears_leader = static_cast<bool>(core_.leader());
   published_.term = core_.term();
   published_.commit = core_.commit();
   published_.applied = core_.applied();
@@ -885,7 +888,7 @@ void RaftNodeImpl::PublishPeers() {
   std::vector<PeerStatus> peers;
   for (const auto& [peer, p] : core_.progress()) {
     peers.push_back({peer, p.match_index, p.state, p.silent_ticks < options_.core.election_ticks,
-                     core_.KeepsUp(peer)});
+                     core_.KeepsUp(peer), disks_.IsPaused(peer)});
   }
   absl::MutexLock lock(&published_mutex_);
   published_peers_ = std::move(peers);

@@ -135,9 +135,10 @@ struct NodeStatus {
   std::shared_ptr<const Membership> membership;  // never null
   bool membership_settled = false;               // committed, and not joint
   PlacementStatus placement;
-  // See disk_pressure.h. A paused member reports no leader, so that clients turn to the others.
+  // See disk_pressure.h. A paused member reports no `leader`, because it cannot serve with one.
   Room room_of_others = Room::kNoQuorum;
   bool is_paused = false;
+  bool hears_leader = false;  // Whether or not it has paused.
   // Totals since the start of the process.
   uint64_t follower_commits = 0;    // Entries that were committed by Freshness T2.
   uint64_t proposals_lost = 0;      // Queued again, because they were lost with a leader.
@@ -249,8 +250,9 @@ class RaftNode {
     NodeId id;
     Index match;
     ProgressState state = ProgressState::kProbe;
-    bool active = false;    // answered within the last election timeout
-    bool keeps_up = false;  // of a learner: could be promoted
+    bool active = false;     // answered within the last election timeout
+    bool keeps_up = false;   // of a learner: could be promoted
+    bool is_paused = false;  // It responds, but takes no entries (disk_pressure.h).
   };
   virtual std::vector<PeerStatus> peers() const = 0;
 

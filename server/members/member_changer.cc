@@ -110,7 +110,7 @@ MemberChanger::Result MemberChanger::Run(const MemberChange& change) {
 std::set<NodeId> MemberChanger::ActiveMembers() const {
   std::set<NodeId> active = {member_.ids.self};
   for (const raft::RaftNode::PeerStatus& peer : member_.node->peers()) {
-    if (peer.active) active.insert(peer.id);
+    if (peer.active && !peer.is_paused) active.insert(peer.id);
   }
   return active;
 }

@@ -135,6 +135,15 @@ void ServerMetrics::RegisterRaft() {
         }
         return samples;
       });
+  registry_.AddSamples("holdfast_peer_paused",
+                       "On the leader: 1 if the member last reported that it has paused.",
+                       MetricKind::kGauge, [node] {
+                         std::vector<MetricSample> samples;
+                         for (const raft::RaftNode::PeerStatus& peer : node->peers())
+                           samples.push_back({{{"peer", fmt::format("{:x}", peer.id.value)}},
+                                              YesNo(peer.is_paused)});
+                         return samples;
+                       });
 }
 
 void ServerMetrics::RegisterStore() {
