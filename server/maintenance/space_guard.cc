@@ -294,24 +294,28 @@ class SpaceGuard::Impl : public ApplyListener {
         "--disk-reserve-bytes)",
         Mib(static_cast<uint64_t>(std::max<int64_t>(room, 0)))));
     if (logged_ == State::kEnough) {
+      const bool needs_disarm = std::exchange(quota_was_full_, false);
       if (std::exchange(had_crossed_limit_, false))
-        LOG_WARN(
-            "there is enough space again; an alarm NOSPACE for the quota stays until it is cleared "
-            "(holdfastctl alarm disarm)");
+        LOG_WARN("there is enough space again{}",
+                 needs_disarm ? "; an alarm NOSPACE for the quota stays until it is cleared "
+                                "(holdfastctl alarm disarm)"
+                              : "");
       return;
     }
+    quota_was_full_ |= logged_ == State::kQuotaFull;
     had_crossed_limit_ = shortage.has_value() || disk_is_short_;
     if (logged_ == State::kPaused) {
       LOG_ERROR(
-          "low on space: {}. This member pauses, and serves only stale reads until it has space "
-          "again. The cluster continues without it. What to do: free or add disk space. See "
+          "low on space: {}. This member pauses until it has space again. The cluster "
+          "continues without it. What to do: free or add disk space. See "
           "docs/run/maintain.md#space",
           why);
       return;
     }
     LOG_ERROR(
         "low on space: {}. Writes that add data are rejected (alarm NOSPACE). What to do: free or "
-        "add disk space, or delete data with `holdfastctl del`, `compact` and `defrag`; then {}. "
+        "add disk space, or delete keys (`holdfastctl doctor` names the largest prefixes); then "
+        "{}. "
         "See docs/run/maintain.md#space",
         why,
         logged_ == State::kQuotaFull ? "clear the alarm (holdfastctl alarm disarm)"
@@ -333,6 +337,7 @@ class SpaceGuard::Impl : public ApplyListener {
   bool blind_ = false;
   bool disk_is_short_ = false;
   bool had_crossed_limit_ = false;
+  bool quota_was_full_ = false;
   State logged_ = State::kEnough;
   raft::DiskState told_;
   absl::Duration withdraw_at_ = member_.runtime->Now() + kAlarmHold;

@@ -190,8 +190,9 @@ absl::Status PeerStream::TakeHello(const PeerFrame& frame) {
   if (dialed_ && hello.refuses()) return absl::OkStatus();
   if (hello.to() != self_.value) {
     return Refusal(
-        fmt::format("member {:x} expected member {:x} at the address of member {:x}: check the "
-                    "peer URL of member {:x}",
+        fmt::format("member {:x} expected member {:x} at the address of member {:x}. That is "
+                    "normal for a moment after a member was replaced. If it lasts, member {:x} has "
+                    "a wrong peer URL",
                     hello.from(), hello.to(), self_.value, hello.to()));
   }
   if (hello.from() == 0 || hello.from() == self_.value ||

@@ -358,7 +358,7 @@ absl::Status Repair::MoveAside() {
           fmt::format("cannot move {} to {}: {}", PathOf(dir_, name), to, error.message()));
     }
   }
-  LOG_INFO("the damaged data was moved to {}", aside);
+  LOG_INFO("the previous data of this member was moved to {}", aside);
   if (absl::Status status = DataDir::SyncDirectory(aside); !status.ok()) return status;
   return DataDir::SyncDirectory(dir_);
 }
