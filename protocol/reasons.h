@@ -26,6 +26,7 @@ enum class Reason {
   kMassDeletion,
   kSuddenGrowth,
   kCheckFailsAnyway,  // A check program has also rejected the data without the change.
+  kMemberPaused,
 };
 
 constexpr std::string_view PhraseOf(Reason reason) {
@@ -58,6 +59,8 @@ constexpr std::string_view PhraseOf(Reason reason) {
       return "it grows the data ";
     case Reason::kCheckFailsAnyway:
       return "the committed data fails the check too; ";
+    case Reason::kMemberPaused:
+      return "holdfast: this member has paused";
   }
   return {};
 }

@@ -84,7 +84,8 @@ add_library(holdfast_server STATIC
   rollouts/driver.cc rollouts/past_rollouts.cc rollouts/plans.cc rollouts/rollout_writer.cc
   rollouts/rollouts_service.cc rollouts/rules.cc
   tls/auto_tls.cc tls/browser_rules.cc tls/exposure.cc tls/member_tls.cc
-  http/client_port.cc http/descriptor_plan.cc http/health.cc
+  http/client_port.cc http/descriptor_plan.cc http/health.cc http/turn_away_rule.cc
+  ui/cause_finder.cc ui/endpoint_coverage.cc ui/problem_summary.cc ui/store_usage.cc
   ui/client_census.cc ui/overview_service.cc ui/page_files.cc ui/shared_rounds.cc
   ui/deleted_live_keys.cc ui/write_status.cc ui/checkup.cc ui/client_diagnosis.cc ui/diagnosis.cc
   request/client_access.cc request/slow_requests.cc

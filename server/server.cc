@@ -17,6 +17,7 @@
 #include "server/auth/operator_files.h"
 #include "server/changes/changes_service.h"
 #include "server/concurrency/coordination.h"
+#include "server/config/flags.h"
 #include "server/config/store_memory.h"
 #include "server/expiry/expiry.h"
 #include "server/expiry/part_sweeper.h"
@@ -407,7 +408,10 @@ void ServerImpl::MakeComponents(const absl::StatusOr<std::string>& root_hash) {
       .data_dir = config_.data_dir,
       .clients = std::bind_front(&ClientTable::Visit, mirrors->client_table()),
       .topology = [this] { return replica_->topology(); },
-      .client_table = mirrors->client_table()});
+      .client_table = mirrors->client_table(),
+      .setup = {.platform = config_.is_in_kubernetes ? kKubernetes : kSystemd,
+                .has_joined = replica_->data_dir().joined_at() != Index(),
+                .forces_new_cluster = [this] { return SettingsForceNewCluster(config_); }}});
   Add<Coordination>(kStopGrace);
   succession_ = Add<StoreReplacement>(StoreReplacement::Options{
       .data_dir = config_.data_dir,
@@ -481,7 +485,17 @@ absl::Status ServerImpl::OpenClientPort() {
       .rpc_metrics = metrics_->rpcs(),
       .metrics = metrics_->registry(),
       .fds_end = descriptors_.clients_end,
-      .connection_counts = metrics_->clients()};
+      .connection_counts = metrics_->clients(),
+      .member_id = member_.ids.self.value,
+      .pause_state =
+          [this] {
+            const raft::NodeStatus status = member_.node->status();
+            return TurnAwayRule::State{.is_paused = status.is_paused,
+                                       .hears_leader = status.hears_leader,
+                                       .is_leader = status.role == raft::Role::kLeader,
+                                       .data_age = member_.admission->Age()};
+          },
+      .election_timeout = config_.election_timeout};
   for (const auto& component : components_) {
     for (RpcService* service : component->client_services()) options.services.push_back(service);
   }

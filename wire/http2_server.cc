@@ -9,6 +9,35 @@
 #include "wire/http2/connection.h"
 
 namespace holdfast::server {
+namespace {
+
+// A gRPC call that fails with UNAVAILABLE before any service sees it.
+class UnavailableCall final : public Http2Stream {
+ public:
+  UnavailableCall(Http2Connection* connection, int32_t id, std::string_view why)
+      : connection_(connection), id_(id), why_(why) {}
+
+  void OnHead() override {
+    connection_->SendHead(id_,
+                          {{":status", "200"},
+                           {"content-type", "application/grpc"},
+                           {"grpc-status", "14"},
+                           {"grpc-message", why_}},
+                          /*has_body=*/false);
+  }
+  void OnData(std::string_view /*bytes*/) override {}
+  void OnRequestEnd() override {}
+  Produced Produce(std::span<char> /*into*/) override { return {.then = Produced::kEnd}; }
+  Time CheckDeadlines(Time /*now*/) override { return Time::max(); }
+  void OnClosed(bool /*response_sent*/) override {}
+
+ private:
+  Http2Connection* const connection_;
+  const int32_t id_;
+  const std::string_view why_;
+};
+
+}  // namespace
 
 Http2Server::Http2Server(const Options& options)
     : routes_(options.services, options.counts_of, options.other_methods),
@@ -27,6 +56,7 @@ absl::StatusOr<std::unique_ptr<Http2Server>> Http2Server::Start(const Options& o
     worker->limits = options.limits;
     worker->tracker = &server->tracker_;
     worker->rejections = options.rejections;
+    worker->turn_away = options.turn_away;
     worker->new_stream = std::bind_front(&Http2Server::NewStream, server.get());
     worker->loop = options.start_loop("hf-wire", [raw = worker.get()] { raw->Sweep(); });
     if (worker->loop == nullptr) return no_loop;
@@ -57,6 +87,9 @@ std::shared_ptr<Http2Stream> Http2Server::NewStream(Http2Connection* connection,
       !IsGrpcContentType(head.Find("content-type").value_or(""))) {
     return NewHttpStream(&http_, connection, id, std::move(head));
   }
+  if (const TurnAway* const turn_away = connection->worker()->turn_away;
+      turn_away != nullptr && turn_away->is_active)
+    return std::make_shared<UnavailableCall>(connection, id, turn_away->why);
   const CallRoute& route = routes_.Find(head.Find(":path").value_or(""));
   return NewGrpcCall(route, connection, id, std::move(head));
 }

@@ -19,6 +19,7 @@
 #include "wire/http2/connection_tracker.h"
 #include "wire/http2/http_stream.h"
 #include "wire/http2/limits.h"
+#include "wire/http2/turn_away.h"
 #include "wire/http_server.h"
 #include "wire/rejections.h"
 #include "wire/socket.h"
@@ -43,6 +44,7 @@ class Http2Server {
     Rejections* rejections = nullptr;  // Counts and logs rejected clients. Must not be null.
     size_t loops = 1;                  // The number of event loops for connections. At least 1.
     EventLoop::Factory start_loop = EventLoop::Start;
+    const TurnAway* turn_away = nullptr;  // If it is null, no client is ever turned away.
   };
   // Starts the event loops. The server does not listen: it gets its connections from AddConnection.
   // Returns ResourceExhausted if no file descriptors are left.

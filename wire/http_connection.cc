@@ -186,7 +186,7 @@ void HttpConnection::Send(const HttpResponse& response) {
   }
   answer_complete_ = true;
   // What is left of a streamed body is not waited for.
-  if (!complete_) keep_alive_ = false;
+  if (!complete_ || response.ends_connection) keep_alive_ = false;
   Append(EncodeHead(response, static_cast<int64_t>(response.body.size()), false, Fate()));
   if (!head_only_) Append(response.body);
   held_until_sent_ = response.held_until_sent;

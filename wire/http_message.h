@@ -37,6 +37,7 @@ struct HttpResponse {
   std::string reason = {};
   // The connection keeps this until the client has taken the body, or has gone.
   std::shared_ptr<void> held_until_sent = nullptr;
+  bool ends_connection = false;  // Only in HTTP/1.1, and only for a response that is not streamed.
 };
 
 // As Go's http.Error writes it, for etcd's clients match such texts.

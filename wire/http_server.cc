@@ -113,6 +113,13 @@ bool HttpServer::CloseIdlest() {
 
 size_t HttpServer::connections() const { return shared_->connection_count.load(); }
 
+void HttpServer::CloseAll() {
+  shared_->loop->Post([shared = shared_] {
+    shared->connections.clear();
+    shared->connection_count = 0;
+  });
+}
+
 void HttpServer::Drain() {
   shared_->loop->Post([shared = shared_] {
     shared->stopping = true;
@@ -148,10 +155,7 @@ void HttpServer::AwaitEnd(std::chrono::milliseconds at_most) {
 void HttpServer::Stop(std::chrono::milliseconds grace) {
   Drain();
   AwaitEnd(grace);
-  shared_->loop->Post([shared = shared_] {
-    shared->connections.clear();
-    shared->connection_count = 0;
-  });
+  CloseAll();
   shared_->loop->Stop();
 }
 

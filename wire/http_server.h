@@ -80,6 +80,9 @@ class HttpServer {
   // none does.
   bool CloseIdlest();
 
+  // Any thread. Closes every connection soon, which cancels its request. New ones are served.
+  void CloseAll();
+
   // Takes no new requests, and ends streams at once. A connection closes after its response.
   void Drain();
   // Returns when no connection is left, or after that time.

@@ -17,6 +17,7 @@
 #include "client/call/grpc_time.h"
 #include "client/common/threads.h"
 #include "client/config/host_address.h"
+#include "protocol/member_probes.h"
 
 namespace holdfast::internal {
 namespace {
@@ -134,8 +135,8 @@ absl::Duration ConnectTimeoutOf(const Endpoint& endpoint) {
   return endpoint.tls != nullptr ? kTlsConnectTimeout : kPlainConnectTimeout;
 }
 
-std::shared_ptr<grpc::Channel> MakeChannel(const Endpoint& endpoint, Dialing dialing,
-                                           int slowness) {
+std::shared_ptr<grpc::Channel> MakeChannel(const Endpoint& endpoint, Dialing dialing, int slowness,
+                                           bool asks_why) {
   const SignalsBlocked blocked;
   FinishAbseilSetup();
   ClosingChannels::Get().Prune();
@@ -145,6 +146,7 @@ std::shared_ptr<grpc::Channel> MakeChannel(const Endpoint& endpoint, Dialing dia
   // Without credentials, gRPC makes a channel that connects nowhere and fails every call.
   const auto credentials = CredentialsFor(endpoint).value_or(nullptr);
   grpc::ChannelArguments args = ChannelArgumentsFor(dialing, ConnectTimeoutOf(endpoint) * slowness);
+  if (asks_why) args.SetInt(GRPC_ARG_HTTP2_HPACK_TABLE_SIZE_DECODER, protocol::kAsksWhyTableBytes);
   // TLS verifies this name.
   if (!target.starts_with("unix:")) args.SetString(GRPC_ARG_DEFAULT_AUTHORITY, endpoint.name);
   ClosingChannel owned;

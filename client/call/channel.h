@@ -33,9 +33,11 @@ absl::Duration ConnectTimeoutOf(const Endpoint& endpoint);
 
 // Returns a channel to the endpoint's current address, which connects on first use. If its name has
 // no address, every call on the channel fails with UNAVAILABLE. An attempt may take `slowness`
-// times as long as usual.
+// times as long as usual. A paused member seems to be down, unless `asks_why` is set: its calls
+// then fail with Reason::kMemberPaused.
 std::shared_ptr<grpc::Channel> MakeChannel(const Endpoint& endpoint,
-                                           Dialing dialing = Dialing::kByItself, int slowness = 1);
+                                           Dialing dialing = Dialing::kByItself, int slowness = 1,
+                                           bool asks_why = false);
 
 // Returns true if a channel of this process has received a byte from the endpoint within that time.
 // A distant member shows that it is running in this way long before it can respond to a call. A

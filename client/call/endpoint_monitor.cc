@@ -20,6 +20,7 @@ constexpr absl::Duration kLeaderCheckValidFor = absl::Seconds(3);
 EndpointMonitor::EndpointMonitor(Options options)
     : options_(std::move(options)),
       last_response_ns_(options_.endpoints.size()),
+      member_ids_(options_.endpoints.size()),
       resolving_(std::ranges::any_of(options_.endpoints,
                                      [](const Endpoint& one) { return one.address != nullptr; })),
       choosing_(resolving_ || (sends_probes() && options_.prefer_nearest)),
@@ -239,6 +240,7 @@ void EndpointMonitor::StartProbe(size_t endpoint) {
       Rpc::Start(options_.loop, channel_state.channel,
                  {.method = Method::kHealthCheck, .body = {}, .timeout = kProbeDeadline},
                  [this, endpoint, sent = options_.clock->Sample()](const RpcReply& reply) {
+                   if (reply.member_id != 0) member_ids_[endpoint] = reply.member_id;
                    OnProbeEnd(endpoint, sent, reply.status);
                  });
 }

@@ -97,6 +97,7 @@ class EndpointMonitor final : public EndpointAdvice {
   // Returns a number that changes whenever new connections to the endpoint go to another address.
   uint64_t AddressVersion(size_t endpoint) const override;
   bool Responds(size_t endpoint) const override;
+  uint64_t MemberAt(size_t endpoint) const override { return member_ids_[endpoint]; }
 
   bool IsUnresponsive(size_t endpoint) const {
     return EndpointFlags(unresponsive_.load())[endpoint];
@@ -133,7 +134,8 @@ class EndpointMonitor final : public EndpointAdvice {
 
   const Options options_;
   std::vector<std::atomic<int64_t>> last_response_ns_;  // For each endpoint, by the steady clock.
-  std::atomic<uint64_t> unresponsive_ = 0;              // The bits of an EndpointFlags.
+  std::vector<std::atomic<uint64_t>> member_ids_;
+  std::atomic<uint64_t> unresponsive_ = 0;  // The bits of an EndpointFlags.
   std::atomic<bool> resolving_;
   std::atomic<bool> choosing_;
 

@@ -14,6 +14,10 @@ namespace holdfast::internal {
 namespace {
 
 constexpr std::string_view kHandshakeFailed = "TLS handshake failed: ";
+// gRPC does not pass on the reason in a GOAWAY that comes in place of the server's SETTINGS.
+constexpr std::string_view kNoSettings = "Failed parsing HTTP/2";
+constexpr std::string_view kMayHavePaused =
+    "the member may have paused, which `holdfastctl status` shows, or have too many connections";
 
 bool Mentions(std::string_view message, std::initializer_list<std::string_view> signs) {
   return std::ranges::any_of(signs, [&](auto sign) { return message.find(sign) != message.npos; });
@@ -96,10 +100,12 @@ std::optional<std::string> ExplainHandshake(const Endpoint& endpoint, std::strin
                             !Mentions(message, {"Failed to connect to remote host"});
   if (endpoint.tls == nullptr) {
     if (!in_handshake ||
-        !(WasClosedByServer(message) || Mentions(message, {"Failed parsing HTTP/2", "http1.x"}))) {
+        !(WasClosedByServer(message) || Mentions(message, {kNoSettings, "http1.x"}))) {
       return std::nullopt;
     }
-    return "the connection closed before gRPC started; if the port speaks TLS, write https://";
+    return fmt::format(
+        "the connection closed before gRPC started; if the port speaks TLS, write https://{}",
+        Mentions(message, {kNoSettings}) ? fmt::format(". Otherwise {}", kMayHavePaused) : "");
   }
   const TlsFiles::State files = endpoint.tls->last();
   const std::string_view problem = base::Message(files.problem);
@@ -109,6 +115,8 @@ std::optional<std::string> ExplainHandshake(const Endpoint& endpoint, std::strin
     return "the TLS handshake timed out: the server, the network or this machine is too slow";
   }
   const std::optional<std::string> cause = LikelyCause(endpoint, *files.material, message);
+  if (!cause.has_value() && Mentions(message, {kNoSettings}))
+    return fmt::format("the connection closed before gRPC started; {}", kMayHavePaused);
   if (!cause.has_value()) return std::nullopt;
   return fmt::format(
       "{}{}{}{}", kHandshakeFailed, *cause,

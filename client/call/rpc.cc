@@ -6,6 +6,7 @@
 #include <fmt/format.h>
 
 #include "client/call/grpc_time.h"
+#include "protocol/member_probes.h"
 #include "protocol/prefix_limits.h"
 #include "protocol/store_family.h"
 
@@ -244,6 +245,10 @@ void Rpc::OnFinished(bool) {
   if (reply_.retry_after.has_value())
     reply_.rate_limit = Find(trailing, protocol::kRateLimitKey).value_or("");
   if (request_.method >= Method::kHealthCheck) reply_.peer = context_.peer();
+  if (request_.method == Method::kHealthCheck) {
+    if (const auto id = Find(trailing, protocol::kMemberIdKey); id.has_value())
+      std::from_chars(id->data(), id->data() + id->size(), reply_.member_id, /*base=*/16);
+  }
   std::move(done_)(std::move(reply_));
 }
 

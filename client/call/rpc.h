@@ -127,6 +127,7 @@ struct RpcReply {
   std::string peer;             // the server's address, for the client's own questions only
   // The base::SteadyNow() of its arrival, if the transport has read the clock for many replies.
   std::optional<absl::Duration> received_at = std::nullopt;
+  uint64_t member_id = 0;  // Of a health check, if the server has named it.
 };
 
 // No server is obeyed for longer.

@@ -21,6 +21,7 @@
 #include "client/ctl/members/site_report.h"
 #include "client/ctl/output.h"
 #include "client/ctl/remote/admin.h"
+#include "client/ctl/remote/remote.h"
 #include "client/ctl/rollouts/rollout_commands.h"
 
 namespace holdfast::ctl {
@@ -365,7 +366,11 @@ ExitCode Status(const Common& common, Io io) {
            << base::Printable(overview.critical_site()) << " failed\n";
   }
   ExitCode worst = kOk;
-  for (const auto& one : all) worst = std::max(worst, ExitCodeOfEndpoint(one.status.status()));
+  for (const auto& one : all) {
+    // A paused member has responded, like one that has no leader.
+    if (!IsPausedMember(one.status.status()))
+      worst = std::max(worst, ExitCodeOfEndpoint(one.status.status()));
+  }
   if (const std::string split = TwoStoresText(all); !split.empty()) {
     io.err << "holdfastctl: " << split << "\n";
     return kRefused;

@@ -14,6 +14,7 @@
 #include "client/ctl/changes/changes_json.h"
 #include "client/ctl/json_fields.h"
 #include "client/ctl/members/site_report.h"
+#include "client/ctl/remote/remote.h"
 
 namespace holdfast::ctl {
 namespace {
@@ -224,7 +225,9 @@ std::string StatusText(const std::vector<EndpointStatus>& all) {
                                                  "AGE", "RELEASE", "LEVEL", "FORMAT", "ERRORS"}};
   for (const EndpointStatus& one : all) {
     if (!one.status.ok()) {
-      const char* const state = IsAccessDenied(one.status.status()) ? "refused" : "unreachable";
+      const char* const state = IsAccessDenied(one.status.status())   ? "refused"
+                                : IsPausedMember(one.status.status()) ? "paused"
+                                                                      : "unreachable";
       rows.push_back({one.endpoint, "-", "-", state, "-", "-", "-", "-", "-", "-", "-", "-", "-",
                       "-", std::string(base::Message(one.status.status()))});
       continue;
@@ -249,6 +252,7 @@ std::string StatusJson(const std::vector<EndpointStatus>& all,
     json item = {{"endpoint", one.endpoint}};
     if (!one.status.ok()) {
       item["error"] = std::string(base::Message(one.status.status()));
+      if (IsPausedMember(one.status.status())) item["role"] = "paused";
       out.push_back(item);
       continue;
     }

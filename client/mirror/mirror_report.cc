@@ -7,6 +7,7 @@
 #include <utility>
 
 #include "base/strings.h"
+#include "base/user_text.h"
 #include "base/version.h"
 #include "client/disk/cache_directory.h"
 #include "client/mirror/mirror_set.h"
@@ -154,6 +155,11 @@ void MirrorSet::Report() {
   if (options_.hosting.callers != nullptr) report.set_callers(options_.hosting.callers());
   for (const auto& [prefix, mirror] : by_prefix_) {
     if (mirror == nullptr) report.add_never_stale(prefix);
+  }
+  for (size_t i = 0; options_.monitor != nullptr && i < options_.endpoints.size(); ++i) {
+    v1::ReportRequest::Endpoint& endpoint = *report.add_endpoints();
+    endpoint.set_address(base::EscapeForMessage(options_.endpoints[i].name));
+    endpoint.set_member_id(options_.monitor->MemberAt(i));
   }
   for (Feed& feed : feeds_) {
     if (feed.live && scheduler_->Now() - feed.watching_since > kFirstCacheWithin)

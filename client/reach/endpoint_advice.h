@@ -46,6 +46,8 @@ class EndpointAdvice {
   // Returns a number that changes whenever new connections to the endpoint go to a different
   // address.
   virtual uint64_t AddressVersion(size_t endpoint) const = 0;
+  // Returns the id of the member that responded to a probe there last, or 0 if none has.
+  virtual uint64_t MemberAt(size_t /*endpoint*/) const { return 0; }
 };
 
 }  // namespace holdfast::internal

@@ -123,6 +123,11 @@ struct Config {
   // The last resort when a majority is lost for good: start from this member's data alone.
   bool force_new_cluster = false;
 
+  // These are no settings. They say how the member was started, for the advice of `doctor`.
+  std::string config_file;
+  std::optional<bool> force_outside_file;  // force-new-cluster as a flag or a variable.
+  bool is_in_kubernetes = false;
+
   bool ui = true;  // the operators' page, at /ui/
   // These count only if ServesTls() (TLS T1).
   TlsOptions client_tls;

@@ -21,6 +21,9 @@ namespace holdfast::server {
 namespace {
 
 constexpr std::string_view kEtcdPrefix = "ETCD_";
+constexpr std::string_view kForceFlag = "force-new-cluster";
+// The kubelet sets this in the containers that it starts.
+constexpr std::string_view kKubernetesVariable = "KUBERNETES_SERVICE_HOST=";
 constexpr std::string_view kDefaultPrefix = "HOLDFAST_DEFAULT_";
 
 // Variables with our prefix that others set: the build script, users of holdfastctl, and a
@@ -409,6 +412,7 @@ absl::StatusOr<CommandLine> ReadAll(const std::vector<std::string>& args,
   // merge() keeps what is there: the strongest layer comes first.
   Settings settings = std::move(flags->settings);
   settings.merge(*variables);
+  const bool has_force_outside_file = settings.contains(kForceFlag);
   if (!path.empty()) {
     absl::StatusOr<Settings> file = ReadFile(path, tls, &line.warnings);
     if (!file.ok()) return file.status();
@@ -428,6 +432,10 @@ absl::StatusOr<CommandLine> ReadAll(const std::vector<std::string>& args,
   if (absl::Status status = CheckFounding(settings, line.config, &line.warnings); !status.ok()) {
     return status;
   }
+  line.config.config_file = path;
+  if (has_force_outside_file) line.config.force_outside_file = line.config.force_new_cluster;
+  line.config.is_in_kubernetes = std::ranges::any_of(
+      environment, [](const std::string& one) { return one.starts_with(kKubernetesVariable); });
   WarnOfEvenCluster(line.config, &line.warnings);
   WarnOfOtherScheme(line.config, &line.warnings);
   if (flags->only_checks) {
@@ -463,6 +471,19 @@ void Declare(CLI::App& app, GivenFlags& given) {
       ->description("Validate the settings and exit")
       ->disable_flag_override();
   app.add_flag("--version", given.version, "Print the version and the etcd API version");
+}
+
+bool SettingsForceNewCluster(const Config& config) {
+  if (config.force_outside_file.has_value()) return *config.force_outside_file;
+  if (config.config_file.empty()) return config.force_new_cluster;
+  const absl::StatusOr<std::vector<FileSetting>> file = ReadConfigFile(config.config_file);
+  if (!file.ok()) return config.force_new_cluster;
+  Config next;
+  for (const FileSetting& setting : *file) {
+    if (setting.key == kForceFlag)
+      FindFlag(kForceFlag)->set(Unquoted(setting.value), &next).IgnoreError();
+  }
+  return next.force_new_cluster;
 }
 
 absl::StatusOr<CommandLine> ParseCommandLine(const std::vector<std::string>& args,

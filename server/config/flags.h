@@ -41,6 +41,10 @@ void Declare(CLI::App& app, GivenFlags& given);
 absl::StatusOr<CommandLine> ParseCommandLine(const std::vector<std::string>& args,
                                              const std::vector<std::string>& environment);
 
+// Returns whether the next start would have force-new-cluster. It reads the configuration file
+// again, and takes the flags and the environment to be unchanged.
+bool SettingsForceNewCluster(const Config& config);
+
 // The names of all flags that have a value, for the documentation test.
 std::vector<std::string_view> FlagNames();
 

@@ -8,7 +8,10 @@
 #include <utility>
 
 #include "base/check.h"
+#include "base/log.h"
 #include "base/memory_limit.h"
+#include "protocol/member_probes.h"
+#include "protocol/reasons.h"
 #include "wire/etcd/api_version.h"
 
 namespace holdfast::server {
@@ -21,6 +24,8 @@ constexpr size_t kCoresPerLoop = 2;
 constexpr size_t kLoopsMax = 8;
 // The conversion to JSON takes six times the size of a response, so twice `memory_bytes` at most.
 constexpr size_t kMemoryPerJsonRange = 3;
+// For up to this long after a pause has begun, calls still arrive and fail.
+constexpr absl::Duration kPausePollInterval = absl::Milliseconds(100);
 
 size_t LoopsForThisMachine() {
   cpu_set_t cores;
@@ -38,6 +43,24 @@ CallRoutes::CountsOf CountsOf(RpcMetrics* metrics) {
 
 HttpResponse Version() { return {.content_type = "application/json", .body = VersionJson()}; }
 
+// It has the form of the gateway's errors.
+HttpResponse TurnedAwayResponse(const TurnAway& turn_away) {
+  return {.status = 503,
+          .content_type = "application/json",
+          .body = fmt::format(R"({{"error":"{0}","code":14,"message":"{0}"}})", turn_away.why),
+          .ends_connection = true};
+}
+
+// A member that turns its clients away is live, but not ready.
+HealthSources UnreadyWhileTurningAway(HealthSources sources, const TurnAway* turn_away) {
+  sources.read = [read = std::move(sources.read), turn_away](bool serializable,
+                                                             HealthSources::ReadDone done) {
+    if (serializable || !turn_away->is_active) return read(serializable, std::move(done));
+    std::move(done)(absl::UnavailableError(turn_away->why));
+  };
+  return sources;
+}
+
 }  // namespace
 
 ClientPort::ClientPort(const Options& options)
@@ -45,7 +68,11 @@ ClientPort::ClientPort(const Options& options)
       metrics_(options.metrics),
       files_(options.files),
       counts_(options.connection_counts != nullptr ? options.connection_counts : &unread_counts_),
-      health_(options.health) {
+      turn_away_{.asks_why_table_bytes = protocol::kAsksWhyTableBytes,
+                 .why = fmt::format("{} for lack of disk space: use another member",
+                                    protocol::PhraseOf(protocol::Reason::kMemberPaused))},
+      health_(UnreadyWhileTurningAway(options.health, &turn_away_)),
+      grpc_health_(options.member_id) {
   if (metrics_ != nullptr) health_.Register(metrics_);
 }
 
@@ -97,7 +124,30 @@ absl::Status ClientPort::StartAll(const Options& options) {
   if (!ports.ok()) return ports.status();
   if (absl::Status status = StartHttp(options); !status.ok()) return status;
   if (metrics_ != nullptr) RegisterMetrics();
+  if (options.pause_state != nullptr) FollowPause(options);
   return StartAccepting(options, *std::move(ports));
+}
+
+void ClientPort::FollowPause(const Options& options) {
+  auto update = [this, state = options.pause_state,
+                 rule = TurnAwayRule(options.election_timeout, runtime_->Now())]() mutable {
+    SetTurningAway(rule.Update(state(), runtime_->Now()));
+  };
+  update();  // Before the first client is accepted.
+  pause_ticker_ = std::make_unique<base::Ticker>(runtime_, kPausePollInterval, std::move(update));
+}
+
+void ClientPort::SetTurningAway(bool turns_away) {
+  if (turn_away_.is_active.exchange(turns_away) == turns_away) return;
+  if (!turns_away) {
+    LOG_INFO("serving clients again");
+    return;
+  }
+  LOG_WARN(
+      "turning clients away, so that they use the other members. That ends when this member has "
+      "disk space and has caught up, or when it finds no leader");
+  http2_->CloseAll();
+  http_->CloseAll();
 }
 
 absl::Status ClientPort::StartHttp(const Options& options) {
@@ -154,6 +204,7 @@ absl::Status ClientPort::StartHttp2(const Options& options, const HttpServer::Op
   http2.limits.max_request_fields = options.max_request_fields;
   http2.limits.max_bytes = std::min(http2.limits.max_bytes, options.memory_bytes);
   http2.rejections = &counts_->rejections;
+  http2.turn_away = &turn_away_;
   http2.loops = LoopsForThisMachine();
   absl::StatusOr<std::unique_ptr<Http2Server>> started = Http2Server::Start(http2);
   if (!started.ok()) return started.status();
@@ -162,6 +213,9 @@ absl::Status ClientPort::StartHttp2(const Options& options, const HttpServer::Op
 }
 
 void ClientPort::RegisterMetrics() {
+  metrics_->AddGauge("holdfast_turning_clients_away",
+                     "1 while this member serves no clients, because of a pause.",
+                     [this] { return turn_away_.is_active ? 1.0 : 0.0; });
   metrics_->AddGauge("holdfast_wire_connections", "Open HTTP/2 client connections.",
                      [this] { return static_cast<double>(http2_->tracker().Count()); });
   metrics_->AddGauge(
@@ -204,6 +258,9 @@ absl::Status ClientPort::StartAccepting(const Options& options,
 
 void ClientPort::Handle(HttpRequest request, std::shared_ptr<HttpExchange> exchange,
                         bool metrics_only) {
+  if (!metrics_only && turn_away_.is_active &&
+      (workers_kv::Handler::Serves(request) || Gateway::Serves(request.path)))
+    return exchange->Send(TurnedAwayResponse(turn_away_));
   if (!metrics_only && workers_kv::Handler::Serves(request)) {
     return workers_kv_->Handle(std::move(request),
                                std::bind_front(&HttpExchange::Send, std::move(exchange)));
@@ -241,6 +298,7 @@ void ClientPort::Drain(absl::Duration at_most) {
     return absl::ToChronoMilliseconds(deadline - runtime_->Now());
   };
   if (!draining_.exchange(true)) {
+    if (pause_ticker_ != nullptr) pause_ticker_->Stop();
     if (acceptor_ != nullptr) acceptor_->Stop();
     grpc_health_.Stop();
     if (http2_ != nullptr) http2_->Drain();

@@ -19,8 +19,10 @@
 #include "absl/status/statusor.h"
 #include "absl/time/time.h"
 #include "base/runtime.h"
+#include "base/timer.h"
 #include "server/config/config.h"
 #include "server/http/health.h"
+#include "server/http/turn_away_rule.h"
 #include "server/metrics/metrics.h"
 #include "server/metrics/rpc_metrics.h"
 #include "wire/client_acceptor.h"
@@ -67,6 +69,10 @@ class ClientPort {
     // (server/http/descriptor_plan.h).
     int fds_end = INT_MAX;
     ConnectionCounts* connection_counts = nullptr;  // may be null; outlives the port
+    uint64_t member_id = 0;
+    // The input of TurnAwayRule. It must not block. If it is null, clients are never turned away.
+    std::function<TurnAwayRule::State()> pause_state = nullptr;
+    absl::Duration election_timeout = absl::Seconds(1);
   };
   // Errors as ListenSockets::Open.
   static absl::StatusOr<std::unique_ptr<ClientPort>> Open(const Options& options);
@@ -93,6 +99,8 @@ class ClientPort {
   absl::Status StartHttp2(const Options& options, const HttpServer::Options& http);
   absl::Status StartAccepting(const Options& options, std::vector<ClientAcceptor::Port> ports);
   void RegisterMetrics();
+  void FollowPause(const Options& options);
+  void SetTurningAway(bool turns_away);
   void Handle(HttpRequest request, std::shared_ptr<HttpExchange> exchange, bool metrics_only);
   std::vector<HttpServer*> Http1Servers() const;
 
@@ -101,6 +109,7 @@ class ClientPort {
   const decltype(Options::files) files_;
   ConnectionCounts unread_counts_;
   ConnectionCounts* const counts_;
+  TurnAway turn_away_;
   Health health_;
   GrpcHealth grpc_health_;
   std::vector<Url> bound_;
@@ -115,6 +124,7 @@ class ClientPort {
   std::unique_ptr<HttpServer> metrics_http_;
   std::unique_ptr<Http2Server> http2_;
   std::unique_ptr<ClientAcceptor> acceptor_;
+  std::unique_ptr<base::Ticker> pause_ticker_;
 };
 
 }  // namespace holdfast::server

@@ -81,6 +81,10 @@ absl::Status ClientTable::Take(v1::ReportRequest report, std::string_view peer) 
   while (std::cmp_greater(report.never_stale_size(), kPrefixesMax))
     report.mutable_never_stale()->RemoveLast();
   for (std::string& prefix : *report.mutable_never_stale()) Cut(&prefix, kPrefixBytesMax);
+  // A part of the list would seem to leave members out.
+  if (report.endpoints_size() > kReportedEndpointsMax) report.clear_endpoints();
+  for (auto& endpoint : *report.mutable_endpoints())
+    CutText(endpoint.mutable_address(), kTextBytesMax);
   report.DiscardUnknownFields();
   std::bitset<kPrefixesMax> watched;
   for (int i = 0; i < report.prefixes_size(); ++i)

@@ -42,6 +42,7 @@ class ClientTable {
   static constexpr size_t kTextBytesMax = 256;  // name, version, why; a link has 32
   static constexpr size_t kPrefixBytesMax = 256;
   static constexpr size_t kPrefixesMax = 64;
+  static constexpr int kReportedEndpointsMax = 32;
 
   ClientTable(const base::Clock* clock, Options options)
       : clock_(clock), options_(std::move(options)) {}

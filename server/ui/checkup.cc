@@ -26,40 +26,14 @@ constexpr size_t kCertificateNamesMax = 1000;
 // A command's connection is shorter, and a mirror has begun to watch by then.
 constexpr absl::Duration kLastingConnection = absl::Seconds(10);
 
-// A problem that a member has while a metric is above 0.
-struct MetricAlarm {
-  std::string_view metric, label, kind, text, advice, command;
-};
-constexpr std::string_view kReadLog = "journalctl -u holdfastd -n 50";
-constexpr std::string_view kRestartMember = "sudo systemctl restart holdfastd";
-constexpr MetricAlarm kMetricAlarms[] = {
-    {"holdfast_peers_relayed", "", "link-cut", "reaches another member only through a third",
-     "Open the route between the peer ports in this list", "holdfastctl member list"},
-    {"holdfast_store_contested", "", "contested",
-     "belongs to a new store whose source is still running",
-     "Stop it, or if it is to replace its source (docs/run/two-stores.md), take its id from `store "
-     "list`, and run",
-     "holdfastctl store keep ID"},
-    {"holdfast_tls_reload_failing", "", "tls-file",
-     "cannot load a TLS file, and would fail to restart", "Repair the file that its log names",
-     kReadLog},
-    {"holdfast_audit_failing", "", "audit-log", "cannot write its audit log",
-     "Remove the cause that its log names", kReadLog},
-    {"holdfast_exposed", "clients_without_auth", "open-port",
-     "lets any client on the network read and write every key",
-     "Create users (docs/run/auth.md), and then run", "holdfastctl auth enable"},
-    {"holdfast_exposed", "plain_passwords", "open-port", "accepts passwords without encryption",
-     "Make all its listen-client-urls https:// (docs/run/tls.md), and run there", kRestartMember},
-    {"holdfast_exposed", "plain_peers", "open-port",
-     "lets any machine on the network act as a member",
-     "Give it peer certificates and only https:// peer URLs (docs/run/tls.md), and run there",
-     kRestartMember},
-};
-
 class MemberExaminer {
  public:
-  MemberExaminer(const MetricsRegistry& metrics, std::string_view name, Problems* problems)
-      : metrics_(metrics), name_(base::EscapeForMessage(name)), problems_(problems) {}
+  MemberExaminer(const MetricsRegistry& metrics, std::string_view name, const Platform& platform,
+                 Problems* problems)
+      : metrics_(metrics),
+        name_(base::EscapeForMessage(name)),
+        platform_(platform),
+        problems_(problems) {}
 
   double Value(std::string_view metric, std::string_view label = "") const {
     for (const MetricSample& sample : metrics_.Read(metric)) {
@@ -69,14 +43,29 @@ class MemberExaminer {
   }
 
   void CheckMember() const {
-    for (const MetricAlarm& alarm : kMetricAlarms) {
-      if (Value(alarm.metric, alarm.label) > 0)
-        Add(alarm.kind, alarm.text, alarm.advice, alarm.command);
+    if (Value("holdfast_peers_relayed") > 0) {
+      Add("link-cut", "reaches another member only through a third",
+          "Open the route between the peer ports in this list", "holdfastctl member list");
     }
+    if (Value("holdfast_store_contested") > 0) {
+      Add("contested", "belongs to a new store whose source is still running",
+          "Stop it. Only if it is to replace its source, use `store keep` "
+          "(docs/run/two-stores.md). This lists the stores",
+          "holdfastctl store list");
+    }
+    if (Value("holdfast_tls_reload_failing") > 0) {
+      Add("tls-file", "cannot load a TLS file, and would fail to restart",
+          "Repair the file that its log names", platform_.show_log);
+    }
+    if (Value("holdfast_audit_failing") > 0) {
+      Add("audit-log", "cannot write its audit log", "Remove the cause that its log names",
+          platform_.show_log);
+    }
+    CheckPorts();
     CheckSpace();
     if (Value("process_open_fds") > kConnectionsShareMax * Value("holdfast_client_fds_max")) {
-      Add("connections", "has nearly reached its limit on connections",
-          "Raise LimitNOFILE and max-client-connections, and run there", kRestartMember);
+      AddWithRestart("connections", "has nearly reached its limit on connections",
+                     "Raise max-client-connections and its limit on open files");
     }
     const std::vector<MetricSample> files = metrics_.Read("holdfast_tls_expiry_seconds");
     const auto first = std::ranges::min_element(files, {}, &MetricSample::value);
@@ -84,8 +73,35 @@ class MemberExaminer {
       Add("member-certificate",
           fmt::format("has a certificate in {} that {}", base::EscapeForMessage(LabelOf(*first)),
                       ExpiryText(absl::Seconds(first->value))),
-          "For a CA, see docs/run/tls.md. Otherwise renew it, and copy the files to the member",
-          "holdfastctl certs member DIR " + base::ShellWord(name_));
+          fmt::format("For a CA, see docs/run/tls.md. Otherwise {}", platform_.how_to_renew),
+          platform_.renew_member.empty()
+              ? ""
+              : fmt::format("{} {}", platform_.renew_member, base::ShellWord(name_)));
+    }
+  }
+
+  void CheckSettings(const MemberSetup& setup) const {
+    if (!setup.forces_new_cluster()) return;
+    Add("force-new-cluster",
+        "has force-new-cluster in its settings, so a start can split it off, and it cannot repair "
+        "itself",
+        fmt::format("Remove the setting. If it is a flag or a variable, also {}",
+                    platform_.how_to_restart),
+        "");
+  }
+
+  void CheckPorts() const {
+    if (Value("holdfast_exposed", "clients_without_auth") > 0) {
+      Add("open-port", "lets any client on the network read and write every key",
+          "Create users (docs/run/auth.md), and then run", "holdfastctl auth enable");
+    }
+    if (Value("holdfast_exposed", "plain_passwords") > 0) {
+      AddWithRestart("open-port", "accepts passwords without encryption",
+                     "Make all its listen-client-urls https:// (docs/run/tls.md)");
+    }
+    if (Value("holdfast_exposed", "plain_peers") > 0) {
+      AddWithRestart("open-port", "lets any machine on the network act as a member",
+                     "Give it peer certificates and only https:// peer URLs (docs/run/tls.md)");
     }
   }
 
@@ -97,26 +113,28 @@ class MemberExaminer {
     const absl::Duration history = absl::Seconds(Value("holdfast_history_age_seconds"));
     constexpr std::string_view kFreeDisk =
         "Grow its disk, or remove other files from it, such as damaged-* in the data directory. "
-        "Run there";
-    constexpr std::string_view kShowDisk = "df -h /var/lib/holdfast";
+        "This shows its space";
     // A paused member sees no deletion or compaction.
     if (Value("holdfast_paused_for_space") > 0) {
-      Add("low-space", "has paused, because its disk is short of space", kFreeDisk, kShowDisk);
+      Add("low-space", "has paused, because its disk is short of space", kFreeDisk,
+          platform_.show_disk);
     } else if (used > kUsedShareMax) {
       Add("low-space",
           fmt::format("has used {:.0f} % of its quota or disk", 100 * std::min(used, 1.0)),
-          "Grow the disk or quota-backend-bytes. Or delete keys, and give up the history",
-          "holdfastctl compact --all");
+          "Grow the disk or quota-backend-bytes. Or stop the writer, and delete the keys that "
+          "nobody needs. This lists the latest writes",
+          "holdfastctl history", v1::Diagnosis::Problem::DATA);
     } else if (free_share < 1 - kUsedShareMax && free < kAmpleDiskBytes) {
       Add("low-space", fmt::format("has a disk that is {:.0f} % full", 100 * (1 - free_share)),
-          kFreeDisk, kShowDisk);
+          kFreeDisk, platform_.show_disk, v1::Diagnosis::Problem::DATA);
     } else if (Value("holdfast_history_early_compactions_total") > 0 && history < kRecentHistory) {
       Add("low-space",
           fmt::format("has compacted recent history for lack of space, so a rollback reaches back "
                       "only {}",
                       RoughDuration(history)),
-          "Grow the disks, or lower the rate of the busiest writer in this list",
-          "holdfastctl history");
+          "Grow the disks, or limit the rate of the busiest writer (docs/run/prefix-limits.md). "
+          "This lists the latest writes",
+          "holdfastctl history", v1::Diagnosis::Problem::WRITERS);
     }
   }
 
@@ -134,10 +152,11 @@ class MemberExaminer {
       AddProblem(
           {"prefix-limit", prefix,
            fmt::format("{} has {:.0f} of at most {:.0f} {}", prefix, use.value, limit, resource),
-           "Delete keys, or raise the limit",
-           base::ShellLine(
-               "holdfastctl rule limit", is_exact ? prefix : "PREFIX",
-               fmt::format("--max-{} {:.0f}", resource, 2 * std::max(limit, use.value)))},
+           "Stop its writer, or delete the keys that nobody needs. Only if the growth is intended "
+           "and the store has room, raise the limit with `rule limit`. This lists its latest "
+           "writes",
+           base::ShellLine("holdfastctl history", is_exact ? prefix : "PREFIX", ""),
+           is_exact ? v1::Diagnosis::Problem::PREFIX_WRITERS : v1::Diagnosis::Problem::NONE},
           problems_);
     }
     for (const MetricSample& overdue : metrics_.Read("holdfast_rollout_overdue_seconds")) {
@@ -146,8 +165,9 @@ class MemberExaminer {
       AddProblem({"rollout-stuck", prefix,
                   fmt::format("the next step of the rollout of {} is {} overdue", prefix,
                               RoughDuration(absl::Seconds(overdue.value))),
-                  "`rollout status` shows what it waits for. Provide that, or drop the change",
-                  base::ShellLine("holdfastctl rollout halt", prefix, "")},
+                  "Provide what it waits for. Only if the change is not wanted, use `rollout "
+                  "halt`. This shows its state",
+                  base::ShellLine("holdfastctl rollout status", prefix, "")},
                  problems_);
     }
   }
@@ -157,12 +177,17 @@ class MemberExaminer {
     return sample.labels.empty() ? "" : sample.labels.front().second;
   }
   void Add(std::string_view kind, std::string_view text, std::string_view advice,
-           std::string_view command) const {
-    AddProblem({kind, name_, fmt::format("member {} {}", name_, text), advice, command}, problems_);
+           std::string_view command,
+           v1::Diagnosis::Problem::Cause cause = v1::Diagnosis::Problem::NONE) const {
+    AddMemberProblem({kind, name_, text, advice, command, cause}, problems_);
+  }
+  void AddWithRestart(std::string_view kind, std::string_view text, std::string_view change) const {
+    Add(kind, text, fmt::format("{}, and {}", change, platform_.how_to_restart), platform_.restart);
   }
 
   const MetricsRegistry& metrics_;
   const std::string name_;
+  const Platform platform_;
   Problems* const problems_;
 };
 
@@ -210,6 +235,10 @@ v1::ReportRequest CommonPartOf(const v1::ReportRequest& report) {
   v1::ReportRequest common;
   common.set_name(report.name());
   *common.mutable_never_stale() = report.never_stale();
+  // Each client shuffles its endpoints.
+  auto& endpoints = *common.mutable_endpoints() = report.endpoints();
+  std::sort(endpoints.begin(), endpoints.end(),
+            [](const auto& a, const auto& b) { return a.address() < b.address(); });
   for (v1::PrefixReport& mirror : *common.mutable_prefixes() = report.prefixes()) {
     if (mirror.denied() && mirror.revision() == 0) mirror.set_source("default");  // It has no data.
     mirror.clear_revision();
@@ -263,12 +292,15 @@ void AddClientsToCheckup(ClientTable& clients, absl::Duration now, v1::Checkup* 
 }
 
 v1::Checkup TakeCheckup(const MemberContext& member, const MetricsRegistry& metrics,
-                        ClientTable& clients) {
+                        ClientTable& clients, const MemberSetup& setup) {
   v1::Checkup checkup;
+  checkup.set_author(member.ids.self.value);
+  checkup.set_has_joined(setup.has_joined);
   const std::optional<MemberAttributes> self = member.machine->member(member.ids.self.value);
   const MemberExaminer examiner(
       metrics, self.has_value() ? self->name : fmt::format("{:x}", member.ids.self.value),
-      checkup.mutable_problems());
+      setup.platform, checkup.mutable_problems());
+  examiner.CheckSettings(setup);
   examiner.CheckMember();
   if (examiner.Value("etcd_server_is_leader") > 0) examiner.CheckPrefixes();
   CheckHistoryLimits(member, metrics, checkup.mutable_problems());

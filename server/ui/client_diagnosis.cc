@@ -11,6 +11,7 @@
 #include "base/shell_line.h"
 #include "base/user_text.h"
 #include "server/ui/diagnosis.h"
+#include "server/ui/endpoint_coverage.h"
 
 namespace holdfast::server {
 namespace {
@@ -78,7 +79,7 @@ class ClientExaminer {
  public:
   ClientExaminer(absl::Duration outage, absl::Duration uptime) : outage_(outage), uptime_(uptime) {}
 
-  void CheckClient(const KnownClient& client) {
+  void CheckClient(const KnownClient& client, const EndpointCoverage& coverage) {
     const std::string& name = client.report->name();
     const Who who = {name.empty() ? "unnamed" : name, client.newest->host()};
     if (client.heard_ago() <= kVanishedAfter) {
@@ -86,6 +87,13 @@ class ClientExaminer {
       for (const v1::PrefixReport& mirror : client.report->prefixes()) {
         if (!client.IsGone()) CheckMirror(who, mirror);
         Forecast(who.name, mirror, client.heard_ago());
+      }
+      if (const std::string text =
+              coverage.Check(*client.report, client.known_for - client.heard_ago());
+          !text.empty() && !client.IsGone()) {
+        Add(who, {"old-endpoints", "", text,
+                  "Give it the client URLs from this list as its endpoints, and restart it",
+                  "holdfastctl member list"});
       }
       for (const std::string& prefix : client.report->never_stale()) {
         AddOutlook({kNo, who.name, base::EscapeForMessage(prefix), "", "it is never-stale"}, {});
@@ -130,8 +138,8 @@ class ClientExaminer {
                     "Stop it, or if it should have access, give it a new certificate",
                     base::ShellLine("holdfastctl certs client DIR", user, "")});
         } else if (one.credential() == "password") {
-          Add(who, {"locked-out", one.why(), text, "Give it the current password, or set a new one",
-                    base::ShellLine("holdfastctl user passwd", user, "")});
+          Add(who, {"locked-out", one.why(), text,
+                    "Stop it, or if it should have access, give it the current password", ""});
         } else {
           Add(who, {"locked-out", one.why(), text,
                     "Stop it, or if it should have access, give it a user",
@@ -222,8 +230,10 @@ class ClientExaminer {
       add("locked-out", "may not read " + prefix, "If it should, grant that to its role",
           "holdfastctl role grant-permission ROLE read", "--prefix");
     } else if (mirror.awaits_accept()) {
-      add("held", held, "If the change was a mistake, use `undo`. If it was intended",
-          "holdfastctl accept");
+      add("held", held,
+          "If the change was a mistake, `undo` it. Only if it was intended, `accept` it. Find its "
+          "revision in this list",
+          "holdfastctl history");
     } else if (mirror.refused_revision() != 0) {
       add("held", held, "Correct the data, or `undo` the revision that broke it, from this list",
           "holdfastctl history");
@@ -321,14 +331,15 @@ class ClientExaminer {
 }  // namespace
 
 void DiagnoseClients(const std::vector<v1::Checkup>& checkups, absl::Duration outage,
-                     v1::Diagnosis* diagnosis) {
+                     v1::Diagnosis* diagnosis, const v1::OverviewResponse& overview) {
   absl::Duration uptime = absl::InfiniteDuration();
   for (const v1::Checkup& checkup : checkups)
     uptime = std::min(uptime, absl::Milliseconds(checkup.uptime_ms()));
   ClientExaminer examiner(outage, uptime);
+  const EndpointCoverage coverage(overview, checkups);
   for (auto& [name, clients] : ClientsByName(checkups)) {
     for (const KnownClient& client : WithoutReplaced(std::move(clients)))
-      examiner.CheckClient(client);
+      examiner.CheckClient(client, coverage);
   }
   examiner.CheckRejections(checkups);
   examiner.CheckCertificates(checkups);

@@ -5,8 +5,10 @@
 
 #include <algorithm>
 #include <map>
+#include <utility>
 
 #include "base/user_text.h"
+#include "server/ui/problem_summary.h"
 
 namespace holdfast::server {
 namespace {
@@ -18,8 +20,9 @@ constexpr absl::Duration kBackupAgeMax = absl::Hours(1);
 
 class ClusterExaminer {
  public:
-  ClusterExaminer(const v1::OverviewResponse& overview, Problems* problems)
-      : overview_(overview), problems_(problems) {
+  ClusterExaminer(const v1::OverviewResponse& overview, const Platform& platform,
+                  Problems* problems)
+      : overview_(overview), platform_(platform), problems_(problems) {
     for (const Member& member : overview.members()) {
       if (member.has_state()) up_.push_back(&member);
       has_leader_ |= member.state().leader() != 0;
@@ -36,45 +39,12 @@ class ClusterExaminer {
       AddProblem({"no-quorum", "",
                   fmt::format("there is no leader, and {} of {} members respond, so writes fail",
                               up_.size(), overview_.members_size()),
-                  "If a majority is lost for good, see docs/run/recover.md. Otherwise check the "
-                  "peer ports, and run on each member",
-                  "sudo systemctl start holdfastd"},
+                  "Get the members running, and check their peer ports. Only if a majority is lost "
+                  "for good, see docs/run/recover.md. This shows the state of each",
+                  platform_.show_state},
                  problems_);
     }
-    for (const Member& member : overview_.members()) {
-      const std::string name = NameOf(member.id());
-      if (!member.has_state() && member.client_urls().empty()) {
-        AddProblem(
-            {"member-down", name, fmt::format("member {} was added, but has not started", name),
-             "Give it the settings that were printed when it was added, and run there",
-             "sudo systemctl start holdfastd"},
-            problems_);
-      } else if (!member.has_state() && has_leader_ && successors.contains(member.id())) {
-        AddProblem(
-            {"member-down", name,
-             fmt::format("member {} is being replaced by member {:x}, which has not caught up",
-                         name, successors.at(member.id())),
-             "Stop no other member. If this lasts, read the new member's log. If that says "
-             "`snapshot refused`, free its disk, for example of damaged-*",
-             "journalctl -u holdfastd -n 50"},
-            problems_);
-      } else if (!member.has_state()) {
-        AddProblem({"member-down", name,
-                    fmt::format("member {} does not respond ({})", name, member.silent_why()),
-                    has_leader_ ? fmt::format("If it is gone for good, use `member replace {:x}`. "
-                                              "Otherwise remove that cause, and run there",
-                                              member.id())
-                                : "Remove that cause, and run there",
-                    "sudo systemctl restart holdfastd"},
-                   problems_);
-      } else if (has_leader_ && DataAgeOf(&member) > kMemberDataAgeMax) {
-        AddProblem({"member-behind", name,
-                    fmt::format("member {} has not caught up with the leader", name),
-                    "Stop no other member. If this lasts, look for the cause in its log",
-                    "journalctl -u holdfastd -n 50"},
-                   problems_);
-      }
-    }
+    for (const Member& member : overview_.members()) CheckMember(member, successors);
     constexpr std::string_view kAddMember = "holdfastctl member add NAME --peer-urls URL";
     if (std::ranges::count(overview_.members(), v1::MemberRole::VOTER, &Member::role) <
         kVotersWanted) {
@@ -91,23 +61,25 @@ class ClusterExaminer {
   }
 
   void CheckAlarms() const {
+    constexpr std::string_view kFollowRecovery =
+        "Follow docs/run/recover.md, beginning with the log";
     for (const etcdserverpb::AlarmMember& alarm : overview_.alarms()) {
       const std::string name = NameOf(alarm.memberid());
       if (alarm.alarm() == etcdserverpb::NOSPACE) {
-        AddProblem(
-            {"no-space", name,
-             fmt::format("member {} has run out of space, so writes that add data fail", name),
-             "Free space or raise the quota (docs/run/maintain.md), and then run",
-             "holdfastctl alarm disarm"},
+        AddMemberProblem(
+            {"no-space", name, "has run out of space, so writes that add data fail",
+             "Grow the disk or the quota, or stop the writer and delete the keys that nobody needs "
+             "(docs/run/maintain.md#recover-from-nospace). Then run",
+             "holdfastctl alarm disarm", v1::Diagnosis::Problem::DATA},
             problems_);
+      } else if (alarm.memberid() == 0) {
+        AddProblem({"corrupt", "", "no majority of the members has the same data", kFollowRecovery,
+                    platform_.show_log},
+                   problems_);
       } else {
-        AddProblem(
-            {"corrupt", alarm.memberid() == 0 ? "" : name,
-             alarm.memberid() == 0
-                 ? "no majority of the members has the same data"
-                 : fmt::format("the data of member {} differs from that of the others", name),
-             "Follow docs/run/recover.md, beginning with the log", "journalctl -u holdfastd -n 50"},
-            problems_);
+        AddMemberProblem({"corrupt", name, "has data that differs from that of the others",
+                          kFollowRecovery, platform_.show_log},
+                         problems_);
       }
     }
   }
@@ -124,12 +96,12 @@ class ClusterExaminer {
       if (2 * differences.size() < up_.size()) continue;
       const std::string name = NameOf(member->id());
       const absl::Duration ahead = differences.front();
-      AddProblem({"clock", name,
-                  fmt::format("the clock of member {} is {} {} another member's", name,
-                              RoughDuration(absl::AbsDuration(ahead)),
-                              ahead > absl::ZeroDuration() ? "ahead of" : "behind"),
-                  "Run there", "sudo timedatectl set-ntp true"},
-                 problems_);
+      AddMemberProblem({"clock", name,
+                        fmt::format("has a clock that is {} {} another member's",
+                                    RoughDuration(absl::AbsDuration(ahead)),
+                                    ahead > absl::ZeroDuration() ? "ahead of" : "behind"),
+                        "Turn on NTP on its machine", platform_.set_clock},
+                       problems_);
     }
   }
 
@@ -142,21 +114,31 @@ class ClusterExaminer {
                                      base::EscapeForMessage(member->state().version())));
     }
     if (!differ) return;
-    AddProblem(
-        {"versions", "",
-         fmt::format("the members run different releases ({})", fmt::join(versions, ", ")),
-         "Install the newest on one older member at a time (docs/run/upgrade.md), and run there",
-         "sudo systemctl restart holdfastd"},
-        problems_);
+    AddProblem({"versions", "",
+                fmt::format("the members run different releases ({})", fmt::join(versions, ", ")),
+                fmt::format("Give the older ones the newest release (docs/run/upgrade.md), and {}",
+                            platform_.how_to_restart),
+                platform_.restart},
+               problems_);
   }
 
-  void CheckBackup(const std::vector<v1::Checkup>& checkups) const {
+  void CheckBackup(const std::vector<v1::Checkup>& checkups, v1::Diagnosis* diagnosis) const {
     absl::Duration age = absl::InfiniteDuration();
     for (const v1::Checkup& checkup : checkups) {
       if (checkup.has_backup_age_seconds())
         age = std::min(age, absl::Seconds(checkup.backup_age_seconds()));
     }
     if (age <= kBackupAgeMax) return;
+    // A job tells only its own endpoints, and a new member learns nothing of earlier backups.
+    const auto is_new = [](const v1::Checkup& one) {
+      return one.has_joined() && absl::Milliseconds(one.uptime_ms()) < kBackupAgeMax;
+    };
+    const auto is_missing = [](const Member& one) {
+      return !one.has_state() && !one.client_urls().empty();
+    };
+    if (age == absl::InfiniteDuration() && (std::ranges::all_of(checkups, is_new) ||
+                                            std::ranges::any_of(overview_.members(), is_missing)))
+      return diagnosis->add_gaps("the backups, because no member that would know of them responds");
     AddProblem({"backup", "",
                 age == absl::InfiniteDuration()
                     ? "no member knows of a successful backup"
@@ -167,6 +149,39 @@ class ClusterExaminer {
 
  private:
   using Member = v1::MemberOverview;
+
+  void CheckMember(const Member& member, const std::map<uint64_t, uint64_t>& successors) const {
+    const auto add = [&](std::string_view kind, const std::string& text, const std::string& advice,
+                         std::string_view command) {
+      AddMemberProblem({kind, NameOf(member.id()), text, advice, command}, problems_);
+    };
+    if (member.has_state()) {
+      // A paused member names the cause itself.
+      if (has_leader_ && !member.state().paused() && DataAgeOf(&member) > kMemberDataAgeMax) {
+        add("member-behind", "has not caught up with the leader",
+            "Stop no other member. If this lasts, look for the cause in its log",
+            platform_.show_log);
+      }
+    } else if (member.client_urls().empty()) {
+      add("member-down", "was added, but has not started",
+          "Start it with the settings that were printed when it was added. This shows its state",
+          platform_.show_state);
+    } else if (has_leader_ && successors.contains(member.id())) {
+      add("member-down",
+          fmt::format("is being replaced by member {:x}, which has not caught up",
+                      successors.at(member.id())),
+          "Stop no other member. If this lasts, read the new member's log. If that says `snapshot "
+          "refused`, free its disk, for example of damaged-*",
+          platform_.show_log);
+    } else {
+      add("member-down", fmt::format("does not respond ({})", member.silent_why()),
+          fmt::format(
+              "Start it if it has stopped. If it runs, check its load and its network. "
+              "{}This shows its state",
+              has_leader_ ? "Only if its machine is gone for good, use `member replace`. " : ""),
+          platform_.show_state);
+    }
+  }
 
   static absl::Duration DataAgeOf(const Member* member) {
     return member->state().has_age_ms() ? absl::Milliseconds(member->state().age_ms())
@@ -180,10 +195,22 @@ class ClusterExaminer {
   }
 
   const v1::OverviewResponse& overview_;
+  const Platform platform_;
   Problems* const problems_;
   std::vector<const Member*> up_;
   bool has_leader_ = false;
 };
+
+// Members of 0.15.0 advise to erase the history, or to double the limit of a runaway writer.
+void AddProblemsOf(const v1::Checkup& checkup, Problems* problems) {
+  for (const v1::Diagnosis::Problem& found : checkup.problems()) {
+    v1::Diagnosis::Problem& problem = *problems->Add() = found;
+    if (checkup.author() != 0 || (found.kind() != "low-space" && found.kind() != "prefix-limit"))
+      continue;
+    problem.set_advice("See docs/run/maintain.md#space");
+    problem.clear_command();
+  }
+}
 
 void LimitProblems(v1::Diagnosis* diagnosis) {
   Problems all;
@@ -209,6 +236,14 @@ void AddProblem(const Finding& finding, Problems* problems) {
   problem->set_text(std::string(finding.text));
   problem->set_advice(std::string(finding.advice));
   problem->set_command(std::string(finding.command));
+  problem->set_cause(finding.cause);
+}
+
+void AddMemberProblem(const Finding& finding, Problems* problems) {
+  AddProblem(finding, problems);
+  v1::Diagnosis::Problem& problem = *problems->rbegin();
+  problem.set_predicate(problem.text());
+  problem.set_text(fmt::format("member {} {}", finding.subject, finding.text));
 }
 
 std::string RoughDuration(absl::Duration duration) {
@@ -223,22 +258,29 @@ std::string ExpiryText(absl::Duration left) {
 }
 
 v1::Diagnosis Diagnose(const v1::OverviewResponse& overview,
-                       const std::vector<v1::Checkup>& checkups,
-                       const std::map<uint64_t, uint64_t>& successors) {
+                       const std::vector<v1::Checkup>& checkups, const DiagnosisOptions& options) {
   v1::Diagnosis diagnosis;
-  const ClusterExaminer cluster(overview, diagnosis.mutable_problems());
-  cluster.CheckQuorum(successors);
+  const ClusterExaminer cluster(overview, options.platform, diagnosis.mutable_problems());
+  cluster.CheckQuorum(options.successors);
   cluster.CheckAlarms();
   cluster.CheckClocks();
   cluster.CheckVersions();
-  for (const v1::Checkup& checkup : checkups)
-    diagnosis.mutable_problems()->MergeFrom(checkup.problems());
-  cluster.CheckBackup(checkups);
-  DiagnoseClients(checkups, cluster.TimeWithoutQuorum(), &diagnosis);
+  for (const v1::Checkup& checkup : checkups) AddProblemsOf(checkup, diagnosis.mutable_problems());
+  cluster.CheckBackup(checkups, &diagnosis);
+  DiagnoseClients(checkups, cluster.TimeWithoutQuorum(), &diagnosis, overview);
   if (std::ssize(checkups) < overview.members_size())
     diagnosis.add_gaps(
         "the members that do not respond or run a release before 0.15.0, and their clients");
   LimitProblems(&diagnosis);
+  *diagnosis.mutable_summary() = SummarizeProblems(diagnosis.problems());
+  if (options.find_cause == nullptr) return diagnosis;
+  for (Problems* const list : {diagnosis.mutable_summary(), diagnosis.mutable_problems()}) {
+    for (v1::Diagnosis::Problem& problem : *list) {
+      if (problem.cause() == v1::Diagnosis::Problem::NONE) continue;
+      if (const std::string cause = options.find_cause(problem); !cause.empty())
+        problem.set_text(fmt::format("{}. {}", problem.text(), cause));
+    }
+  }
   return diagnosis;
 }
 

@@ -53,7 +53,8 @@ OverviewService::OverviewService(const MemberContext& member, Options options)
       return call->Finish(absl::FailedPreconditionError("this is a member of another cluster"));
     const absl::Status posted = peer_query_pool_.Post([this, call] {
       if (!call->ended())
-        kAskCheckup.Respond(call, TakeCheckup(member_, *metrics_, *options_.client_table));
+        kAskCheckup.Respond(
+            call, TakeCheckup(member_, *metrics_, *options_.client_table, options_.setup));
     });
     if (!posted.ok()) call->Finish(posted);
   });
@@ -67,7 +68,7 @@ void OverviewService::RegisterMetrics(MetricsRegistry* registry) {
         const std::lock_guard lock(mutex_);
         if (const absl::Duration now = member_.runtime->Now(); now >= next_scraped_diagnosis_) {
           next_scraped_diagnosis_ = now + kScrapedDiagnosisSpacing;
-          diagnoses_.Join([](const SharedRounds::Result&) {});
+          scraped_diagnoses_.Join([](const SharedRounds::Result&) {});
         }
         return problem_counts_;
       });
@@ -75,6 +76,7 @@ void OverviewService::RegisterMetrics(MetricsRegistry* registry) {
 
 void OverviewService::Stop() {
   waits_.Stop();
+  scraped_diagnoses_.Stop();
   diagnoses_.Stop();
   with_clients_.Stop();
   without_clients_.Stop();
@@ -189,12 +191,12 @@ SharedRounds::Result OverviewService::CollectOverview(bool with_clients) {
   return overview;
 }
 
-SharedRounds::Result OverviewService::CollectDiagnosis() {
+SharedRounds::Result OverviewService::CollectDiagnosis(bool with_causes) {
   SharedRounds::Result overview;
   std::vector<v1::Checkup> checkups;
   auto replies = waits_.Await<absl::StatusOr<Peers::Replies<v1::Checkup>>>([&](auto on_replies) {
     member_.peers->AskAll(kAskCheckup, v1::CheckupRequest(), kQueryTimeout, on_replies);
-    checkups.push_back(TakeCheckup(member_, *metrics_, *options_.client_table));
+    checkups.push_back(TakeCheckup(member_, *metrics_, *options_.client_table, options_.setup));
     overview = CollectOverview(/*with_clients=*/false);
   });
   if (!replies.ok()) return replies.status();
@@ -203,10 +205,11 @@ SharedRounds::Result OverviewService::CollectDiagnosis() {
     if (checkup.ok()) checkups.push_back(*std::move(checkup));
   }
   const raft::NodeStatus status = member_.node->status();
-  std::map<uint64_t, uint64_t> successors;
+  DiagnosisOptions how = {.platform = options_.setup.platform};
+  if (with_causes) how.find_cause = std::bind_front(&CauseFinder::Find, &causes_);
   for (const auto& [joiner, replaced] : status.membership->promotions)
-    successors[replaced.value] = joiner.value;
-  *overview->mutable_diagnosis() = Diagnose(*overview, checkups, successors);
+    how.successors[replaced.value] = joiner.value;
+  *overview->mutable_diagnosis() = Diagnose(*overview, checkups, how);
   std::map<std::string, double> counts;
   for (const auto& problem : overview->diagnosis().problems()) ++counts[problem.kind()];
   const std::lock_guard lock(mutex_);
@@ -261,6 +264,7 @@ raft::v1::GlanceReply OverviewService::LocalStatus(bool with_clients) const {
   const storage::AppliedState applied = member_.machine->applied_state();
   state.set_version(base::Version());
   state.set_leader(status.leader.value);
+  state.set_paused(status.is_paused);
   state.set_term(status.term.value);
   state.set_revision(applied.revision);
   state.set_compact_revision(std::max<int64_t>(applied.compact_revision, 0));

@@ -26,6 +26,7 @@
 #include "server/request/response_helpers.h"
 #include "server/request/scan_pool.h"
 #include "server/rpc/component.h"
+#include "server/ui/cause_finder.h"
 #include "server/ui/client_census.h"
 #include "server/ui/diagnosis.h"
 #include "server/ui/shared_rounds.h"
@@ -61,6 +62,7 @@ class OverviewService : public Component, public RpcService {
     // Returns the sites (data centers) of the members, and the round trips and relays to them.
     std::function<Topology()> topology = [] { return Topology(); };
     ClientTable* client_table = nullptr;  // Required for OverviewRequest.write.
+    MemberSetup setup = {};
   };
   OverviewService(const MemberContext& member, Options options);
   ~OverviewService() override { OverviewService::Stop(); }
@@ -76,7 +78,7 @@ class OverviewService : public Component, public RpcService {
   absl::Status CollectWriteStatus(const Caller& caller, const v1::WriteQuery& query,
                                   v1::WriteStatus* result);
   SharedRounds::Result CollectOverview(bool with_clients);
-  SharedRounds::Result CollectDiagnosis();
+  SharedRounds::Result CollectDiagnosis(bool with_causes);
   raft::v1::GlanceReply LocalStatus(bool with_clients) const;
 
   void HandlePeerQuery(const PeerCallRef& call, const raft::v1::GlanceRequest& request);
@@ -90,6 +92,7 @@ class OverviewService : public Component, public RpcService {
   std::vector<MetricSample> problem_counts_ = {{}};  // Guarded by mutex_, like the next field.
   absl::Duration next_scraped_diagnosis_ = -absl::InfiniteDuration();
 
+  CauseFinder causes_{member_};  // Only diagnoses_ uses it.
   BackgroundTask waits_;
   // Declared last, because their work uses the members above.
   ScanPool peer_query_pool_{member_.runtime, 1, kWaitingQueriesMax};
@@ -98,7 +101,10 @@ class OverviewService : public Component, public RpcService {
                                 [this] { return CollectOverview(false); }};
   SharedRounds with_clients_{member_.runtime, kRoundSpacing,
                              [this] { return CollectOverview(true); }};
-  SharedRounds diagnoses_{member_.runtime, kRoundSpacing, [this] { return CollectDiagnosis(); }};
+  SharedRounds diagnoses_{member_.runtime, kRoundSpacing,
+                          [this] { return CollectDiagnosis(true); }};
+  SharedRounds scraped_diagnoses_{member_.runtime, kRoundSpacing,
+                                  [this] { return CollectDiagnosis(false); }};
 };
 
 }  // namespace holdfast::server

@@ -58,6 +58,7 @@ interface MemberState {
   version?: string, leader?: Int64, term?: Int64, revision?: Int64, age_ms?: Int64,
   store_bytes?: Int64, disk_free_bytes?: Int64, disk_total_bytes?: Int64, clock_ms?: Int64,
   fenced?: boolean, site?: string, round_trips?: {member_id: Int64, microseconds?: Int64}[],
+  paused?: boolean,
 }
 interface Member {
   id: Int64, name?: string, client_urls?: string[], role?: string, state?: MemberState,
@@ -76,7 +77,7 @@ interface Overview extends Reply {
   members?: Member[], alarms?: {memberID?: Int64, alarm?: string}[], clients?: ClientGroup[],
   critical_site?: string,
   diagnosis?: {
-    problems?: {kind: string, text: string, advice: string, command: string}[],
+    summary?: {kind: string, text: string, advice: string, command?: string}[],
     outlook?: {survives: string, ended_by?: string, text: string}[], gaps?: string[],
   },
   clients_cut?: boolean, clients_denied?: boolean,

@@ -9,7 +9,7 @@ holdfast_test(ctl_changes_units_test client PROGRAM ctl_tests
 
 # Debian's Python: some need its grpcio.
 foreach(test backup_users_test backups_test certs_test changes_test changes_parts_test files_test
-        habits_test migrate_users_test recover_test served_test)
+        habits_test migrate_users_test paused_member_test recover_test served_test)
   holdfast_python_test(ctl_${test} process REAL_TIME ${test}.py ${CMAKE_BINARY_DIR})
 endforeach()
 foreach(part Members Clients Secured)

@@ -54,6 +54,15 @@ class Doctor(Changes):
             return problems[0] if problems else True
         return eventually(check, tolerate=AssertionError, patience=patience, interval=0.5)
 
+    def pause(self, member):
+        """Restarts the member with a reserve that no disk can hold."""
+        member.stop()
+        member.start(NEW, "--disk-reserve-bytes=1000T")
+        member.await_log("low on space")
+        self.names(f"low-space {member.name}")
+        eventually(lambda: member.metrics()["holdfast_turning_clients_away"])
+        return member
+
     def follow(self, problem, **placeholders):
         command = problem["command"].removeprefix("holdfastctl ")
         for name, value in placeholders.items():
@@ -70,10 +79,10 @@ class Doctor(Changes):
         read_until(process.stdout.fileno(), "ready\n")
         return process
 
-    def agent(self, *prefixes):
+    def agent(self, *prefixes, endpoints=()):
         """Returns its address."""
         address = f"unix://{self.folder}/socket"
-        self.write("agent.json", json.dumps(dict(name="edge", endpoints=[self.members[0].url], disk_dir=f"{self.folder}/cache",
+        self.write("agent.json", json.dumps(dict(name="edge", endpoints=endpoints or [self.members[0].url], disk_dir=f"{self.folder}/cache",
                                                  listen=[{"address": address}], prefixes=prefixes)).encode())
         agent = self.spawn("holdfast-agent --config agent.json", stderr=None)
         self.addCleanup(lambda: (agent.terminate(), agent.wait()))
@@ -154,10 +163,40 @@ class Members(Doctor):
         a.start()
         b.start()
         self.endpoints = c.url
-        self.names("contested c", "few-voters")
+        self.names("contested c", "few-voters", "force-new-cluster c")
         problem, = (one for one in self.diagnosis()["problems"] if one["kind"] == "contested")
-        self.follow(problem, ID=self.json("store list")["stores"][0]["store"])
-        self.names("few-voters")
+        self.follow(problem)
+        self.ctl(f"store keep {self.json('store list')['stores'][0]['store']}")
+        self.names("few-voters", "force-new-cluster c")
+
+    def test_force_new_cluster_in_the_file_of_settings(self):
+        self.write("settings.toml", b"ui = true\n")
+        self.sound(f"--config-file={self.folder}/settings.toml")
+        self.write("settings.toml", b"force-new-cluster = true\n")
+        self.names(*(f"force-new-cluster {name}" for name in "abc"))
+        self.assertRegex(self.ctl("doctor", 1), r"^force-new-cluster: each of the members a, b and c has .*\.\n\n")
+        self.write("settings.toml", b"force-new-cluster = false\n")
+        self.names()
+
+    def test_the_advice_in_a_pod(self):
+        for member in self.new_cluster("abc"):
+            member.env = {"KUBERNETES_SERVICE_HOST": "127.0.0.1"}
+        self.start_members()
+        c = self.pause(self.back_up()[2])
+        self.assertIn("kubectl exec", self.names("low-space c")["command"])
+        c.kill()
+        self.assertIn("kubectl describe", self.names("member-down c")["command"])
+
+    def test_a_full_quota_is_one_line_that_names_its_cause(self):
+        self.sound("--quota-backend-bytes=10M")
+        for number in range(88):
+            self.put(f"/jobs/{number}", random.Random(number).randbytes(100_000))
+        problem = self.names(*(f"low-space {name}" for name in "abc"))
+        self.assertRegex(problem["text"], r"prefixes: /jobs/ \(8\.4 MiB\).* a client at 127.0.0.1 \(8\.4 MiB, ")
+        self.assertRegex(problem["command"], " history$")
+        self.assertRegex(self.ctl("doctor", 1), r"^low-space: .*/jobs/.* history\n\n")
+        self.ctl("del --prefix /jobs/")
+        self.names()
 
     def test_connections(self):
         c = self.sound()[2]
@@ -252,10 +291,12 @@ class Members(Doctor):
         self.sound()
         self.ctl("rule limit \"/it's full/\" --max-keys 1")
         self.put("/it's full/a", "1")
-        self.follow(self.names("prefix-limit /it's full/"))
+        self.assertIn("a client at 127.0.0.1", self.names("prefix-limit /it's full/")["text"])
+        self.ctl("del \"/it's full/a\"")
         self.ctl("rule set /c/ --staged --step-time 1s")
         self.ctl("put --staged --no-wait /c/a 2")
-        self.follow(self.names("rollout-stuck /c/"))
+        self.assertIn("rollout status /c/", self.names("rollout-stuck /c/")["command"])
+        self.ctl("rollout halt /c/")
         self.names()
 
 
@@ -298,7 +339,8 @@ class Clients(Doctor):
         self.sound()
         self.service()
         self.put("/c/large", "x" * 5000)
-        self.follow(self.names("held shop"))
+        self.assertIn("history /c/", self.names("held shop")["command"])
+        self.ctl("accept /c/")
         self.names()
         self.ctl("cache override shop.cache --prefix /c/ --put /c/a=2 --note test")
         self.follow(self.names("override shop"), DIR="shop.cache")
@@ -474,6 +516,14 @@ os.wait()""")
         audit.unlink()
         self.ctl(f"{self.login} --endpoints {c.url} role add second")
         self.names()
+
+    def test_a_paused_member_is_visible_under_tls(self):
+        c = self.pause(self.members[2])
+        self.assertIn(" paused ", self.ctl(f"{self.login} status"))
+        self.assertIn("may have paused", self.ctl(f"{self.login} --endpoints {c.url} get /c/a", UNAVAILABLE))
+        if shutil.which("curl"):
+            curl = self.spawn(f"curl -sSk --http2 --cert root/client.crt --key root/client.key -w %{{http_version}} {c.url}/livez")
+            self.assertEqual(curl.communicate(timeout=PATIENCE)[0], b"ok\n2")
 
     def test_a_revoked_member_that_returns(self):
         c = self.members.pop()

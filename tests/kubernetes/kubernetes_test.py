@@ -7,6 +7,7 @@ kubernetes_test.py BUILD_DIR KUBERNETES_BIN_DIR [TEST...]     (built: holdfastd,
 import itertools
 import shutil
 import sys
+import time
 import unittest
 from concurrent.futures import ThreadPoolExecutor
 
@@ -19,6 +20,7 @@ PODS = "/api/v1/namespaces/test/pods"
 MAP_KEYS = "/registry/configmaps/test/"
 OBJECTS = 1500
 REPLICAS = 100
+PAUSE_SECONDS = 10
 GONE, CONFLICT = 410, 409
 
 
@@ -132,6 +134,23 @@ class Kubernetes(unittest.TestCase):
         self.assertLessEqual(acknowledged, set(stored))
         self.assertEqual(sorted(event["object"]["metadata"]["name"] for event in itertools.islice(events, len(stored))),
                          sorted(stored))
+
+    def test_no_create_fails_while_a_member_is_paused(self) -> None:
+        self.begin()
+        index = (self.store.members.index(self.store.leader()) + 1) % len(self.store.members)
+        paused = self.store.members[index]
+        paused.stop()
+        paused.run([*self.store.commands[index], "--disk-reserve-bytes=1000T"])
+        paused.await_log("turning clients away")
+        paused.await_status("/livez")
+        # The API server tries to connect again after pauses that grow from a second.
+        created, until = [], time.monotonic() + PAUSE_SECONDS
+        while time.monotonic() < until:
+            created += self.create(range(len(created), len(created) + 30))
+        self.assertEqual(paused.metrics()["holdfast_paused_for_space"], 1)
+        events = self.api.watch(MAPS, max(map(version_of, created)))
+        last = self.api.call("POST", MAPS, config_map(len(created)))
+        self.assertEqual(version_of(next(events)["object"]), version_of(last))
 
     def test_a_restore(self) -> None:
         self.begin()

@@ -193,13 +193,12 @@ class SmallMachines(OperatorTest):
         self.assertRegex(self.diagnosis(), r"has a disk that is 8\d % full")
         warning.unlink()
         neighbors = [self.leave_free(self.member, 48 * MIB)]
-        eventually(lambda: self.member.metrics()["holdfast_paused_for_space"])
+        eventually(lambda: self.member.metrics()["holdfast_turning_clients_away"])
         self.assertRegex(self.diagnosis(), r"(?s)has paused.*remove other files")
         self.ctl("put", "/config/limit", "300")
-        self.assertEqual(self.store.get("/config/limit", serializable=True).value, "200")
         with self.refused("UNAVAILABLE"):
-            self.store.put("/config/limit", "400")
-        self.assertIn("disk is short", self.member.status()["errors"][0])
+            self.store.get("/config/limit", serializable=True)
+        self.assertIn(" paused ", self.ctl("status"))
         self.assertEqual(self.ctl("alarm", "list"), "")
         other = self.client(self.followers[0].client)
         self.assertEqual(other.get("/config/limit", revision=first).value, "200")
@@ -222,6 +221,8 @@ class SmallMachines(OperatorTest):
         self.leave_free(short, 4 * MIB)
         eventually(lambda: "NOSPACE" in self.ctl("alarm", "list"))
         self.ctl("del", "--prefix", "/data/000")
+        # It may have paused for a moment, before the leader noticed that the quorum needs it.
+        eventually(lambda: not short.metrics()["holdfast_turning_clients_away"])
         output("holdfastctl", self.endpoints(short), "--timeout=30s", "compact", "--all")
         self.assertIn("too full", run("holdfastctl", self.endpoints(short), "defrag").stderr)
         down.start(self.program)

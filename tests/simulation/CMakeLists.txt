@@ -20,8 +20,8 @@ add_library(holdfast_simulated_world STATIC
   fleet_changes.cc fleet_plan.cc guard_model.cc guards.cc guest.cc history_recorder.cc judge.cc
   lifetimes.cc logins.cc lone_member.cc outages.cc overload.cc plan.cc probes.cc recovery.cc
   report.cc rollout_checks.cc rollout_records.cc root_recovery.cc runner.cc scenario.cc
-  scenario_runs.cc second_cluster.cc services.cc space.cc step_kinds.cc summary.cc timeline.cc
-  followers.cc prefix_limits.cc watchers.cc worker.cc world.cc write_sessions.cc)
+  scenario_runs.cc second_cluster.cc services.cc short_disk.cc space.cc step_kinds.cc summary.cc
+  timeline.cc followers.cc prefix_limits.cc watchers.cc worker.cc world.cc write_sessions.cc)
 target_link_libraries(holdfast_simulated_world PUBLIC holdfast_agent holdfast_ctl holdfast_server
   PRIVATE tomlplusplus::tomlplusplus)
 

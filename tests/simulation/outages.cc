@@ -17,8 +17,8 @@ const State kLoginWithoutQuorum("a member that is cut off serves a login");
 const State kAgentServesAlone("the agent serves a read while all members are down");
 const State kOutageOfHours("an outage lasts for hours");
 
-// `has_served` says whether the member has had its data since it last had to copy it.
-void ProbeMember(World& world, const Member& member, bool& has_served) {
+// `served_at` is when the last probe began that the member has served.
+void ProbeMember(World& world, const Member& member, Moment& served_at) {
   const Moment began = Now();
   const auto excuse = [&](const Case& check) {
     return check
@@ -28,8 +28,11 @@ void ProbeMember(World& world, const Member& member, bool& has_served) {
         .Unless(member.local_faults.Overlap(began - kProcessStartTime, Now()) ||
                     member.host->disk_stalled_until > began - kProcessStartTime,
                 "its own machine is faulty")
-        .Unless(!has_served || !member.in_cluster || (member.may_fail && world.recovering),
+        .Unless(served_at == kNever || !member.in_cluster || (member.may_fail && world.recovering),
                 "it is joining or leaving")
+        .Unless(world.full_disks.Overlap(served_at, Now()) &&
+                    !(member.isolated_at + kProcessStartTime < began),
+                "it may have left its clients to a quorum, for lack of space")
         .Unless(world.skips.Overlap(began, Now()), kTimeSkipped);
   };
   const Endpoint endpoint = {member.name(),
@@ -45,7 +48,7 @@ void ProbeMember(World& world, const Member& member, bool& has_served) {
   excuse(Judge<"G16/member-fails-stale-read">())
       .Unless(absl::IsUnauthenticated(status) && world.MayHaveEndedToken(began), kTokenEnded)
       .Expect(status.ok(), "at {}: {}", member.name(), status.ToString());
-  has_served = has_served || status.ok();
+  if (status.ok()) served_at = began;
   if (status.ok() && member.isolated_at + kProcessStartTime < began) kServesWithoutQuorum.Reach();
 }
 
@@ -88,8 +91,8 @@ void RestartReaders(World& world, bool reboots) {
 void StartReadProbe(World& world, Dice dice) {
   for (const Member& member : world.cluster.machines()) {
     Spawn([&world, &member, own = dice.Fork()]() mutable {
-      for (bool has_served = false; !world.settling; Sleep(own.Seconds(1, 4))) {
-        if (member.in_cluster) ProbeMember(world, member, has_served);
+      for (Moment served_at = kNever; !world.settling; Sleep(own.Seconds(1, 4))) {
+        if (member.in_cluster) ProbeMember(world, member, served_at);
       }
     });
   }

@@ -94,6 +94,7 @@ const std::map<std::string_view, StepKind> kStepKinds = {
     {"ImportOverSlowLinks", {.plain = ImportOverSlowLinks}},
     {"InspectCaches", {.plain = InspectCaches}},
     {"IsolateMember", {.plain = IsolateMember}},
+    {"KeepDiskShort", {.plain = KeepDiskShort}},
     {"KillMember", {.plain = KillMember}},
     {"KillService", {.plain = KillService}},
     {"LoseDisk", {.plain = LoseDisk}},

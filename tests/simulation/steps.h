@@ -88,6 +88,9 @@ void StartExpiringWriter(World& world, Dice dice);
 void CompactHistory(World& world, Dice dice);
 void RewriteLargeValue(World& world, Dice dice);
 
+// short_disk.cc: one member stays short of disk space.
+void KeepDiskShort(World& world, Dice dice);
+
 // probes.cc: checks of the members' readiness and of the services' disk caches.
 void StartHealthProbe(World& world, Dice dice);
 void InspectCaches(World& world, Dice dice);

@@ -68,6 +68,8 @@ class Viewing(CheckedPages):
         for other in self.members[1:]:
             other.kill()
         self.tab.sees("no-quorum: there is no leader, and 1 of 3 members respond", "#problems")
+        self.tab.sees("member-down: ", "#problems")
+        self.assertLess(self.tab.js("document.querySelector('#members').getBoundingClientRect().bottom"), 800)
         self.assert_fits_a_phone()
 
     def test_the_four_files_of_the_page_are_served(self):

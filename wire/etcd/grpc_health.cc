@@ -1,6 +1,10 @@
 #include "wire/etcd/grpc_health.h"
 
+#include <fmt/format.h>
+
 #include <utility>
+
+#include "protocol/member_probes.h"
 
 namespace holdfast::server {
 
@@ -35,7 +39,8 @@ class GrpcHealth::Watcher final : public WriteReactor<Response> {
   bool cancelled_ = false;
 };
 
-GrpcHealth::GrpcHealth() : RpcService("grpc.health.v1.Health") {
+GrpcHealth::GrpcHealth(uint64_t member_id)
+    : RpcService("grpc.health.v1.Health"), member_id_(member_id) {
   Serve("Check", &GrpcHealth::Check);
   Serve("Watch", &GrpcHealth::Watch);
 }
@@ -49,6 +54,8 @@ void GrpcHealth::Stop() {
 UnaryReactor* GrpcHealth::Check(CallContext* context, const Request* request, Response* response) {
   const std::lock_guard lock(mutex_);
   response->set_status(stopped_ ? Response::NOT_SERVING : Response::SERVING);
+  if (member_id_ != 0)
+    context->AddTrailingMetadata(protocol::kMemberIdKey, fmt::format("{:x}", member_id_));
   UnaryReactor* const reactor = context->DefaultReactor();
   reactor->Finish(request->service().empty()
                       ? grpc::Status::OK

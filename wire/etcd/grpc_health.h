@@ -4,6 +4,7 @@
 // It is thread-safe.
 #pragma once
 
+#include <cstdint>
 #include <mutex>
 #include <unordered_set>
 
@@ -14,7 +15,8 @@ namespace holdfast::server {
 
 class GrpcHealth final : public RpcService {
  public:
-  GrpcHealth();
+  // Unless `member_id` is 0, the response to Check has it as a trailer.
+  explicit GrpcHealth(uint64_t member_id = 0);
   // Reports NOT_SERVING from here on. Open watches are sent that status and then finished. It is
   // idempotent.
   void Stop();
@@ -27,6 +29,7 @@ class GrpcHealth final : public RpcService {
   UnaryReactor* Check(CallContext* context, const Request* request, Response* response);
   WriteReactor<Response>* Watch(CallContext* context, const Request* request);
 
+  const uint64_t member_id_;
   std::mutex mutex_;
   bool stopped_ = false;
   // Watchers that have sent their first response. The code that removes one must finish it.

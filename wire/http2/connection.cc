@@ -4,9 +4,11 @@
 
 #include <algorithm>
 #include <array>
+#include <span>
 
 #include "base/check.h"
 #include "wire/connection_handshake.h"
+#include "wire/grpc/framing.h"
 #include "wire/http2/head_rules.h"
 #include "wire/http2/waste_limits.h"
 
@@ -211,6 +213,10 @@ void Http2Connection::Start() {
   charge_.emplace(account_.get());
   account_->SetIdle(now());
   head_deadline_ = now() + limits.head_max;
+  if (worker_->turn_away != nullptr && worker_->turn_away->is_active) {
+    silent_until_ = now() + TurnAway::kRequestWait;
+    ScheduleCheck(*silent_until_);
+  }
   socket_.EnableReadAhead();
   Flush();
   Read();
@@ -263,6 +269,10 @@ void Http2Connection::FlushSoon() {
 
 void Http2Connection::Flush() {
   if (!serving()) return;
+  if (silent_until_.has_value()) {
+    flush_due_ = false;
+    return;
+  }
   std::string& frames = worker_->frames;
   bool more = unsent_.empty();
   for (int i = 0; more && i < kRoundWrites; ++i) {
@@ -311,6 +321,12 @@ void Http2Connection::ScheduleCheck(Time time) {
 void Http2Connection::CheckDeadlines() {
   if (state_ == State::kLingering) {
     return now() >= state_deadline_ || socket_.AllAcknowledged() ? Close() : ScheduleCheck(now());
+  }
+  if (silent_until_.has_value()) {
+    if (now() < *silent_until_) return ScheduleCheck(*silent_until_);
+    last_stream_ = 0;
+    WriteFinalGoAway(NGHTTP2_REFUSED_STREAM, worker_->turn_away->why);
+    return Linger(kFinalGoAwayLinger);
   }
   if (socket_.CertificateRevoked()) {
     return Fail({Rejections::kRevoked, NGHTTP2_INADEQUATE_SECURITY, "certificate_revoked"});
@@ -374,6 +390,7 @@ void Http2Connection::OnField(std::string_view name, std::string_view value) {
 void Http2Connection::OnFrame(const nghttp2_frame& frame) {
   head_deadline_ = Time::max();
   if (frame.hd.type == NGHTTP2_PING) OnPing((frame.hd.flags & NGHTTP2_FLAG_ACK) != 0);
+  if (frame.hd.type == NGHTTP2_SETTINGS) OnSettings(frame.settings);
   if (frame.hd.type == NGHTTP2_HEADERS) OnHead(frame.headers);
   if (!EndsStream(frame)) return;
   const auto stream = Find(frame.hd.stream_id);
@@ -390,6 +407,15 @@ void Http2Connection::OnData(int32_t id, std::string_view bytes) {
     *left -= bytes.size();
   }
   stream->OnData(bytes);
+}
+
+void Http2Connection::OnSettings(const nghttp2_settings& frame) {
+  if (!silent_until_.has_value() || last_stream_ == 0) return;
+  for (const nghttp2_settings_entry& entry : std::span(frame.iv, frame.niv)) {
+    if (entry.settings_id == NGHTTP2_SETTINGS_HEADER_TABLE_SIZE &&
+        entry.value == worker_->turn_away->asks_why_table_bytes)
+      silent_until_.reset();
+  }
 }
 
 void Http2Connection::RejectMalformed(int32_t id) {
@@ -409,6 +435,16 @@ void Http2Connection::OnHead(const nghttp2_headers& frame) {
   // The client retries streams that the GOAWAY did not cover, so they must not be executed (Wire
   // W6).
   if (id > last_stream_) return;
+  if (silent_until_.has_value()) {
+    if (IsGrpcContentType(head.Find("content-type").value_or(""))) {
+      // This client has not waited for the SETTINGS. The GOAWAY tells it that nothing was executed.
+      last_stream_ = 0;
+      silent_until_ = now();
+      return ScheduleCheck(now());
+    }
+    silent_until_.reset();
+    GoAway(NGHTTP2_NO_ERROR, worker_->turn_away->why);
+  }
   std::optional<uint64_t> content_length;
   if (!IsWellFormedHead(head, &content_length)) return RejectMalformed(id);
   // Send all responses round-robin, so that a snapshot does not delay the calls that came after it.

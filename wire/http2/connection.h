@@ -30,6 +30,7 @@
 #include "wire/http2/limits.h"
 #include "wire/http2/session.h"
 #include "wire/http2/stream.h"
+#include "wire/http2/turn_away.h"
 #include "wire/rejections.h"
 #include "wire/socket.h"
 
@@ -48,7 +49,8 @@ struct Http2Worker {
   Http2Limits limits;
   // Tracks the memory and idle time of the port's connections.
   ConnectionTracker* tracker = nullptr;
-  Rejections* rejections = nullptr;  // Counts and logs the clients that are rejected.
+  Rejections* rejections = nullptr;     // Counts and logs the clients that are rejected.
+  const TurnAway* turn_away = nullptr;  // May be null.
   // Creates the stream for a request, from its stream id and its headers.
   std::function<std::shared_ptr<Http2Stream>(Http2Connection*, int32_t id, Http2Head)> new_stream;
   std::shared_ptr<EventLoop> loop;
@@ -140,6 +142,7 @@ class Http2Connection : public std::enable_shared_from_this<Http2Connection> {
   void OnFrame(const nghttp2_frame& frame);
   void OnHead(const nghttp2_headers& frame);
   void OnData(int32_t id, std::string_view bytes);
+  void OnSettings(const nghttp2_settings& frame);
   void RejectMalformed(int32_t id);
   void OnPing(bool is_ack);
   void OnFrameSent(const nghttp2_frame& frame);
@@ -173,6 +176,8 @@ class Http2Connection : public std::enable_shared_from_this<Http2Connection> {
   Time state_deadline_ = Time::max();  // When kShutdownNotified or kLingering ends.
   int32_t last_stream_ = INT32_MAX;    // The last stream id that was sent in a GOAWAY.
   std::optional<ConnectionError> error_;
+  // While this is set, nothing is sent. The client is turned away at that time (turn_away.h).
+  std::optional<Time> silent_until_;
 
   // The header block that is being received. The protocol allows only one at a time.
   int32_t head_stream_ = 0;

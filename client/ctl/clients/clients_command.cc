@@ -81,6 +81,11 @@ json ToJson(const Reporter& client) {
               {"version", report.version()},           {"peer", client.peer()},
               {"heard_ms_ago", client.heard_ms_ago()}, {"prefixes", json::array()}};
   if (report.has_callers()) out["callers"] = report.callers();
+  for (const v1::ReportRequest::Endpoint& endpoint : report.endpoints()) {
+    json one = {{"address", endpoint.address()}};
+    if (endpoint.member_id() != 0) one["member"] = fmt::format("{:x}", endpoint.member_id());
+    out["endpoints"].push_back(std::move(one));
+  }
   for (const v1::PrefixReport& prefix : report.prefixes()) {
     json one = {{"prefix", absl::Base64Escape(prefix.prefix())},
                 {"link", prefix.link()},

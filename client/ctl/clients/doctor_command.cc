@@ -10,6 +10,7 @@
 #include "base/strings.h"
 #include "base/user_text.h"
 #include "client/ctl/remote/admin.h"
+#include "client/ctl/remote/remote.h"
 #include "holdfast/overview.grpc.pb.h"
 
 namespace holdfast::ctl {
@@ -37,6 +38,8 @@ Diagnosed DiagnoseAt(const std::string& text, const Common& common) {
     if (overview.clients_denied()) return absl::PermissionDeniedError("doctor needs the role root");
     if (!overview.has_diagnosis())
       return absl::UnimplementedError("doctor needs a member of Holdfast 0.15.0 or later");
+    if (v1::Diagnosis& found = *overview.mutable_diagnosis(); found.summary().empty())
+      *found.mutable_summary() = found.problems();  // The member runs 0.15.0.
     if (overview.diagnosis().unreported() == 0 || waits == kWaitsForReports) return overview;
     std::this_thread::sleep_for(kWaitForReports);
   }
@@ -48,15 +51,21 @@ int64_t MembersReached(const Diagnosed& overview) {
                        : -1;
 }
 
+void AddOwnProblem(const v1::Diagnosis::Problem& problem, v1::Diagnosis& diagnosis) {
+  *diagnosis.add_problems() = problem;
+  *diagnosis.add_summary() = problem;
+}
+
 // Adds what only the caller can see: an endpoint that is of no use to it, although the members
-// have not reported that one as down.
+// have not reported that one as down or paused.
 void CheckEndpoint(const std::string& endpoint, const Diagnosed& response,
                    v1::OverviewResponse& best) {
   if (response.ok()
           ? response->header().cluster_id() == best.header().cluster_id()
-          : absl::IsUnimplemented(response.status()) || MembersReached(best) < best.members_size())
+          : absl::IsUnimplemented(response.status()) || IsPausedMember(response.status()) ||
+                MembersReached(best) < best.members_size())
     return;
-  v1::Diagnosis::Problem& problem = *best.mutable_diagnosis()->add_problems();
+  v1::Diagnosis::Problem problem;
   problem.set_kind("endpoint");
   problem.set_subject(base::EscapeForMessage(endpoint));
   problem.set_text(fmt::format("{} cannot be used from here ({})", problem.subject(),
@@ -65,6 +74,21 @@ void CheckEndpoint(const std::string& endpoint, const Diagnosed& response,
                                    : base::EscapeForMessage(base::Message(response.status()))));
   problem.set_advice("Check its port and certificate, or correct your endpoints from this list");
   problem.set_command("holdfastctl member list");
+  AddOwnProblem(problem, *best.mutable_diagnosis());
+}
+
+// A member that turns its clients away says why, and nothing more.
+void CheckPause(const std::string& endpoint, const Diagnosed& response, v1::Diagnosis& diagnosis) {
+  if (!IsPausedMember(response.status())) return;
+  v1::Diagnosis::Problem problem;
+  problem.set_kind("low-space");
+  problem.set_subject(base::EscapeForMessage(endpoint));
+  problem.set_text(
+      fmt::format("the member at {} has paused for lack of disk space, and serves no "
+                  "clients until it has caught up",
+                  problem.subject()));
+  problem.set_advice("Grow its disk, or remove other files from it");
+  AddOwnProblem(problem, diagnosis);
 }
 
 v1::Diagnosis DiagnosisWithoutMembers() {
@@ -72,8 +96,8 @@ v1::Diagnosis DiagnosisWithoutMembers() {
   v1::Diagnosis::Problem& problem = *diagnosis.add_problems();
   problem.set_kind("unreachable");
   problem.set_text("no member responds");
-  problem.set_advice("Check your endpoints and the network, or run on each member");
-  problem.set_command("sudo systemctl start holdfastd");
+  problem.set_advice(
+      "Check your endpoints and the network, and start the members that have stopped");
   diagnosis.add_gaps("all members and clients");
   return diagnosis;
 }
@@ -103,13 +127,25 @@ std::string DiagnosisJson(const v1::Diagnosis& diagnosis) {
 
 std::string DiagnosisText(const v1::Diagnosis& diagnosis) {
   std::string text = diagnosis.problems().empty() ? "No problems found.\n" : "";
-  for (const auto& one : diagnosis.problems())
-    text += fmt::format("{}: {}. {}: {}\n", one.kind(), one.text(), one.advice(), one.command());
+  for (const auto& one : diagnosis.summary()) {
+    text += fmt::format("{}: {}. {}{}\n", one.kind(), one.text(), one.advice(),
+                        one.command().empty() ? "." : ": " + one.command());
+  }
   text += "\nIf all members failed now:\n";
   for (const auto& one : diagnosis.outlook()) text += fmt::format("  {}.\n", one.text());
   text += "  Writes, and clients without a mirror, would fail at once.\n";
   for (const std::string& gap : diagnosis.gaps()) text += fmt::format("Not examined: {}.\n", gap);
   return text;
+}
+
+ExitCode PrintDiagnosis(v1::Diagnosis diagnosis, const Common& common, Io io) {
+  constexpr std::string_view kProgram = "holdfastctl";
+  for (auto& one : *(common.json ? diagnosis.mutable_problems() : diagnosis.mutable_summary())) {
+    if (one.command().starts_with(kProgram))
+      one.mutable_command()->replace(0, kProgram.size(), common.program);
+  }
+  io.out << (common.json ? DiagnosisJson : DiagnosisText)(diagnosis);
+  return diagnosis.problems().empty() ? kOk : kHasProblems;
 }
 
 }  // namespace
@@ -123,6 +159,11 @@ ExitCode RunDoctor(const Common& common, Io io) {
     asked[i] = std::async(std::launch::async, DiagnoseAt, common.endpoints[i], common);
   for (size_t i = 0; i < count; ++i) responses[i] = asked[i].get();
   Diagnosed best = *std::ranges::max_element(responses, {}, MembersReached);
+  if (v1::Diagnosis pauses; !best.ok()) {
+    for (size_t i = 0; i < count; ++i) CheckPause(common.endpoints[i], responses[i], pauses);
+    pauses.add_gaps("the other members and all clients, because no other endpoint has responded");
+    if (!pauses.problems().empty()) return PrintDiagnosis(pauses, common, io);
+  }
   ExitCode failure = kUnavailable;
   for (size_t i = 0; i < count; ++i) {
     if (best.ok()) {
@@ -135,18 +176,12 @@ ExitCode RunDoctor(const Common& common, Io io) {
   }
   if (!best.ok()) {
     if (failure != kUnavailable) return failure;
-    io.err << "holdfastctl: no member responds: run `sudo systemctl start holdfastd` on each, "
-              "and see docs/run/recover.md\n";
+    io.err << "holdfastctl: no member responds: check your endpoints, start the members that have "
+              "stopped, and see docs/run/recover.md\n";
     if (common.json) io.out << DiagnosisJson(DiagnosisWithoutMembers());
     return failure;
   }
-  constexpr std::string_view kProgram = "holdfastctl";
-  for (auto& one : *best->mutable_diagnosis()->mutable_problems()) {
-    if (one.command().starts_with(kProgram))
-      one.mutable_command()->replace(0, kProgram.size(), common.program);
-  }
-  io.out << (common.json ? DiagnosisJson : DiagnosisText)(best->diagnosis());
-  return best->diagnosis().problems().empty() ? kOk : kHasProblems;
+  return PrintDiagnosis(best->diagnosis(), common, io);
 }
 
 }  // namespace holdfast::ctl

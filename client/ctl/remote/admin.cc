@@ -93,7 +93,7 @@ EndpointStatus AskOne(const std::string& text, const Common& common) {
   etcdserverpb::StatusResponse response;
   Freshness told;
   ReleaseInfo info;
-  const Route route = ConnectTo(*endpoint, common.timeout);
+  const Route route = ConnectTo(*endpoint, common.timeout, /*asks_why=*/true);
   Login login(common.credentials);
   const absl::Status status = login.Call(route, common.timeout, [&](grpc::ClientContext* context) {
     const base::ClockSample before = base::RealClock::Get()->Sample();
@@ -161,7 +161,7 @@ std::vector<Answer> AskEach(const Common& common,
 
 absl::Status AskEndpoint(const Common& common, const internal::Endpoint& endpoint,
                          absl::Duration timeout, const ChannelCall& call) {
-  const Route route = ConnectTo(endpoint, timeout);
+  const Route route = ConnectTo(endpoint, timeout, /*asks_why=*/true);
   return Login(common.credentials).Call(route, timeout, std::bind_front(call, route.channel));
 }
 
@@ -174,7 +174,7 @@ absl::Status SendOnce(const Common& common, const std::vector<std::string>& endp
     const auto endpoint = EndpointOf(text, common.tls);
     if (!endpoint.ok()) return endpoint.status();
     const absl::Duration share = common.timeout / static_cast<int64_t>(endpoints.size());
-    const Route route = ConnectTo(*endpoint, share);
+    const Route route = ConnectTo(*endpoint, share, /*asks_why=*/true);
     if (!Connects(*route.channel, share)) {
       const std::string cause = WhyNoConnection(route, share);
       tried.push_back(endpoint->name + (cause.empty() ? "" : ": " + cause));
@@ -187,7 +187,7 @@ absl::Status SendOnce(const Common& common, const std::vector<std::string>& endp
           context.set_deadline(internal::GrpcDeadlineIn(work.value_or(common.timeout)));
           internal::AddToken(token, context);
           absl::Status said = OutcomeOf(call(route.channel, &context));
-          taken = !NeedsNewLogin(said) && !IsAuthDataStale(said);
+          taken = !NeedsNewLogin(said) && !IsAuthDataStale(said) && !IsPausedMember(said);
           return said;
         });
     if (taken && status.message() == "etcdserver: no leader") {

@@ -16,6 +16,7 @@
 #include "client/ctl/remote/first_to_connect.h"
 #include "etcd/auth.grpc.pb.h"
 #include "holdfast/access.grpc.pb.h"
+#include "protocol/reasons.h"
 
 namespace holdfast::ctl {
 namespace {
@@ -72,12 +73,17 @@ absl::StatusOr<internal::Endpoint> EndpointOf(const std::string& text, const Tls
   return internal::ParseEndpoint(text, std::make_shared<internal::TlsFiles>(tls));
 }
 
-Route ConnectTo(const internal::Endpoint& endpoint, absl::Duration timeout) {
+Route ConnectTo(const internal::Endpoint& endpoint, absl::Duration timeout, bool asks_why) {
   if (endpoint.address != nullptr) {
     endpoint.address->StartLookup();
     endpoint.address->AwaitLookup(timeout);
   }
-  return {endpoint, internal::MakeChannel(endpoint)};
+  return {endpoint,
+          internal::MakeChannel(endpoint, internal::Dialing::kByItself, /*slowness=*/1, asks_why)};
+}
+
+bool IsPausedMember(const absl::Status& status) {
+  return protocol::HasReason(base::Message(status), protocol::Reason::kMemberPaused);
 }
 
 void Route::Address(const internal::AuthToken& token, grpc::ClientContext& context) const {

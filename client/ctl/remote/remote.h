@@ -55,7 +55,10 @@ struct Route {
 };
 
 // Returns a route with a new channel. It waits up to `timeout` for the address of a name.
-Route ConnectTo(const internal::Endpoint& endpoint, absl::Duration timeout);
+// `asks_why` is that of MakeChannel. The caller must then treat that error as one without effect.
+Route ConnectTo(const internal::Endpoint& endpoint, absl::Duration timeout, bool asks_why = false);
+// Returns true for the error of a paused member on such a route.
+bool IsPausedMember(const absl::Status& status);
 
 using ChannelCall =
     std::function<grpc::Status(const std::shared_ptr<grpc::Channel>&, grpc::ClientContext*)>;

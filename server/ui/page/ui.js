@@ -1092,6 +1092,7 @@ function memberRow(one) {
   return row(id, name,
     [state.leader === id ? h('span.pill.good', 'leader') :
       h('span.pill', role?.toLowerCase() ?? (state.leader ? 'follower' : 'voter')),
+    state.paused && el('span.pill.bad', {title: 'Its disk is short of space'}, 'paused'),
     state.fenced &&
       el('span.pill.bad', {title: 'Its data differs from the other members’ data'}, 'fenced'),
     Math.abs(skew) > SKEW_MS && h('p.warn',
@@ -1149,11 +1150,12 @@ function limitsCard(limited) {
 
 function doctorCards() {
   if (!doctor?.data?.diagnosis) return null;
-  const {problems, outlook, gaps} = doctor.data.diagnosis;
+  const {summary, outlook, gaps} = doctor.data.diagnosis;
   return [
     card('problems', h('h2.grow', 'Problems'), doctor.statusLine(),
-      problems?.map(one => h('p', h('b.warn', text(one.kind), ': '),
-        text(`${one.text}. ${one.advice}: `), h('code', text(one.command)))) ??
+      summary?.map(one => h('p', h('b.warn', text(one.kind), ': '),
+        text(`${one.text}. ${one.advice}`),
+        one.command ? [': ', h('code', text(one.command))] : '.')) ??
         h('p.good', 'No problems found.'),
       gaps?.map(gap => h('p.dim', text(`Not examined: ${gap}.`)))),
     card('outlook', h('h2.grow', 'If all members failed now'),
@@ -1170,13 +1172,13 @@ function clusterView() {
   const {members = [], clients} = data;
   const reachable = members.filter(one => one.state).length;
   return [
-    doctorCards(),
-    progressCard(progress?.data),
-    limitsCard(progress?.data?.limited),
     card('members',
       [h('h2.grow', 'Members'), h('small', `${reachable} of ${members.length} reachable`)],
       table(['Name', 'Role', 'Data age', 'Revision', 'Store size', 'Disk free', 'Version',
         'Round trips'], members.map(memberRow))),
+    doctorCards(),
+    progressCard(progress?.data),
+    limitsCard(progress?.data?.limited),
     card('clients', [h('h2.grow', 'Clients'), h('small', 'as reported by their mirrors')],
       clients ? table(['Name', 'Prefix', 'Connection', 'Serving revision', 'Rejected', 'Actions'],
         clients.map(clientRow)) :
