@@ -257,6 +257,7 @@ absl::Status Database::OpenFiles(const MvccStore::Options& options) {
   segments_ = std::make_unique<HistoryFiles>(files != nullptr ? files : PosixFileSystem(), dir_);
   env_ = NewStoreEnv(segments_.get());
   rocks.db.env = env_.get();
+  rocks.db.listeners.push_back(level0_);
   LimitCompactionsToFreeSpace(rocks.db, dir_);
   if (absl::Status status = CheckNotHeadless(dir_); !status.ok()) return status;
   if (absl::Status status = CheckFamilies(rocks.db, dir_); !status.ok()) return status;
@@ -277,6 +278,7 @@ absl::Status Database::OpenFiles(const MvccStore::Options& options) {
   meta_ = handles[0];
   current_ = handles[1];
   history_ = handles[2];
+  level0_->Attach(db_.get(), handles);
   if (const rocksdb::LevelMetaData level0 = Level0();
       std::ssize(level0.files) >= rocks.current.level0_file_num_compaction_trigger) {
     leftover_file_ = level0.files.back().file_number;
@@ -382,6 +384,7 @@ Database::~Database() {
 
 absl::Status Database::Write(rocksdb::WriteBatch* batch) {
   if (absl::Status status = errors_->Check(); !status.ok()) return status;
+  level0_->DelayWrite(batch->GetDataSize());
   // Of the calling thread: else it counts each comparison of two keys in a context that nobody
   // reads.
   rocksdb::SetPerfLevel(rocksdb::PerfLevel::kDisable);
@@ -391,7 +394,8 @@ absl::Status Database::Write(rocksdb::WriteBatch* batch) {
 }
 
 absl::Status Database::Flush() {
-  const rocksdb::Status status = db_->Flush(rocksdb::FlushOptions(), {meta_, current_, history_});
+  rocksdb::Status status = db_->Flush(rocksdb::FlushOptions(), {meta_, current_, history_});
+  if (status.ok()) status = level0_->MergeSmallFiles();
   if (!status.ok()) return ToStatus(status, "cannot flush the MVCC store");
   return errors_->Check();
 }

@@ -21,6 +21,7 @@
 #include "absl/synchronization/mutex.h"
 #include "storage/history/history_files.h"
 #include "storage/mvcc/empty_spans.h"
+#include "storage/mvcc/level0_pressure.h"
 #include "storage/mvcc/mvcc_record_cache.h"
 #include "storage/mvcc/mvcc_store.h"
 #include "storage/mvcc/mvcc_write_buffer.h"
@@ -146,9 +147,10 @@ class Database {
   absl::Status CopySegments(const std::string& dir, const HistoryEnd& end,
                             int64_t compact_revision);
 
-  // Both are shared with objects that RocksDB keeps.
+  // All three are shared with objects that RocksDB keeps.
   std::shared_ptr<ReclaimHorizon> horizon_ = std::make_shared<ReclaimHorizon>();
   std::shared_ptr<BackgroundErrors> errors_ = std::make_shared<BackgroundErrors>();
+  std::shared_ptr<Level0Pressure> level0_ = std::make_shared<Level0Pressure>();
   // Both before db_, whose last flush needs them.
   std::unique_ptr<HistoryFiles> segments_;
   std::unique_ptr<rocksdb::Env> env_;

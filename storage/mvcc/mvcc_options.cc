@@ -17,6 +17,7 @@
 #include "storage/mvcc/compaction_space.h"
 #include "storage/mvcc/count_blocks.h"
 #include "storage/mvcc/key_index.h"
+#include "storage/mvcc/level0_pressure.h"
 #include "storage/mvcc/mvcc_codec.h"
 #include "storage/mvcc/mvcc_notes.h"
 #include "storage/mvcc/mvcc_rewrite.h"
@@ -52,10 +53,8 @@ constexpr int64_t kTrashBytesPerSecond = int64_t{256} << 20;
 // Of all table files; beyond it they go at once.
 constexpr double kTrashShareMax = 0.75;
 // With `large_compactions`. Each compaction of level 0 rewrites the whole level below it, so three
-// times as many files make that a third as frequent. The other two keep RocksDB's distances.
+// times as many files make that a third as frequent.
 constexpr int kLargeLevel0Files = 12;
-constexpr int kLargeLevel0SlowdownFiles = 28;
-constexpr int kLargeLevel0StopFiles = 44;
 constexpr uint64_t kLargeBaseLevelBytes = uint64_t{512} << 20;
 // One place for all keys, from which the next insert into a memtable looks on.
 constexpr size_t kInsertHintPrefixBytes = 0;
@@ -215,6 +214,7 @@ RocksOptions MakeRocksOptions(const MvccStore::Options& options,
   family.arena_block_size = std::min(kArenaBlockBytesMax, options.write_buffer_bytes / 8);
   family.level_compaction_dynamic_level_bytes = true;
   SizeFilesForDisk(options.disk_bytes, &family);
+  DisableWriteStalls(&family);
   family.sst_partitioner_factory = NewRewritePartitioner();
   // What is flushed is written once more soon, by a compaction: compressing it twice would be a
   // tenth of what applying a write costs.
@@ -236,8 +236,6 @@ RocksOptions MakeRocksOptions(const MvccStore::Options& options,
   out.current.memtable_whole_key_filtering = true;
   if (options.large_compactions) {
     out.current.level0_file_num_compaction_trigger = kLargeLevel0Files;
-    out.current.level0_slowdown_writes_trigger = kLargeLevel0SlowdownFiles;
-    out.current.level0_stop_writes_trigger = kLargeLevel0StopFiles;
     out.current.max_bytes_for_level_base = kLargeBaseLevelBytes;
   }
 
