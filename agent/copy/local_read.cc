@@ -143,10 +143,14 @@ absl::Status LocalRead::Evaluate(const RangeRequest& request, etcdserverpb::Rang
     if (chosen.size() > limit) chosen.pop_back();
     return counts_all || count <= limit;
   });
-  for (const EntryView& record : chosen) {
-    bytes_ += sizeof(mvccpb::KeyValue) + record.key.size() + record.metadata.size();
-    bytes_ += request.keys_only() ? 0 : record.value.size();
-  }
+  const auto bytes_of = [&request](const EntryView& record) {
+    return sizeof(mvccpb::KeyValue) + record.key.size() + record.metadata.size() +
+           (request.keys_only() ? 0 : record.value.size());
+  };
+  for (const EntryView& record : chosen) bytes_ += bytes_of(record);
+  // As at a member, a range with a limit is shortened until it fits.
+  for (; bytes_ > bytes_max_ && request.limit() > 0 && chosen.size() > 1; chosen.pop_back())
+    bytes_ -= bytes_of(chosen.back());
   if (bytes_ > bytes_max_) {
     return absl::ResourceExhaustedError(fmt::format(
         "{}{} bytes: page through the range with limit, or ask for keys_only or count_only",
@@ -156,7 +160,7 @@ absl::Status LocalRead::Evaluate(const RangeRequest& request, etcdserverpb::Rang
   for (const EntryView& record : chosen) FillKeyValue(record, out->add_kvs(), request.keys_only());
   out->mutable_header()->set_revision(revision_);
   out->set_count(static_cast<int64_t>(count));
-  out->set_more(!request.count_only() && count > limit);
+  out->set_more(!request.count_only() && count > chosen.size());
   return absl::OkStatus();
 }
 

@@ -68,7 +68,9 @@ class ViewReader : public KvReader {
                      storage::RangeResult* result) const override {
     storage::RangeOptions counted = options;
     counted.take = take_;
-    return ReadWithOverhead(view_, std::move(counted), record_overhead_, result);
+    counted.record_overhead = options.range_end.empty() ? 0 : record_overhead_;
+    counted.may_shorten = true;
+    return view_.Range(counted, result);
   }
   absl::StatusOr<bool> LeaseExists(int64_t lease) const override {
     return FoundLease(view_.GetMeta(LeaseMetaKey(lease)));

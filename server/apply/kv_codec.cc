@@ -76,19 +76,6 @@ void FillRangeResponse(storage::RangeResult&& result, etcdserverpb::RangeRespons
   out->set_count(result.count);
 }
 
-absl::Status ReadWithOverhead(const storage::MvccStore::View& view, storage::RangeOptions&& range,
-                              size_t overhead, storage::RangeResult* result) {
-  if (overhead == 0 || range.range_end.empty()) return view.Range(range, result);
-  const auto too_many = static_cast<int64_t>(range.max_bytes / overhead) + 1;
-  if (range.limit <= 0 || range.limit > too_many) range.limit = too_many;
-  if (absl::Status status = view.Range(range, result); !status.ok()) return status;
-  const size_t added = overhead * result->kvs.size();
-  size_t bytes = added;
-  for (const storage::KeyValue& kv : result->kvs) bytes += AnswerBytes(kv);
-  const bool fits = bytes <= range.max_bytes && (!range.take || range.take(added));
-  return fits ? absl::OkStatus() : absl::ResourceExhaustedError("");
-}
-
 absl::Status ReadErrorForClient(const absl::Status& status, size_t max_bytes) {
   if (absl::IsOutOfRange(status)) {
     return base::Message(status) == storage::kCompactedText ? ErrCompacted() : ErrFutureRev();

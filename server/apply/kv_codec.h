@@ -19,10 +19,6 @@ void FillKeyValue(storage::KeyValue&& kv, mvccpb::KeyValue* out);
 // Everything but the header.
 void FillRangeResponse(storage::RangeResult&& result, etcdserverpb::RangeResponse* out);
 
-// As View::Range, but each record counts `overhead` bytes more toward `max_bytes` and `take`.
-absl::Status ReadWithOverhead(const storage::MvccStore::View& view, storage::RangeOptions&& range,
-                              size_t overhead, storage::RangeResult* result);
-
 // What a client is told of a failed read: etcd's texts for revisions; a hint to page for an answer
 // beyond `max_bytes`; everything else as the store said it.
 absl::Status ReadErrorForClient(const absl::Status& status, size_t max_bytes);

@@ -171,13 +171,14 @@ absl::Status KvReads::ReadOn(const storage::MvccStore::View& view, const RangeRe
                              RangeResponse* response) const {
   storage::RangeOptions range = ToRangeOptions(request, options_.max_answer_bytes);
   range.take = take;
+  range.record_overhead = IsScan(request) ? options_.record_overhead_bytes : 0;
+  range.may_shorten = true;
   if (request.holdfast_uncounted() && request.sort_order() == RangeRequest::NONE &&
       request.sort_target() == RangeRequest::KEY) {
     range.page_bytes = SIZE_MAX;
   }
   storage::RangeResult result;
-  const absl::Status status =
-      ReadWithOverhead(view, std::move(range), options_.record_overhead_bytes, &result);
+  const absl::Status status = view.Range(range, &result);
   if (!status.ok()) return ReadErrorForClient(status, options_.max_answer_bytes);
   FillRangeResponse(std::move(result), response);
   if (!request.holdfast_epoch()) return absl::OkStatus();

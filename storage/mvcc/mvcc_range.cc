@@ -40,7 +40,7 @@ struct SortKey {
 class Answer {
  public:
   Answer(const RangeOptions& options, RangeResult* result)
-      : options_(options), result_(*result), target_(options.sort_target) {
+      : options_(options), result_(*result), target_(options.sort_target), limit_(options.limit) {
     // etcd: a target other than the key means ascending if no order is given.
     descend_ = options.sort_order == SortOrder::kDescend;
     in_key_order_ = target_ == SortTarget::kKey && !descend_;
@@ -50,9 +50,7 @@ class Answer {
 
   // Nothing behind what was added is needed.
   bool done() const { return done_; }
-  bool Full() const {
-    return options_.limit > 0 && result_.kvs.size() >= static_cast<uint64_t>(options_.limit);
-  }
+  bool Full() const { return limit_ > 0 && std::ssize(result_.kvs) >= limit_; }
 
   // In key order.
   absl::Status Add(std::string_view key, const Record& record) {
@@ -75,13 +73,12 @@ class Answer {
       if (!Before(candidate, KeyOf(result_.kvs.front()))) return absl::OkStatus();
       DropWorst();
     }
-    const size_t size = small_parts + (keep_value_ ? record.value.size() : 0);
-    if (size > options_.max_bytes - bytes_) return TooLarge();
-    bytes_ += size;
-    if (bytes_ > taken_ && !Take()) return TooLarge();
+    bytes_ += small_parts + (keep_value_ ? record.value.size() : 0) + options_.record_overhead;
+    const bool fits = Reserve();
+    if (!fits && !(options_.may_shorten && limit_ > 0)) return TooLarge();
     FillKeyValue(key, record, keep_value_, &result_.kvs.emplace_back());
     if (heap_) std::push_heap(result_.kvs.begin(), result_.kvs.end(), order_);
-    return absl::OkStatus();
+    return fits ? absl::OkStatus() : LowerLimit();
   }
 
   void Finish() {
@@ -90,7 +87,7 @@ class Answer {
     } else if (!in_key_order_) {
       std::sort(result_.kvs.begin(), result_.kvs.end(), order_);
     }
-    result_.more = done_ || (options_.limit > 0 && matched_ > options_.limit);
+    result_.more = done_ || (limit_ > 0 && matched_ > limit_);
     if (options_.keys_only && keep_value_) {
       for (KeyValue& kv : result_.kvs) kv.value.clear();
     }
@@ -104,7 +101,10 @@ class Answer {
     }
   };
 
-  bool Take() {
+  // Returns whether `bytes_` is within both limits.
+  bool Reserve() {
+    if (bytes_ > options_.max_bytes) return false;
+    if (bytes_ <= taken_) return true;
     const size_t step =
         std::max(bytes_ - taken_, std::clamp(taken_, kTakeStepBytesMin, kTakeStepBytesMax));
     if (options_.take && !options_.take(step)) return false;
@@ -112,10 +112,23 @@ class Answer {
     return true;
   }
 
+  // Drops the last records of the answer until it fits. Those that follow them stay out too,
+  // because the answer is full from then on.
+  absl::Status LowerLimit() {
+    do {
+      DropWorst();
+    } while (!Reserve());
+    if (result_.kvs.empty()) return TooLarge();
+    limit_ = std::ssize(result_.kvs);
+    done_ = !heap_ && !options_.sum_bytes;
+    return absl::OkStatus();
+  }
+
   void DropWorst() {
-    std::pop_heap(result_.kvs.begin(), result_.kvs.end(), order_);
+    if (heap_) std::pop_heap(result_.kvs.begin(), result_.kvs.end(), order_);
     const KeyValue& worst = result_.kvs.back();
-    bytes_ -= worst.key.size() + worst.metadata.size() + worst.value.size();
+    bytes_ -=
+        worst.key.size() + worst.metadata.size() + worst.value.size() + options_.record_overhead;
     result_.kvs.pop_back();
   }
 
@@ -157,13 +170,14 @@ class Answer {
   const RangeOptions& options_;
   RangeResult& result_;
   const SortTarget target_;
+  int64_t limit_;  // Below that of the options once the answer has been shortened.
   bool descend_ = false;
   bool in_key_order_ = false;
   bool heap_ = false;
   bool keep_value_ = true;
   int64_t matched_ = 0;
-  size_t bytes_ = 0;  // Invariant: <= options_.max_bytes.
-  size_t taken_ = 0;  // Invariant: >= bytes_.
+  size_t bytes_ = 0;  // Between two calls, at most options_.max_bytes and `taken_`.
+  size_t taken_ = 0;
   bool done_ = false;
   const Order order_{this};
 };

@@ -135,6 +135,11 @@ struct RangeOptions {
   size_t page_bytes = 0;
   // Fill in RangeResult::bytes, for which every value of the range is read.
   bool sum_bytes = false;
+  // Each record counts so many bytes more toward `max_bytes` and `take`.
+  size_t record_overhead = 0;
+  // If an answer with a `limit` exceeds `max_bytes` or `take`, it is that of a lower limit, with
+  // `more` set. The read then fails only if not even one record fits.
+  bool may_shorten = false;
 };
 
 struct RangeResult {

@@ -116,6 +116,14 @@ TEST(LocalRead, AnOversizedResponseIsRejectedBeforeItIsBuilt) {
   request.set_limit(2);
   EXPECT_TRUE(LocalRead(records, 1, 2500).Evaluate(request, &response).ok());
   EXPECT_EQ(response.count(), 3);
+  // With a limit that is too high, it is shortened instead.
+  request.set_limit(3);
+  request.set_sort_order(etcdserverpb::RangeRequest::DESCEND);
+  response.Clear();
+  EXPECT_TRUE(LocalRead(records, 1, 2500).Evaluate(request, &response).ok());
+  ASSERT_EQ(response.kvs_size(), 2);
+  EXPECT_EQ(response.kvs(0).key(), "c");
+  EXPECT_TRUE(response.more());
 }
 
 }  // namespace

@@ -5,6 +5,7 @@ import json
 import os
 
 from agent.agents import main, refusal_of, run
+from agent.calls import base64_of, fetch
 from harness.programs import KEEP_FORMAT, NEW
 from harness.waiting import eventually
 from recovery.operators import REFUSED, UNAVAILABLE, OperatorTest, health
@@ -120,6 +121,17 @@ class Disk(OperatorTest):
         self.member.await_log("has format 3")
         self.store = self.client(self.member.client)
 
+    def check_shortened(self, begin: bytes, end: bytes) -> None:
+        """A range with a limit that is too high returns the first keys of its order."""
+        for order in "ASCEND", "DESCEND":
+            keys = {"key": begin, "range_end": end, "sort_order": order}
+            first = self.store.ask("Range", **keys, limit=2).body
+            keys["limit"] = 1_000_000
+            in_txn = self.store.ask("Txn", success=[{"request_range": keys}]).body
+            for page in self.store.ask("Range", **keys).body, in_txn.responses[0].response_range:
+                self.assertEqual((page.more, page.count), (True, first.count))
+                self.assertEqual([kv.key for kv in page.kvs[:2]], [kv.key for kv in first.kvs])
+
     def test_a_small_container_refuses_large_lists_and_frees_deleted_values(self):
         cgroup = "/sys/fs/cgroup"
         self.start_on_small_disk(1024, setup=(
@@ -136,6 +148,10 @@ class Disk(OperatorTest):
             with self.refused("RESOURCE_EXHAUSTED", "holdfast: the answer is larger than"):
                 self.store.ask("Txn", success=[{"request_range": {"key": begin, "range_end": end}}])
             self.assertTrue(self.store.ask("Range", key=begin, range_end=end, limit=2).body.more)
+            self.check_shortened(begin, end)
+        listed = fetch(self.member.client, "/v3/kv/range",
+                       {"key": base64_of("a"), "range_end": base64_of("b"), "limit": 20}).json
+        self.assertEqual((len(listed["kvs"]), listed["more"], listed["count"]), (16, True, "40"))
         self.assertEqual(len(json.loads(self.ctl("get", "--prefix", "a", "-w", "json"))["kvs"]), 40)
         self.ctl("export", "a/", str(self.folder / "exported"))
         self.assertEqual(len(list((self.folder / "exported").glob("[0-9]*"))), 40)

@@ -7,6 +7,7 @@
 #include <utility>
 
 #include "base/check.h"
+#include "base/proto_buffer.h"
 #include "base/strings.h"
 #include "etcd/auth.pb.h"
 #include "etcd/election.pb.h"
@@ -19,6 +20,7 @@
 #include "wire/etcd/etcd_errors.h"
 #include "wire/etcd/gateway_codec.h"
 #include "wire/etcd/gateway_stream.h"
+#include "wire/etcd/shorten_range.h"
 #include "wire/grpc/grpc_status.h"
 
 namespace holdfast::server {
@@ -34,6 +36,11 @@ void LinkDescriptors() {
   static_cast<void>(v1::OverviewRequest::descriptor());
   static_cast<void>(v1::SteerRequest::descriptor());
   static_cast<void>(v1::WhoAmIRequest::descriptor());
+}
+
+bool HasLimit(grpc::ByteBuffer range) {
+  etcdserverpb::RangeRequest request;
+  return base::ParseFromBuffer(range, &request) && request.limit() > 0;
 }
 
 HttpResponse UnaryResponse(const google::protobuf::Descriptor* type, const LocalReply& reply) {
@@ -104,11 +111,16 @@ void Gateway::CallUnary(const Target& target, const HttpRequest& request,
       JsonToGrpc(target.method->input_type(), request.body, options_.max_request_fields);
   if (!message.ok()) return exchange->Send(ErrorResponse(ToGrpc(message.status())));
   LocalCallOptions terms = TermsOfRequest(request);
-  if (target.method->output_type() == etcdserverpb::RangeResponse::descriptor())
+  size_t shorten_to = SIZE_MAX;
+  if (target.method->output_type() == etcdserverpb::RangeResponse::descriptor()) {
     terms.max_response_bytes = std::min(terms.max_response_bytes, options_.max_range_bytes);
+    if (HasLimit(*message)) std::swap(shorten_to, terms.max_response_bytes);
+  }
   const std::shared_ptr<LocalCall> call =
       channel_->Call(target.rpc, std::move(terms), *std::move(message),
-                     [exchange, type = target.method->output_type()](const LocalReply& reply) {
+                     [exchange, type = target.method->output_type(), shorten_to](LocalReply reply) {
+                       if (reply.response.Valid())
+                         reply.response = ShortenRangeResponse(reply.response, shorten_to);
                        exchange->Send(UnaryResponse(type, reply));
                      });
   if (call == nullptr) return exchange->Send(ErrorResponse(ToGrpc(ErrStopped())));

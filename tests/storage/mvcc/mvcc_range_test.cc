@@ -237,5 +237,46 @@ TEST_F(MvccRange, TheAnswersBytesAreLimited) {
   EXPECT_EQ(Read(options).count, 5);
 }
 
+TEST_F(MvccRange, AShortenedAnswerIsThatOfALowerLimit) {
+  constexpr size_t kOverhead = 10;
+  for (const SortTarget target : {SortTarget::kKey, SortTarget::kMod, SortTarget::kValue}) {
+    for (const SortOrder order : {SortOrder::kAscend, SortOrder::kDescend}) {
+      for (size_t room = kOverhead + 4; room <= 5 * kOverhead + 14; ++room) {
+        RangeOptions plain = Everything();
+        plain.sort_target = target;
+        plain.sort_order = order;
+        plain.limit = 100;
+        RangeOptions tight = plain;
+        tight.max_bytes = room;
+        tight.record_overhead = kOverhead;
+        tight.may_shorten = true;
+        const RangeResult shortened = Read(tight);
+        ASSERT_FALSE(shortened.kvs.empty()) << room;
+        plain.limit = std::ssize(shortened.kvs);
+        EXPECT_EQ(Brief(shortened), Brief(Read(plain))) << room;
+        EXPECT_EQ(shortened.more, room < 5 * kOverhead + 14) << room;
+        EXPECT_EQ(shortened.count, 5) << room;
+      }
+    }
+  }
+}
+
+TEST_F(MvccRange, OnlyAnAnswerWithALimitAndOneRecordIsShortened) {
+  RangeOptions options = Everything();
+  options.may_shorten = true;
+  options.record_overhead = 1000;
+  options.take = [left = size_t{2500}](size_t bytes) mutable {
+    if (bytes > left) return false;
+    left -= bytes;
+    return true;
+  };
+  RangeResult result;
+  EXPECT_TRUE(absl::IsResourceExhausted(view_->Range(RangeOptions(options), &result)));
+  options.limit = 5;
+  EXPECT_THAT(Keys(RangeOptions(options)), ElementsAre("a", "b"));
+  options.max_bytes = 1000;
+  EXPECT_TRUE(absl::IsResourceExhausted(view_->Range(options, &result)));
+}
+
 }  // namespace
 }  // namespace holdfast::storage
