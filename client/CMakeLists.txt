@@ -36,7 +36,8 @@ add_library(holdfast_client STATIC
   call/handshake_errors.cc call/hedge.cc
   call/hedge_queue.cc call/logins.cc call/outcome.cc call/retry_budget.cc
   call/rollout_calls.cc call/router.cc call/rpc.cc
-  call/send_queue.cc call/server_check.cc call/session.cc call/steady_timers.cc call/try_table.cc call/wire.cc
+  call/send_queue.cc call/server_check.cc call/session.cc call/session_exit.cc
+  call/steady_timers.cc call/try_table.cc call/wire.cc
   call/address_keeper.cc call/endpoint_monitor.cc reach/address_file.cc reach/probe_record.cc reach/seen_stores.cc
   disk/cache_directory.cc disk/disk_file.cc disk/disk_keeper.cc
   disk/generation_file.cc disk/last_good.cc disk/cache_reader.cc mirror/cache_endpoints.cc

@@ -50,6 +50,7 @@ absl::Status Engine::OpenMirrors(const ClientOptions& options, MirrorHosting hos
 void Engine::Disconnect() {
   if (!grpc_.has_value()) return;
   if (mirrors_ != nullptr) mirrors_->SuspendConnection();
+  session_exit_.Suspend();
   sessions_.CancelTimer();
   dispatcher_.Disconnect();
   grpc_.reset();
@@ -60,12 +61,14 @@ void Engine::Reconnect() {
   if (grpc_.has_value()) return;
   grpc_.emplace();
   dispatcher_.Reconnect();
+  session_exit_.Resume();
   if (mirrors_ != nullptr) mirrors_->ResumeConnection(&dispatcher_.monitor());
 }
 
 void Engine::Close() {
   Reconnect();  // The cluster has to learn that this is an orderly exit.
   sessions_.Close();
+  session_exit_.Suspend();
   if (mirrors_ != nullptr) mirrors_->Close();
   if (scheduler_ != nullptr) scheduler_->Stop();
   dispatcher_.Close();
@@ -81,6 +84,8 @@ void SetPaused(Client& client, bool is_paused) {
 }
 
 void CancelCalls(Client& client) { EngineOf(client).dispatcher().CancelCalls(); }
+
+void CloseWriteSessions(Client& client) { EngineOf(client).session_exit().CloseSessions(); }
 
 void InheritCredentialsFrom(Client* parent) {
   Dispatcher::parent = parent != nullptr ? &EngineOf(*parent).dispatcher() : nullptr;

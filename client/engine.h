@@ -10,6 +10,7 @@
 #include "client/call/dispatcher.h"
 #include "client/call/grpc_use.h"
 #include "client/call/session.h"
+#include "client/call/session_exit.h"
 #include "client/disk/scheduler.h"
 #include "client/mirror/mirror_set.h"
 #include "holdfast/options.h"
@@ -22,7 +23,10 @@ class Engine {
  public:
   // REQUIRES: options.Validate() and GrpcUse::Check() are OK.
   explicit Engine(const ClientOptions& options)
-      : dispatcher_(options), sessions_(&dispatcher_, options.exactly_once) {}
+      : dispatcher_(options),
+        sessions_(&dispatcher_, options.exactly_once, [this] { session_exit_.OnSessionOpened(); }),
+        session_exit_(&dispatcher_, &sessions_,
+                      options.exactly_once && options.handle_termination) {}
 
   // Loads and starts the mirrors of `options.prefixes`. Waits and fails as Client::Open does.
   // `hosting` is for a program that serves its mirrors to other programs, such as the agent (the
@@ -38,6 +42,7 @@ class Engine {
 
   Dispatcher& dispatcher() { return dispatcher_; }
   WriteSessions& sessions() { return sessions_; }
+  SessionExit& session_exit() { return session_exit_; }
   // Returns null before OpenMirrors, or if the client mirrors no prefix. The engine owns the
   // result.
   MirrorSet* mirrors() const { return mirrors_.get(); }
@@ -46,6 +51,7 @@ class Engine {
   std::optional<GrpcUse> grpc_{std::in_place};  // Declared first, so that it is destroyed last.
   Dispatcher dispatcher_;
   WriteSessions sessions_;
+  SessionExit session_exit_;
   std::shared_ptr<ThreadScheduler> scheduler_;  // Null without mirrors.
   std::shared_ptr<MirrorSet> mirrors_;
 };

@@ -417,6 +417,9 @@ void hf_around_each_fork(const hf_fork_handlers* given) {
 void hf_set_log_fd(int fd) { hf::internal::SetLogDescriptor(fd); }
 
 void hf_prepare_exit(void) { hf::internal::PrepareOrderlyExit(); }
+void hf_close_write_sessions(hf_client* client) {
+  hf::internal::CloseWriteSessions(*client->client);
+}
 void hf_add_orderly_exit_code(int code) { hf::internal::AddOrderlyExitCode(code); }
 
 hf_link hf_state(const hf_client* client, hf_bytes key_or_prefix) {

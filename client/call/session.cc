@@ -47,6 +47,11 @@ bool IsNoSpace(const absl::Status& status) {
   return ServerSaid(status).value_or("").ends_with("database space exceeded");
 }
 
+// Whether an open was refused for a full table of sessions. Members before 0.16.0 drop none.
+bool IsTableFull(const absl::Status& status) {
+  return absl::IsResourceExhausted(status) && ServerSaid(status).has_value() && !IsNoSpace(status);
+}
+
 }  // namespace
 
 bool OpenWrites::any_under_way() const {
@@ -73,8 +78,11 @@ void OpenWrites::Settle(uint64_t sequence) {
   }
 }
 
-WriteSessions::WriteSessions(Dispatcher* dispatcher, bool enabled)
-    : dispatcher_(dispatcher), salt_(base::RandomSeed()), enabled_(enabled) {}
+WriteSessions::WriteSessions(Dispatcher* dispatcher, bool enabled, std::function<void()> on_opened)
+    : dispatcher_(dispatcher),
+      on_opened_(std::move(on_opened)),
+      salt_(base::RandomSeed()),
+      enabled_(enabled) {}
 
 void WriteSessions::Start(WriteRequest request, Call::Done done) {
   auto job = std::make_shared<Job>();
@@ -193,6 +201,7 @@ void WriteSessions::OnOpened(const std::shared_ptr<Job>& job, uint64_t id, uint6
                              const absl::Status& status) {
   Work work;
   Jobs failed;
+  if (status.ok()) on_opened_();
   {
     absl::MutexLock lock(&mutex_);
     opening_for_ = nullptr;
@@ -211,6 +220,10 @@ void WriteSessions::OnOpened(const std::shared_ptr<Job>& job, uint64_t id, uint6
       for (const std::shared_ptr<Job>& waiting : std::exchange(waiting_, {})) {
         (IsOrdinaryPut(waiting->request) ? failed : work.launch).push_back(waiting);
       }
+    } else if (IsTableFull(status) && sessions_.empty()) {
+      // Each of these writes is sent once, without a stamp. The next one asks for a session again.
+      work.launch.assign(waiting_.begin(), waiting_.end());
+      waiting_.clear();
     } else {
       open_not_before_ = Steady::now() + absl::ToChronoNanoseconds(kOpenAgain);
       // If only this one's time was too short, the others go on trying in theirs.
@@ -257,6 +270,23 @@ void WriteSessions::CloseSession(uint64_t id, Call::Done done) {
 void WriteSessions::CancelTimer() {
   const absl::MutexLock lock(&mutex_);
   if (timer_ != nullptr) timer_->Cancel();
+}
+
+void WriteSessions::CloseAll(std::function<void()> done) {
+  // The last reference to this calls `done`.
+  const std::shared_ptr<const void> closed(nullptr,
+                                           [done = std::move(done)](const void*) { done(); });
+  std::vector<uint64_t> ids;
+  {
+    const absl::MutexLock lock(&mutex_);
+    if (closing_ || dispatcher_->router().QuorumGivenUp()) return;
+    while (!sessions_.empty()) {
+      ids.push_back(sessions_.back()->id);
+      Abandon(sessions_.back());
+    }
+  }
+  for (const uint64_t id : ids)
+    CloseSession(id, [pending = closed](const Call::Verdict&) mutable { pending.reset(); });
 }
 
 void WriteSessions::Close() {

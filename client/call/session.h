@@ -81,8 +81,8 @@ class WriteSessions {
   static constexpr absl::Duration kCloseWait = absl::Milliseconds(250);
 
   // `enabled` false: every write goes out unstamped. REQUIRES: the dispatcher outlives this, and is
-  // closed before this is destroyed.
-  WriteSessions(Dispatcher* dispatcher, bool enabled);
+  // closed before this is destroyed. `on_opened` runs on the loop's thread for each new session.
+  WriteSessions(Dispatcher* dispatcher, bool enabled, std::function<void()> on_opened);
 
   void Start(WriteRequest request, Call::Done done);
   // Asks again for the write that `ticket` (client/common/claim.h) stands for. False: none that can
@@ -94,6 +94,9 @@ class WriteSessions {
   // unless writes are under way, and waits for the answer, kCloseWait at most. REQUIRES: not on the
   // loop's thread.
   void Close();
+  // For a process that is about to end: closes the sessions, even with writes under way, and then
+  // calls `done`. A later write opens a new one.
+  void CloseAll(std::function<void()> done);
   // Call this before Dispatcher::Disconnect. The sessions stay open. REQUIRES: no write is waiting.
   void CancelTimer();
 
@@ -164,6 +167,7 @@ class WriteSessions {
   void FailWaiting(const Jobs& jobs, const absl::Status& status);
 
   Dispatcher* const dispatcher_;
+  const std::function<void()> on_opened_;
   const uint64_t salt_;  // of the digests: no two clients' equal writes look alike
 
   absl::Mutex mutex_;

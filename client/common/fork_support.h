@@ -11,6 +11,8 @@ namespace holdfast::internal {
 void SetConnected(Client& client, bool is_connected);
 void SetPaused(Client& client, bool is_paused);
 void CancelCalls(Client& client);
+// See hf_close_write_sessions.
+void CloseWriteSessions(Client& client);
 
 // Clients that this thread opens from now on inherit the credentials of `parent`, if any.
 void InheritCredentialsFrom(Client* parent);

@@ -97,27 +97,35 @@ void RemovedAtTermination::RemoveAll() {
   }
 }
 
-TerminationDelay::TerminationDelay(std::function<void()> on_signal) {
+TerminationDelay::TerminationDelay(std::function<void()> on_signal, Until until) {
   const pid_t earlier = termination_delays.owner.exchange(getpid());
   if (earlier != 0 && earlier != getpid())
     termination_delays.count = 0;  // Those were the parent's.
   ++termination_delays.count;
   try {
-    thread_ = StartThread("hf-termination", [this, on_signal = std::move(on_signal)] {
+    thread_ = StartThread("hf-termination", [this, until, on_signal = std::move(on_signal)] {
       std::atomic<int32_t>& changes = termination_delays.changes;
       for (int32_t seen = changes; !is_ending_; seen = changes) {
-        if (IsWaiting()) return on_signal();
+        if (IsWaiting()) {
+          on_signal();
+          if (until == Until::kCallbackReturns) Release();
+          return;
+        }
         base::FutexWait(&changes, seen, absl::InfiniteDuration());
       }
     });
   } catch (const std::system_error&) {
-    // The process may have no more threads. The owner also checks IsWaiting at each tick.
+    // The process may have no more threads. Mirrors also check IsWaiting at each tick.
+    if (until == Until::kCallbackReturns) Release();
   }
 }
 
+void TerminationDelay::Release() {
+  if (!is_ending_.exchange(true)) --termination_delays.count;
+}
+
 TerminationDelay::~TerminationDelay() {
-  --termination_delays.count;
-  is_ending_ = true;
+  Release();
   termination_delays.WakeThreads();
   if (thread_.joinable()) thread_.join();
 }

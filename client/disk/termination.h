@@ -43,8 +43,10 @@ class TerminationDelay {
  public:
   static constexpr int kWaitMs = 1500;
 
+  enum class Until { kDestroyed, kCallbackReturns };
+
   // Calls `on_signal` on a thread of its own when the process is told to end.
-  explicit TerminationDelay(std::function<void()> on_signal);
+  explicit TerminationDelay(std::function<void()> on_signal, Until until = Until::kDestroyed);
   ~TerminationDelay();
   TerminationDelay(const TerminationDelay&) = delete;
   TerminationDelay& operator=(const TerminationDelay&) = delete;
@@ -53,6 +55,8 @@ class TerminationDelay {
   static bool IsWaiting();
 
  private:
+  void Release();
+
   std::atomic<bool> is_ending_ = false;
   std::thread thread_;
 };

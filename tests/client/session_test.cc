@@ -278,6 +278,23 @@ TEST_F(SessionTest, AnExpiredSessionIsReplacedForAWriteThatWasSentOnce) {
   EXPECT_EQ(stamps[2].sequence, 1u);
 }
 
+TEST_F(SessionTest, AtAFullTableOfAnOlderMemberAWriteIsSentOnceWithoutASession) {
+  open_answer_ = Answer::Error(grpc::StatusCode::RESOURCE_EXHAUSTED,
+                               "holdfast: the limit of 100000 write sessions is reached");
+  Sequence({Answer::Ok(5), Lost(), Answered(Answer::Ok(6), false)});
+  const auto client = Open();
+  EXPECT_TRUE(client->Put("k", "v").ok());
+  EXPECT_TRUE(MaybeCommitted(client->Delete("k").status()));
+  EXPECT_EQ(Count("DeleteRange"), 1);
+  {
+    const absl::MutexLock lock(&mutex_);
+    for (const Seen& seen : std::exchange(all_, {})) EXPECT_FALSE(StampOf(seen).has_value());
+    open_answer_ = Answer::Ok(1);
+  }
+  EXPECT_TRUE(client->Put("k", "w").ok());
+  EXPECT_EQ(Stamps().size(), 1u);
+}
+
 TEST_F(SessionTest, AWriteInDoubtNeverGoesIntoAnotherSession) {
   Sequence({Lost(), Word("EXPIRED"), Answered(Answer::Ok(6), false)});
   const auto client = Open();

@@ -228,8 +228,12 @@ HF_API void hf_close(hf_client* client);
 /* The same, for a program that ends because it has failed: a rollout counts that like a crash. */
 HF_API void hf_close_after_error(hf_client* client);
 /* Call this before _exit(0) or exec(), which would count as a crash of the clients that are still
- * open. exit(0) needs no such call. It may wait up to 1 s for each client during a rollout. */
+ * open. exit(0) needs no such call. It may wait up to 1 s for each client during a rollout, and it
+ * closes their write sessions. */
 HF_API void hf_prepare_exit(void);
+/* Call this before an _exit() that reports a failure. Otherwise the client's write sessions stay in
+ * the cluster until they expire. It waits up to 250 ms. A later write opens a new session. */
+HF_API void hf_close_write_sessions(hf_client* client);
 /* Makes exit(code) count like exit(0), in this process and in the children that it forks later. */
 HF_API void hf_add_orderly_exit_code(int code);
 
