@@ -42,7 +42,8 @@ add_library(holdfast_server STATIC
   metrics/server_metrics.cc
   kv/exchange_codec.cc kv/exchange_request.cc kv/exchange_permissions.cc kv/exchange_service.cc
   kv/exchange_stream.cc kv/key_values.cc kv/kv_reads.cc kv/kv_service.cc kv/range_stream.cc
-  kv/session_clock.cc kv/session_service.cc kv/session_stamp.cc
+  kv/session_clock.cc kv/session_evictor.cc kv/session_metrics.cc kv/session_service.cc
+  kv/session_stamp.cc apply/session_census.cc ui/session_checkup.cc
   kv/exchange_writes.cc kv/write_memory.cc kv/write_pacer.cc
   expiry/clock_votes.cc expiry/cluster_clock.cc expiry/expiry.cc expiry/part_sweeper.cc
   request/attribute_gate.cc
@@ -50,7 +51,7 @@ add_library(holdfast_server STATIC
   watch/watch_permissions.cc watch/watch_service.cc watch/watch_stream.cc watch/watching.cc
   lease/lease_clock.cc lease/lease_router.cc lease/lease_service.cc lease/lease_stream.cc
   lease/lease_table.cc lease/leases.cc lease/lessor.cc lease/lessor_core.cc
-  lease/peer_lease_service.cc
+  lease/lease_ends.cc lease/peer_lease_service.cc
   mirror/approvals.cc mirror/load_stream.cc mirror/mirror_service.cc
   mirror/prefix_summaries.cc
   members/cluster_service.cc

@@ -393,8 +393,11 @@ void ServerImpl::MakeComponents(const absl::StatusOr<std::string>& root_hash) {
   Add<Rollouts>(config_.site,
                 std::bind_front(&ClientTable::FindRevocations, mirrors->client_table()), board);
   Add<LimitedPrefixes>();
-  Add<Leases>(Leases::Options{.heartbeat_interval = config_.heartbeat_interval,
-                              .election_timeout = config_.election_timeout});
+  Add<Leases>(Leases::Options{
+      .heartbeat_interval = config_.heartbeat_interval,
+      .election_timeout = config_.election_timeout,
+      .response_memory = memory_.response,
+      .ends = {.write_memory = memory_.write, .max_request_bytes = config_.max_request_bytes}});
   member_.admission->SetAttributeGate(Add<Expiry>());
   Add<PartSweeper>();
   Add<KeyValues>(KeyValues::Options{.max_txn_ops = config_.max_txn_ops,

@@ -374,7 +374,7 @@ absl::StatusOr<ApplyResult> ApplyUnstamped(const Command& command, const CallerP
     case Command::kSessionOpen:
       return ApplySessionOpen(command.session_open(), rights, writer);
     case Command::kSessionClose:
-      return ApplySessionClose(command.session_close(), rights, writer);
+      return ApplySessionClose(command, rights, context, writer);
     case Command::kSessionTime:
       return ApplySessionTime(command.session_time(), context, writer);
     case Command::kAuth:

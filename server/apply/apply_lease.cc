@@ -49,6 +49,7 @@ absl::StatusOr<bool> RemoveLease(int64_t id, Index as_of, const ApplyContext& co
     if (!deleted.ok()) return deleted.status();
   }
   writer.EndRevision();
+  context.effects->lease_keys += keys.size();
   writer.DeleteMeta(LeaseMetaKey(id));
   context.effects->leases.push_back(
       {.index = context.index, .id = id, .kind = LeaseChange::Kind::kGone});

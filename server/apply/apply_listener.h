@@ -6,6 +6,7 @@
 // it was added, cut only by OnReplaced.
 #pragma once
 
+#include <cstddef>
 #include <cstdint>
 #include <string>
 #include <vector>
@@ -42,6 +43,8 @@ struct ApplyEffects {
   bool raises_revision = false;
   bool staging_changed = false;  // rules or rollouts
   uint64_t logged_time_ms = 0;   // what it has moved on to; 0: it has not
+  size_t lease_keys = 0;         // deleted with their leases
+  size_t dropped_sessions = 0;   // write sessions that a member has closed to make room
   std::vector<LeaseChange> leases;
   std::vector<CheckResult> checks;
 };

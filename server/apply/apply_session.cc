@@ -229,15 +229,18 @@ absl::StatusOr<ApplyResult> ApplySessionOpen(const command::v1::SessionOpen& req
   return ApplyResult{absl::OkStatus(), std::move(response)};
 }
 
-absl::StatusOr<ApplyResult> ApplySessionClose(const command::v1::SessionClose& request,
+absl::StatusOr<ApplyResult> ApplySessionClose(const Command& command,
                                               const CallerPermissions& rights,
+                                              const ApplyContext& context,
                                               MvccStore::Writer& writer) {
+  const command::v1::SessionClose& request = command.session_close();
   const auto found = Find<SessionRecord>(SessionMetaKey(request.session()), writer);
   if (!found.ok()) return found.status();
   if (found->has_value() && !IsAnothers(**found, rights)) {
     auto clock = ReadClock(writer);
     if (!clock.ok()) return clock.status();
     Drop(request.session(), **found, &*clock, writer);
+    if (command.by_member()) ++context.effects->dropped_sessions;
     writer.PutMeta(kMetaSessionClock, Encode(*clock));
   }
   auto response = std::make_unique<v1::SessionCloseResponse>();

@@ -26,8 +26,9 @@ absl::StatusOr<ApplyResult> ApplyStamped(const command::v1::Command& command,
 absl::StatusOr<ApplyResult> ApplySessionOpen(const command::v1::SessionOpen& request,
                                              const CallerPermissions& rights,
                                              storage::MvccStore::Writer& writer);
-absl::StatusOr<ApplyResult> ApplySessionClose(const command::v1::SessionClose& request,
+absl::StatusOr<ApplyResult> ApplySessionClose(const command::v1::Command& command,
                                               const CallerPermissions& rights,
+                                              const ApplyContext& context,
                                               storage::MvccStore::Writer& writer);
 absl::StatusOr<ApplyResult> ApplySessionTime(const command::v1::SessionTime& request,
                                              const ApplyContext& context,

@@ -36,6 +36,9 @@ using storage::MvccStore;
 // The keys of so many entries are looked up together. What more would read had left the CPU's
 // cache again before it is used.
 constexpr size_t kPrefetchedEntries = 256;
+// The end of a lease is a small entry with any number of deletions. A commit ends once it has so
+// many, or else a member that catches up would hold those of all its entries in memory at once.
+constexpr size_t kLeaseKeysPerCommit = 10'000;
 
 // An open store and its directory, which goes with the last reader once it was replaced.
 struct OpenStore {
@@ -284,6 +287,8 @@ class KvStateMachineImpl : public KvStateMachine {
   void AddListener(ApplyListener* listener) override { listeners_.push_back(listener); }
 
  private:
+  // Applies at least one of the entries in one commit, and removes those from `entries`.
+  absl::Status ApplyOneCommit(absl::Span<const raft::EntryRef>& entries);
   // Adds the result to `completions` if the command is this process's own.
   absl::Status ApplyEntry(const storage::Entry& entry, std::vector<Completion>* completions,
                           ApplyEffects* effects);
@@ -336,7 +341,12 @@ class KvStateMachineImpl : public KvStateMachine {
 };
 
 absl::Status KvStateMachineImpl::Apply(absl::Span<const raft::EntryRef> entries) {
-  if (entries.empty()) return absl::OkStatus();
+  absl::Status status;
+  while (status.ok() && !entries.empty()) status = ApplyOneCommit(entries);
+  return status;
+}
+
+absl::Status KvStateMachineImpl::ApplyOneCommit(absl::Span<const raft::EntryRef>& entries) {
   std::vector<Completion> completions;
   ApplyEffects effects;
   const bool events = ChooseEventListeners();
@@ -345,7 +355,8 @@ absl::Status KvStateMachineImpl::Apply(absl::Span<const raft::EntryRef> entries)
   };
   const auto milestones_before = milestones();
   Index last = applied();
-  for (size_t i = 0; i < entries.size(); ++i) {
+  size_t i = 0;
+  for (; i < entries.size() && effects.lease_keys < kLeaseKeysPerCommit; ++i) {
     if (i % kPrefetchedEntries == 0) Prefetch(entries.subspan(i, kPrefetchedEntries));
     const raft::EntryRef& entry = entries[i];
     // Nothing is applied twice, and nothing is left out.
@@ -356,12 +367,14 @@ absl::Status KvStateMachineImpl::Apply(absl::Span<const raft::EntryRef> entries)
       return status;
     }
   }
+  const Term term = entries[i - 1]->term;
+  entries.remove_prefix(i);
   if (effects.uses_segments) NoteSegments();
   if (effects.uses_attributes) NoteAttributes();
   if (effects.auth_changed) {
     if (absl::Status status = PublishAuth(last); !status.ok()) return status;
   }
-  if (absl::Status status = writer_->Commit(last, entries.back()->term); !status.ok()) {
+  if (absl::Status status = writer_->Commit(last, term); !status.ok()) {
     return status;
   }
   if (effects.staging_changed || is_counting_) PublishLimits();

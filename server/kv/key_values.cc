@@ -27,10 +27,12 @@ KeyValues::KeyValues(const MemberContext& member, const Options& options)
           {.max_txn_ops = options.max_txn_ops, .max_request_bytes = options.max_request_bytes},
           kv_->reads())),
       sessions_(member, {.ttl = options.session_ttl}),
+      session_metrics_(member),
       session_clock_(member, {.election_timeout = options.election_timeout}) {}
 
 void KeyValues::RegisterMetrics(MetricsRegistry* registry) {
   exchange_->RegisterMetrics(registry);
+  session_metrics_.Register(registry);
   WriteQueue* const writes = &kv_->reads()->writes();
   registry->AddGauge("holdfast_write_window_bytes",
                      "How many bytes of writes this member may have in flight.",
@@ -44,6 +46,7 @@ void KeyValues::RegisterMetrics(MetricsRegistry* registry) {
 
 void KeyValues::Stop() {
   session_clock_.Stop();
+  sessions_.Stop();
   exchange_->Stop();
   kv_->Stop();
 }

@@ -11,6 +11,7 @@
 #include "server/kv/exchange_service.h"
 #include "server/kv/kv_service.h"
 #include "server/kv/session_clock.h"
+#include "server/kv/session_metrics.h"
 #include "server/kv/session_service.h"
 #include "server/request/admission.h"
 #include "server/request/request_pipeline.h"
@@ -48,6 +49,7 @@ class KeyValues : public Component {
   const std::unique_ptr<KvService> kv_;
   const std::unique_ptr<ExchangeService> exchange_;  // It reads through kv_.
   SessionService sessions_;
+  SessionMetrics session_metrics_;
   SessionClock session_clock_;
 };
 

@@ -5,7 +5,7 @@
 
 #include "base/log.h"
 #include "base/strings.h"
-#include "server/apply/session_table.h"
+#include "server/apply/session_census.h"
 #include "server/rights/auth_tables.h"
 
 namespace holdfast::server {
@@ -86,14 +86,13 @@ void SessionClock::Look() {
 }
 
 bool SessionClock::HasSessions() const {
-  const auto bytes = member_.machine->store()->NewView()->GetMeta(kMetaSessionClock);
-  SessionClockRecord record;
-  if (!bytes.ok()) {
+  const auto clock = ReadSessionClock(*member_.machine->store()->NewView());
+  if (!clock.ok()) {
     // The next commit or read that matters meets the same disk, and stops the member.
-    LOG_WARN("cannot read the clock of the write sessions: {}", base::Message(bytes.status()));
+    LOG_WARN("cannot read the clock of the write sessions: {}", base::Message(clock.status()));
     return false;
   }
-  return bytes->has_value() && Decode(**bytes, &record) && record.sessions > 0;
+  return clock->sessions > 0;
 }
 
 }  // namespace holdfast::server

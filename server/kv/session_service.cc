@@ -3,6 +3,7 @@
 #include <utility>
 
 #include "base/check.h"
+#include "server/apply/session_table.h"
 #include "wire/etcd/call_terms.h"
 #include "wire/grpc/grpc_status.h"
 
@@ -10,6 +11,10 @@ namespace holdfast::server {
 namespace {
 
 using command::v1::Command;
+
+// Other members' opens may take the room that was made for this one. Each retry then means that
+// thousands of them have succeeded.
+constexpr int kOpenRetriesMax = 16;
 
 }  // namespace
 
@@ -20,11 +25,17 @@ SessionService::SessionService(const MemberContext& member, const Options& optio
 }
 
 template <class Response>
-UnaryReactor* SessionService::Propose(CallContext* context, Command command, Response* response) {
-  Sign(context->caller(), &command);
-  UnaryReactor* reactor = context->DefaultReactor();
+void SessionService::Propose(CallContext* context, UnaryReactor* reactor, const Command& command,
+                             Response* response, int retries) {
   member_.pipeline->Propose(
-      std::move(command), [this, context, response, reactor](ApplyResult result) {
+      command, [this, context, reactor, command, response, retries](ApplyResult result) {
+        if (!result.status.ok() && retries > 0 && result.status == ErrTooManySessions()) {
+          return evictor_.MakeRoom(
+              [this, context, reactor, command, response, retries](const absl::Status& room) {
+                if (!room.ok()) return reactor->Finish(ToGrpc(room));
+                Propose(context, reactor, command, response, retries - 1);
+              });
+        }
         if (result.status.ok()) {
           AddStore(context, member_.machine->store_id());
           CHECK(result.response != nullptr);
@@ -35,7 +46,6 @@ UnaryReactor* SessionService::Propose(CallContext* context, Command command, Res
         }
         reactor->Finish(ToGrpc(result.status));
       });
-  return reactor;
 }
 
 UnaryReactor* SessionService::Open(CallContext* context, const v1::SessionOpenRequest*,
@@ -47,7 +57,10 @@ UnaryReactor* SessionService::Open(CallContext* context, const v1::SessionOpenRe
   command.mutable_session_open()->set_session(member_.runtime->RandomNonZero());
   command.mutable_session_open()->set_ttl_ms(
       static_cast<uint64_t>(absl::ToInt64Milliseconds(options_.ttl)));
-  return Propose(context, std::move(command), response);
+  Sign(context->caller(), &command);
+  UnaryReactor* const reactor = context->DefaultReactor();
+  Propose(context, reactor, command, response, kOpenRetriesMax);
+  return reactor;
 }
 
 UnaryReactor* SessionService::Close(CallContext* context, const v1::SessionCloseRequest* request,
@@ -58,7 +71,10 @@ UnaryReactor* SessionService::Close(CallContext* context, const v1::SessionClose
   }
   Command command;
   command.mutable_session_close()->set_session(request->session());
-  return Propose(context, std::move(command), response);
+  Sign(context->caller(), &command);
+  UnaryReactor* const reactor = context->DefaultReactor();
+  Propose(context, reactor, command, response, /*retries=*/0);
+  return reactor;
 }
 
 }  // namespace holdfast::server

@@ -6,6 +6,7 @@
 #include "holdfast/client.pb.h"
 #include "replication/raft_node.h"
 #include "server/apply/state_machine.h"
+#include "server/kv/session_evictor.h"
 #include "server/request/admission.h"
 #include "server/request/request_pipeline.h"
 #include "server/request/response_helpers.h"
@@ -26,12 +27,19 @@ class SessionService : public RpcService {
   UnaryReactor* Close(CallContext* context, const v1::SessionCloseRequest* request,
                       v1::SessionCloseResponse* response);
 
+  // Finishes the opens that wait for room in the table. Idempotent.
+  void Stop() { evictor_.Stop(); }
+
  private:
+  // Finishes the call with the command's result. If the table is full, it makes room and proposes
+  // the command again, up to `retries` times.
   template <class Response>
-  UnaryReactor* Propose(CallContext* context, command::v1::Command command, Response* response);
+  void Propose(CallContext* context, UnaryReactor* reactor, const command::v1::Command& command,
+               Response* response, int retries);
 
   const MemberContext member_;
   const Options options_;
+  SessionEvictor evictor_{member_};
 };
 
 }  // namespace holdfast::server

@@ -4,25 +4,21 @@
 
 #include <algorithm>
 
+#include "server/apply/deletion_memory.h"
 #include "server/apply/kv_codec.h"
 
 namespace holdfast::server {
 
 size_t WriteMemory::BytesOf(storage::RangeOptions range) const {
-  // A deleted key is in the write buffer, and twice each in RocksDB's batch and memtables.
-  constexpr size_t kKeyCopies = 5;
-  constexpr size_t kValueCopies = 3;
-  constexpr size_t kRecordBytes = 400;
-  const auto too_many = static_cast<int64_t>(bytes_max_ / kRecordBytes) + 1;
+  const auto too_many = static_cast<int64_t>(bytes_max_ / kDeletedRecordBytes) + 1;
   if (range.limit <= 0 || range.limit > too_many) range.limit = too_many;
-  range.max_bytes = bytes_max_ / kValueCopies;
+  range.max_bytes = bytes_max_ / kDeletedValueCopies;
   storage::RangeResult result;
   // The write itself will run into any other error again.
   if (absl::IsResourceExhausted(store_.NewView()->Range(range, &result))) return bytes_max_ + 1;
   size_t bytes = 0;
   for (const storage::KeyValue& kv : result.kvs)
-    bytes += kRecordBytes + kKeyCopies * kv.key.size() +
-             kValueCopies * (kv.value.size() + kv.metadata.size());
+    bytes += DeletionMemory(kv.key.size(), kv.value.size() + kv.metadata.size());
   return bytes;
 }
 

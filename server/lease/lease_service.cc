@@ -38,18 +38,23 @@ int64_t RandomLeaseId(base::Runtime* runtime) {
   return id;
 }
 
+// The memory of a listed key or lease beside its own bytes, as a message and then encoded.
+constexpr size_t kListedItemBytes = 64;
+
 absl::Status TooLarge() {
   return absl::ResourceExhaustedError("holdfast: the response exceeds the maximum message size");
 }
 
 class LeaseServiceImpl : public LeaseService, public RpcService {
  public:
-  LeaseServiceImpl(const MemberContext& member, const Options& options, LeaseRouter* router)
+  LeaseServiceImpl(const MemberContext& member, const Options& options, LeaseRouter* router,
+                   LeaseEnds* ends)
       : RpcService("etcdserverpb.Lease"),
         options_(options),
         min_ttl_s_(MinTtlS(options.heartbeat_interval, options.election_timeout)),
         member_(member),
         router_(router),
+        ends_(ends),
         scans_(member.runtime, /*threads=*/1, kScansQueuedMax),
         // Coarse: the clients in question wait for three election timeouts anyway.
         leader_watch_(member_.runtime, options.election_timeout / 2, [this] { WatchLeader(); }) {
@@ -99,6 +104,7 @@ class LeaseServiceImpl : public LeaseService, public RpcService {
   const int64_t min_ttl_s_;
   const MemberContext member_;
   LeaseRouter* const router_;
+  LeaseEnds* const ends_;
   LeaseStreams streams_;
   ScanPool scans_;  // these two last: they use everything above
   base::Ticker leader_watch_;
@@ -119,16 +125,17 @@ UnaryReactor* LeaseServiceImpl::Propose(CallContext* context, Command command, R
     command.set_note(
         EncodeLeaseEndWithTime(RevisionMetadataOf(*context), member_.runtime->WallTime()));
   UnaryReactor* reactor = context->DefaultReactor();
-  member_.pipeline->Propose(
-      std::move(command), [this, context, response, reactor](ApplyResult result) {
-        if (result.status.ok()) {
-          AddStore(context, member_.machine->store_id());
-          CHECK(result.response != nullptr);
-          response->Swap(static_cast<Response*>(result.response.get()));
-          FillHeader(response->header().revision(), response->mutable_header());
-        }
-        reactor->Finish(ToGrpc(result.status));
-      });
+  auto finish = [this, context, response, reactor](ApplyResult result) {
+    if (result.status.ok()) {
+      AddStore(context, member_.machine->store_id());
+      CHECK(result.response != nullptr);
+      response->Swap(static_cast<Response*>(result.response.get()));
+      FillHeader(response->header().revision(), response->mutable_header());
+    }
+    reactor->Finish(ToGrpc(result.status));
+  };
+  command.has_lease_revoke() ? ends_->Propose(std::move(command), finish)
+                             : member_.pipeline->Propose(std::move(command), finish);
   return reactor;
 }
 
@@ -237,14 +244,16 @@ absl::Status LeaseServiceImpl::FillTimeToLive(const Caller& caller, int64_t id, 
   response->set_grantedttl(time.granted_s);
   if (!keys) return absl::OkStatus();
   size_t bytes = 0;
+  bool fits = true;
   const absl::Status scanned = view->ScanLeaseKeys(id, [&](std::string_view key) {
     bytes += key.size();
-    if (bytes > kKeysAnswerBytesMax) return false;
-    response->add_keys(std::string(key));
-    return true;
+    const size_t memory = bytes + kListedItemBytes * static_cast<size_t>(response->keys_size());
+    fits = bytes <= kKeysAnswerBytesMax && memory <= options_.response_memory;
+    if (fits) response->add_keys(std::string(key));
+    return fits;
   });
   if (!scanned.ok()) return ReadError(scanned);
-  return bytes > kKeysAnswerBytesMax ? TooLarge() : absl::OkStatus();
+  return fits ? absl::OkStatus() : TooLarge();
 }
 
 UnaryReactor* LeaseServiceImpl::LeaseLeases(CallContext* context, const LeaseLeasesRequest*,
@@ -269,12 +278,13 @@ absl::Status LeaseServiceImpl::FillLeases(const Caller& caller,
                                           LeaseLeasesResponse* response) const {
   const auto [store, view, rights] = member_.admission->BeginReading(caller, *member_.machine);
   FillHeader(view->applied().revision, response->mutable_header());
+  const size_t leases_max = std::min(kLeasesAnswerMax, options_.response_memory / kListedItemBytes);
   bool too_many = false;
   const absl::Status scanned =
       view->ScanMeta(kMetaLeasePrefix, [&](std::string_view key, std::string_view) {
         int64_t id = 0;
         if (!ParseLeaseMetaKey(key, &id)) return true;
-        too_many = static_cast<size_t>(response->leases_size()) == kLeasesAnswerMax;
+        too_many = static_cast<size_t>(response->leases_size()) == leases_max;
         if (!too_many) response->add_leases()->set_id(id);
         return !too_many;
       });
@@ -302,8 +312,9 @@ int64_t LeaseService::MinTtlS(absl::Duration heartbeat_interval, absl::Duration 
 }
 
 std::unique_ptr<LeaseService> LeaseService::Create(const MemberContext& member,
-                                                   const Options& options, LeaseRouter* router) {
-  return std::make_unique<LeaseServiceImpl>(member, options, router);
+                                                   const Options& options, LeaseRouter* router,
+                                                   LeaseEnds* ends) {
+  return std::make_unique<LeaseServiceImpl>(member, options, router, ends);
 }
 
 }  // namespace holdfast::server

@@ -19,6 +19,7 @@
 #include "absl/time/time.h"
 #include "replication/raft_node.h"
 #include "server/apply/state_machine.h"
+#include "server/lease/lease_ends.h"
 #include "server/lease/lease_router.h"
 #include "server/request/admission.h"
 #include "server/request/request_pipeline.h"
@@ -45,12 +46,13 @@ class LeaseService {
   struct Options {
     absl::Duration heartbeat_interval = absl::Milliseconds(100);
     absl::Duration election_timeout = absl::Seconds(1);
+    size_t response_memory = SIZE_MAX;  // What the memory limit allows for one response.
   };
   // etcd's: the least TTL, one and a half election timeouts in whole heartbeats and seconds.
   static int64_t MinTtlS(absl::Duration heartbeat_interval, absl::Duration election_timeout);
 
   static std::unique_ptr<LeaseService> Create(const MemberContext& member, const Options& options,
-                                              LeaseRouter* router);
+                                              LeaseRouter* router, LeaseEnds* ends);
   virtual ~LeaseService() = default;
 
   virtual RpcService* service() = 0;

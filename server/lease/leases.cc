@@ -6,15 +6,17 @@
 namespace holdfast::server {
 
 Leases::Leases(const MemberContext& member, const Options& options)
-    : lessor_(member, options.election_timeout),
+    : ends_(member, options.ends),
+      lessor_(member, options.election_timeout, &ends_),
       router_(member, &lessor_,
               {.timeout = RequestTimeout(options.election_timeout),
                .leaderless_max = 2 * options.election_timeout}),
       peer_service_(member, &lessor_),
       service_(LeaseService::Create(member,
                                     {.heartbeat_interval = options.heartbeat_interval,
-                                     .election_timeout = options.election_timeout},
-                                    &router_)) {
+                                     .election_timeout = options.election_timeout,
+                                     .response_memory = options.response_memory},
+                                    &router_, &ends_)) {
   member.machine->AddListener(&lessor_);
 }
 
@@ -28,6 +30,7 @@ void Leases::RegisterMetrics(MetricsRegistry* registry) {
 void Leases::Stop() {
   service_->Stop();
   lessor_.Stop();
+  ends_.Stop();
   router_.Stop();
 }
 

@@ -7,6 +7,7 @@
 
 #include "replication/raft_node.h"
 #include "server/apply/state_machine.h"
+#include "server/lease/lease_ends.h"
 #include "server/lease/lease_router.h"
 #include "server/lease/lease_service.h"
 #include "server/lease/lessor.h"
@@ -20,10 +21,12 @@ namespace holdfast::server {
 
 class Leases : public Component {
  public:
-  // Raft's timing, from which the minimum TTL and the timeouts of lease requests are derived.
   struct Options {
+    // Raft's timing, from which the minimum TTL and the timeouts of lease requests are derived.
     absl::Duration heartbeat_interval = absl::Milliseconds(100);
     absl::Duration election_timeout = absl::Seconds(1);
+    size_t response_memory = SIZE_MAX;  // What the memory limit allows for one response.
+    LeaseEnds::Options ends = {};
   };
   Leases(const MemberContext& member, const Options& options);
   ~Leases() override { Stop(); }
@@ -33,6 +36,7 @@ class Leases : public Component {
   void Stop() override;
 
  private:
+  LeaseEnds ends_;
   Lessor lessor_;
   LeaseRouter router_;
   PeerLeaseService peer_service_;

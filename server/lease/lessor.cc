@@ -93,8 +93,11 @@ class Lessor::Loop {
   bool more_ = false;
 };
 
-Lessor::Lessor(const MemberContext& member, absl::Duration election_timeout)
-    : member_(member), election_timeout_(election_timeout), state_(std::make_shared<State>()) {
+Lessor::Lessor(const MemberContext& member, absl::Duration election_timeout, LeaseEnds* ends)
+    : member_(member),
+      election_timeout_(election_timeout),
+      ends_(ends),
+      state_(std::make_shared<State>()) {
   thread_.Start(member.runtime, "hf-lessor", [this] { Loop(this).Run(); });
 }
 
@@ -295,12 +298,12 @@ void Lessor::Loop::ProposeExpiry(const std::vector<int64_t>& ids) {
   command.mutable_lease_expiry()->set_as_of(core_.as_of().value);
   command.mutable_lease_expiry()->mutable_ids()->Assign(ids.begin(), ids.end());
   command.set_note(EncodeLeaseEndWithTime({}, lessor_.member_.runtime->WallTime()));
-  lessor_.member_.pipeline->Propose(
-      std::move(command), [this, state = state_, term = core_.term(), ids](ApplyResult result) {
-        state->Post([this, term, ids, ok = result.status.ok()] {
-          core_.OnExpiryDone(term, ids, ok, Now());
-        });
-      });
+  lessor_.ends_->Propose(std::move(command),
+                         [this, state = state_, term = core_.term(), ids](ApplyResult result) {
+                           state->Post([this, term, ids, ok = result.status.ok()] {
+                             core_.OnExpiryDone(term, ids, ok, Now());
+                           });
+                         });
 }
 
 void Lessor::Loop::ProposeCheckpoint(const std::vector<Remaining>& leases) {

@@ -25,6 +25,7 @@
 #include "replication/raft_node.h"
 #include "server/apply/apply_listener.h"
 #include "server/apply/state_machine.h"
+#include "server/lease/lease_ends.h"
 #include "server/lease/lessor_core.h"
 #include "server/request/request_pipeline.h"
 #include "server/rpc/member_context.h"
@@ -51,8 +52,8 @@ class Lessor : public ApplyListener {
   // anew.
   static constexpr absl::Duration kRoundTimeout = absl::Seconds(5);
 
-  // Add it to the machine's listeners before the node starts.
-  Lessor(const MemberContext& member, absl::Duration election_timeout);
+  // Add it to the machine's listeners before the node starts. `ends` outlives it.
+  Lessor(const MemberContext& member, absl::Duration election_timeout, LeaseEnds* ends);
   ~Lessor() override { Stop(); }
 
   // The times of leases, in the order of `ids`; if `renew`, after giving each its TTL anew. `done`
@@ -78,6 +79,7 @@ class Lessor : public ApplyListener {
 
   const MemberContext member_;
   const absl::Duration election_timeout_;
+  LeaseEnds* const ends_;
   const std::shared_ptr<State> state_;
   std::atomic<uint64_t> granted_ = 0, revoked_ = 0, checkpoints_ = 0;
   std::atomic<uint64_t> leases_ = 0, renewed_ = 0, expired_ = 0;

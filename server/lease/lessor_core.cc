@@ -31,6 +31,15 @@ void LessorCore::Load(int64_t id, const LeaseRecord& record) {
   // let count when this one was elected.
   Grant(id, record.ttl_s, kept_ms,
         clock_.now_ms() + kept_ms + absl::ToInt64Milliseconds(election_timeout_));
+  if (record.remaining_ms == 0) ExpireSoon(table_->Find(id));
+}
+
+void LessorCore::ExpireSoon(LeaseEntry* lease) {
+  if (lease == nullptr || lease->expiring) return;
+  lease->expiring = true;
+  lease->deadline_ms = clock_.now_ms();
+  ++expiring_;
+  again_.push_back(lease->id);
 }
 
 void LessorCore::EndLoad(Index view, const base::ClockSample& now) {
@@ -103,6 +112,7 @@ void LessorCore::OnChange(const LeaseChange& change, const base::ClockSample& no
         lease->resetting = false;
         lease->deadline_ms = std::max(lease->deadline_ms, clock_.UpperMs(now) + lease->kept_ms);
       }
+      if (change.remaining_ms == 0) ExpireSoon(lease);
       if (!lease->expiring) table_->Wake(lease, NextWake(*lease));
       return;
   }
@@ -175,7 +185,8 @@ void LessorCore::ProposeCheckpoint(Proposals* proposals) {
   while (!resets_.empty() && proposals->checkpoint.size() < kIdsPerEntryMax) {
     const LeaseEntry* lease = table_->Find(resets_.back());
     resets_.pop_back();
-    if (lease != nullptr && lease->resetting) proposals->checkpoint.push_back({lease->id, -1});
+    if (lease != nullptr && lease->resetting && !lease->expiring)
+      proposals->checkpoint.push_back({lease->id, -1});
   }
   if (now_ms >= next_checkpoint_ms_) {
     while (!to_checkpoint_.empty() && proposals->checkpoint.size() < kIdsPerEntryMax) {

@@ -20,6 +20,7 @@
 //  - A checkpoint takes that promise back in part: the next leader gives the rest only. So a lease
 //    of which the log says, or may come to say, less than its whole TTL is renewed only after a
 //    checkpoint that says "all of it" has been applied.
+//  - A checkpoint of 0 ms is final: the lease is never renewed again (lease_ends.h).
 //  - Ids are used again. Commands carry the index up to which this core knows the log; what was
 //    granted behind it is another lease and stays.
 //
@@ -143,6 +144,8 @@ class LessorCore {
   bool RetryIsDue(const base::ClockSample& now) const;
   bool RoomForExpired(const Proposals& proposals) const;
   void NameExpired(LeaseEntry* lease, Proposals* proposals);
+  // For a lease that has no time left according to the log. Some of its keys may be gone.
+  void ExpireSoon(LeaseEntry* lease);
   void ProposeAgain(Proposals* proposals);
   void ProposeCheckpoint(Proposals* proposals);
   LeaseTime Renew(int64_t id, const base::ClockSample& now);

@@ -14,6 +14,7 @@
 #include "server/ui/client_census.h"
 #include "server/ui/diagnosis.h"
 #include "server/ui/history_checkup.h"
+#include "server/ui/session_checkup.h"
 
 namespace holdfast::server {
 namespace {
@@ -304,6 +305,8 @@ v1::Checkup TakeCheckup(const MemberContext& member, const MetricsRegistry& metr
   examiner.CheckMember();
   if (examiner.Value("etcd_server_is_leader") > 0) examiner.CheckPrefixes();
   CheckHistoryLimits(member, metrics, checkup.mutable_problems());
+  if (examiner.Value("etcd_server_is_leader") > 0)
+    CheckWriteSessions(member, metrics, checkup.mutable_problems());
   if (const double backup = examiner.Value("holdfast_backup_last_success_timestamp_seconds");
       backup > 0)
     checkup.set_backup_age_seconds(

@@ -119,6 +119,25 @@ class SmallMachines(OperatorTest):
         eventually(lambda: "space exceeded" in next(filter(None, iter(try_put, None))))
         self.settle()
 
+    def test_a_lease_with_very_many_keys_ends_within_the_memory_limit(self):
+        lease = self.store.lease()
+        for first in range(0, 640_000, 128):
+            puts = [{"request_put": {"key": b"/leased/%032d" % i, "lease": lease}}
+                    for i in range(first, first + 128)]
+            await_result(lambda ops=puts: self.store.ask("Txn", success=ops))
+        # The member that has begun the revocation dies, and the leader completes it.
+        revoker = self.followers[0]
+        revocation = self.client(revoker.client).begin("LeaseRevoke", ID=lease)
+        revoker.await_log("ends in batches")
+        eventually(lambda: self.store.ask("LeaseTimeToLive", ID=lease).body.TTL <= 0)
+        revoker.kill()
+        refusal_of(revocation)
+        eventually(lambda: not self.store.ask("LeaseLeases").body.leases)
+        revoker.start(self.program)
+        self.settle()
+        left = self.client(revoker.client).ask("Range", key=b"/leased/", range_end=b"/leased0")
+        self.assertEqual(left.body.count, 0)
+
     def test_they_are_filled_and_emptied(self):
         self.ctl("accounts", "add", "ann", "--no-password")
         self.ctl("put", "/config/limit", "200")

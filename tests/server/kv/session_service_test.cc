@@ -14,6 +14,8 @@
 #include "kv_test_util.h"
 #include "server/apply/session_table.h"
 #include "server/kv/session_clock.h"
+#include "server/kv/session_metrics.h"
+#include "server/ui/session_checkup.h"
 #include "tests/base/fake_clock_runtime.h"
 #include "tests/scratch_dir.h"
 #include "tests/server/fake_node.h"
@@ -37,6 +39,9 @@ class SessionServiceTest : public ::testing::Test {
     auto machine = KvStateMachine::Open(options);
     CHECK_OK(machine.status());
     machine_ = *std::move(machine);
+    member_.machine = machine_.get();
+    metrics_ = std::make_unique<SessionMetrics>(member_);
+    metrics_->Register(&registry_);
     node_ = std::make_unique<FakeNode>(machine_.get());
     pipeline_->SetNode(node_.get());
     admission_ = std::make_unique<Admission>(base::Runtime::System(), node_.get());
@@ -49,6 +54,7 @@ class SessionServiceTest : public ::testing::Test {
     stub_ = v1::Sessions::NewStub(server_->Connect());
   }
   ~SessionServiceTest() override {
+    service_->Stop();
     pipeline_->Stop();
     server_->Shutdown();
   }
@@ -80,6 +86,8 @@ class SessionServiceTest : public ::testing::Test {
   std::unique_ptr<FakeNode> node_;
   std::unique_ptr<Admission> admission_;
   MemberContext member_;
+  std::unique_ptr<SessionMetrics> metrics_;
+  MetricsRegistry registry_;
   std::unique_ptr<SessionService> service_;
   std::unique_ptr<TestServer> server_;
   std::unique_ptr<v1::Sessions::Stub> stub_;
@@ -105,6 +113,54 @@ TEST_F(SessionServiceTest, ClosesThemKnownOrNot) {
   EXPECT_TRUE(Close(opened.session()).ok());
   EXPECT_TRUE(Close(opened.session()).ok());
   EXPECT_EQ(Clock().sessions, 0u);
+}
+
+TEST_F(SessionServiceTest, AFullTableDropsItsLongestIdleSessions) {
+  node_->set_proposals(FakeNode::Mode::kHold);
+  const auto apply = [this](const command::v1::Command& command) {
+    node_->Propose(command.SerializeAsString(), [](const absl::Status&) {});
+  };
+  const auto put_in = [](uint64_t session) {
+    auto put = Parse<command::v1::Command>(
+        "put { key: 'k' } session { sequence: 1 lowest_unacknowledged: 1 }");
+    put.mutable_session()->set_session(session);
+    return put;
+  };
+  auto open = Parse<command::v1::Command>("session_open { ttl_ms: 3600000 }");
+  const auto later = Parse<command::v1::Command>("session_time { term: 3 advance_ms: 20000 }");
+  // The oldest have the highest ids. The very first one writes again at the end.
+  for (uint64_t id = kSessionsMax; id > 0; --id) {
+    open.mutable_session_open()->set_session(id);
+    apply(open);
+    if (id == kSessionsMax - 1) apply(put_in(id));
+    if (id == kSessionsMax - SessionEvictor::kSessionsPerRound) apply(later);
+  }
+  apply(put_in(kSessionsMax));
+  node_->set_proposals(FakeNode::Mode::kApply);
+  node_->ReleaseHeld();
+
+  v1::SessionOpenResponse opened;
+  ASSERT_TRUE(Open(&opened).ok());
+  ASSERT_TRUE(Open(&opened).ok());
+  const uint64_t left = kSessionsMax - SessionEvictor::kSessionsPerRound + 2;
+  EXPECT_EQ(registry_.Read("holdfast_write_sessions").at(0).value, left);
+  const auto exists = [this](uint64_t id) {
+    return machine_->store()->NewView()->GetMeta(SessionMetaKey(id))->has_value();
+  };
+  EXPECT_TRUE(exists(kSessionsMax));
+  EXPECT_FALSE(exists(kSessionsMax - SessionEvictor::kSessionsPerRound));
+  EXPECT_TRUE(exists(kSessionsMax - SessionEvictor::kSessionsPerRound - 1));
+
+  // A retry in a dropped session is not applied again.
+  const int64_t revision = machine_->applied_state().revision;
+  apply(put_in(kSessionsMax - 1));
+  EXPECT_EQ(machine_->applied_state().revision, revision);
+
+  Problems problems;
+  CheckWriteSessions(member_, registry_, &problems);
+  ASSERT_EQ(problems.size(), 1);
+  EXPECT_EQ(problems[0].kind(), "sessions");
+  EXPECT_THAT(problems[0].text(), HasSubstr("4096 were dropped: 95906 belong to clients without"));
 }
 
 TEST_F(SessionServiceTest, PassesOnARefusalAndIsAdmittedAsWritesAre) {

@@ -1,6 +1,7 @@
 // etcd's Lease service over a member without Raft: answers, their order, and how streams end.
 #include "server/lease/lease_service.h"
 
+#include <map>
 #include <string>
 #include <thread>
 #include <utility>
@@ -11,11 +12,13 @@
 
 #include "etcd/rpc.grpc.pb.h"
 #include "holdfast/raft.grpc.pb.h"
+#include "server/apply/deletion_memory.h"
 #include "server/lease/lease_router.h"
 #include "server/lease/lessor.h"
 #include "server/lease/peer_lease_service.h"
 #include "server/peers/peer_calls.h"
 #include "server/peers/peers.h"
+#include "tests/eventually.h"
 #include "tests/grpc_deadline.h"
 #include "tests/scratch_dir.h"
 #include "tests/server/fake_node.h"
@@ -33,7 +36,7 @@ using ::testing::IsEmpty;
 
 class LeaseServiceTest : public ::testing::Test {
  protected:
-  LeaseServiceTest() {
+  explicit LeaseServiceTest(size_t write_memory = SIZE_MAX) {
     RequestPipeline::Options pipeline_options;
     pipeline_options.origin = 42;
     pipeline_ = RequestPipeline::Create(base::Runtime::System(), pipeline_options);
@@ -52,10 +55,11 @@ class LeaseServiceTest : public ::testing::Test {
     const MemberContext member = {
         base::Runtime::System(), ids,          node_.get(), machine_.get(), pipeline_.get(),
         admission_.get(),        others_.get()};
-    lessor_ = std::make_unique<Lessor>(member, absl::Seconds(1));
+    ends_ = std::make_unique<LeaseEnds>(member, LeaseEnds::Options{.write_memory = write_memory});
+    lessor_ = std::make_unique<Lessor>(member, absl::Seconds(1), ends_.get());
     machine_->AddListener(lessor_.get());
     router_ = std::make_unique<LeaseRouter>(member, lessor_.get(), LeaseRouter::Options{});
-    service_ = LeaseService::Create(member, {}, router_.get());
+    service_ = LeaseService::Create(member, {}, router_.get(), ends_.get());
     peer_service_ = std::make_unique<PeerLeaseService>(member, lessor_.get());
     server_ = std::make_unique<TestServer>(std::vector<RpcService*>{service_->service()});
     stub_ = etcdserverpb::Lease::NewStub(server_->Connect());
@@ -64,6 +68,7 @@ class LeaseServiceTest : public ::testing::Test {
   ~LeaseServiceTest() override {
     service_->Stop();
     lessor_->Stop();
+    ends_->Stop();
     router_->Stop();
     pipeline_->Stop();
     server_->Shutdown();
@@ -98,6 +103,7 @@ class LeaseServiceTest : public ::testing::Test {
   }
 
   ScratchDir dir_;
+  std::unique_ptr<LeaseEnds> ends_;
   std::unique_ptr<Lessor> lessor_;
   std::unique_ptr<Peers> others_;
   std::unique_ptr<RequestPipeline> pipeline_;
@@ -310,6 +316,113 @@ TEST_F(LeaseServiceTest, AnotherMemberIsToldWhatItsClientsAskFor) {
   for (size_t i = 0; i < Lessor::kAskIdsMax; ++i) renew.add_ids(1);
   ASSERT_TRUE(peer_stub_->Renew(&large_context, renew, &renewed).ok());
   EXPECT_EQ(renewed.code(), static_cast<uint32_t>(absl::StatusCode::kInvalidArgument));
+}
+
+// One entry has room for the deletion of ten keys.
+class LargeLeaseTest : public LeaseServiceTest {
+ protected:
+  LargeLeaseTest() : LeaseServiceTest(DeletionMemory(4, 0) * 10 * 3) {}
+
+  static std::string KeyOf(int64_t id, int number) { return std::to_string(1000 * id + number); }
+  void GrantWithKeys(int64_t id, int keys) {
+    ASSERT_TRUE(Grant(id, 3600).ok());
+    for (int i = 0; i < keys; ++i) Put(KeyOf(id, i), id);
+  }
+  grpc::Status Revoke(int64_t id) {
+    Context context;
+    etcdserverpb::LeaseRevokeRequest request;
+    request.set_id(id);
+    etcdserverpb::LeaseRevokeResponse response;
+    return stub_->LeaseRevoke(&context, request, &response);
+  }
+  absl::Status Expire(const std::vector<int64_t>& ids, uint64_t term = 3) {
+    command::v1::Command command;
+    command.mutable_lease_expiry()->set_term(term);
+    command.mutable_lease_expiry()->set_as_of(machine_->applied().value);
+    command.mutable_lease_expiry()->mutable_ids()->Assign(ids.begin(), ids.end());
+    return BackgroundTask().Await([&](const auto& done) {
+      ends_->Propose(command, [done](const ApplyResult& result) { done(result.status); });
+    });
+  }
+  bool Exists(int64_t id) const {
+    return machine_->store()->NewView()->GetMeta(LeaseMetaKey(id))->has_value();
+  }
+  // Returns the number of deletions in each revision that has any.
+  std::vector<int> Deletions() const {
+    std::map<int64_t, int> by_revision;
+    CHECK_OK(machine_->store()->NewView()->ScanHistory(
+        1, [](std::string_view) { return false; },
+        [&](const storage::EventView& event) {
+          if (event.is_delete) ++by_revision[event.revision];
+          return true;
+        }));
+    std::vector<int> counts;
+    counts.reserve(by_revision.size());
+    for (const auto& [revision, count] : by_revision) counts.push_back(count);
+    return counts;
+  }
+};
+
+TEST_F(LargeLeaseTest, ALeaseThatFitsEndsInOneRevision) {
+  GrantWithKeys(1, 10);
+  EXPECT_TRUE(Revoke(1).ok());
+  EXPECT_THAT(Deletions(), ElementsAre(10));
+  EXPECT_EQ(Revoke(1).error_code(), grpc::StatusCode::NOT_FOUND);
+}
+
+TEST_F(LargeLeaseTest, ALargerOneIsRevokedInBatches) {
+  GrantWithKeys(1, 35);
+  GrantWithKeys(2, 1);
+  EXPECT_TRUE(Revoke(1).ok());
+  EXPECT_THAT(Deletions(), ElementsAre(10, 10, 10, 5));
+  EXPECT_FALSE(Exists(1));
+  EXPECT_THAT(TimeToLive(2, /*keys=*/true).keys(), ElementsAre(KeyOf(2, 0)));
+}
+
+TEST_F(LargeLeaseTest, AnExpiryTakesOnlyTheLeasesThatFitTogether) {
+  GrantWithKeys(1, 6);
+  GrantWithKeys(2, 4);
+  GrantWithKeys(3, 1);
+  EXPECT_FALSE(Expire({1, 2, 3}).ok());
+  EXPECT_THAT(Deletions(), ElementsAre(6, 4));
+  EXPECT_TRUE(Expire({3}).ok());
+  EXPECT_FALSE(Exists(3));
+}
+
+TEST_F(LargeLeaseTest, ALargeExpiryDoesNotHoldUpTheOthers) {
+  GrantWithKeys(1, 25);
+  GrantWithKeys(2, 0);
+  EXPECT_FALSE(Expire({1, 2}).ok());
+  EXPECT_FALSE(Exists(2));
+  ASSERT_TRUE(Eventually([this] { return !Exists(1); }));
+  EXPECT_THAT(Deletions(), ElementsAre(10, 10, 5));
+}
+
+TEST_F(LargeLeaseTest, AFormerLeaderDeletesNothing) {
+  GrantWithKeys(1, 25);
+  node_->set_proposals(FakeNode::Mode::kHold);
+  EXPECT_FALSE(Expire({1}, /*term=*/2).ok());
+  ASSERT_TRUE(Eventually([this] { return node_->held_proposals() == 1; }));
+  node_->set_proposals(FakeNode::Mode::kApply);
+  node_->ReleaseHeld();
+  // This waits behind the job of the first lease.
+  GrantWithKeys(2, 11);
+  EXPECT_TRUE(Revoke(2).ok());
+  EXPECT_EQ(TimeToLive(1, /*keys=*/true).keys_size(), 25);
+}
+
+TEST_F(LargeLeaseTest, AKeyThatLeavesTheLeaseMeanwhileStays) {
+  GrantWithKeys(1, 15);
+  node_->set_proposals(FakeNode::Mode::kHold);
+  EXPECT_FALSE(Expire({1}).ok());
+  ASSERT_TRUE(Eventually([this] { return node_->held_proposals() == 1; }));
+  node_->ReleaseHeld();  // The checkpoint. The first batch follows it.
+  ASSERT_TRUE(Eventually([this] { return node_->held_proposals() == 1; }));
+  Put(KeyOf(1, 0), /*lease=*/0);
+  node_->set_proposals(FakeNode::Mode::kApply);
+  node_->ReleaseHeld();
+  ASSERT_TRUE(Eventually([this] { return !Exists(1); }));
+  EXPECT_THAT(Deletions(), ElementsAre(9, 5));
 }
 
 }  // namespace

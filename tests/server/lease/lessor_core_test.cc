@@ -172,6 +172,17 @@ TEST(LessorCore, ANewLeaderGivesAllOrWhatTheCheckpointSaysPlusAnElectionTimeout)
   EXPECT_THAT(leader.expired_, ElementsAre(2, 1));
 }
 
+TEST(LessorCore, ALeaseWithAFinalCheckpointIsNeverRenewed) {
+  Leader leader;
+  leader.Begin({{1, {.ttl_s = 1000, .remaining_ms = 0}}, {2, {.ttl_s = 1000}}});
+  leader.Checkpointed(2, 0);
+  EXPECT_TRUE(leader.Ask(1, /*renew=*/true).ask_again);
+  EXPECT_TRUE(leader.Ask(2, /*renew=*/true).ask_again);
+  leader.Turn();
+  EXPECT_THAT(leader.expired_, ::testing::UnorderedElementsAre(1, 2));
+  EXPECT_THAT(leader.checkpoints_, IsEmpty());
+}
+
 TEST(LessorCore, ChangesThatTheViewHadArePassedOver) {
   Leader leader;
   leader.index_ = Index(8);
