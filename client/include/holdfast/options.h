@@ -110,7 +110,7 @@ struct ClientOptions {
   // Open() takes it, says on disk that this process was told to end, and then lets the kernel go
   // on. The service's own handlers are never touched; a service that has one destroys its Client in
   // an orderly end. During a rollout it also tells the cluster, which takes up to 1.5 seconds.
-  // False: no handler at all.
+  // It closes the write sessions too. False: no handler at all.
   bool handle_termination = true;
   // As `holdfastctl clients` shows this process. Empty: the executable's name.
   std::string name = {};
