@@ -77,11 +77,11 @@ void CheckRatesFitDisk(const LimitRules& rules, int64_t members, std::string_vie
   const double needed = total * static_cast<double>(protocol::HistoryBytesPerRate(members));
   if (widest == nullptr || needed <= room_bytes) return;
   constexpr double kMebibyte = 1 << 20;
-  AddProblem(
+  AddMemberProblem(
       {kWideLimits, name,
-       fmt::format("member {} has room for {:.0f} MiB of history, but the limits allow {:.0f} "
+       fmt::format("has room for {:.0f} MiB of history, but the limits allow {:.0f} "
                    "MiB in 15 minutes, most of all those of {}",
-                   name, std::max(room_bytes, 0.0) / kMebibyte, std::ceil(needed / kMebibyte),
+                   std::max(room_bytes, 0.0) / kMebibyte, std::ceil(needed / kMebibyte),
                    base::EscapeForMessage(widest->prefix())),
        "Grow or free its disk, or lower the rates. Shares that add up to 100% take a quarter "
        "of the disk",
