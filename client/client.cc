@@ -494,6 +494,7 @@ class Client::Impl {
     if (options.accept) body += internal::EncodeAccept();
     spec.invalid.Update(internal::CheckAttributes(options.attributes, method == Method::kPut));
     if (spec.write && spec.invalid.ok() && InOwnProcess()) {
+      engine_.session_exit().OnWrite();
       return sessions_.Start({.what = std::move(spec.what),
                               .method = method,
                               .body = std::move(body),

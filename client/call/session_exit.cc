@@ -22,10 +22,15 @@ SessionExit::SessionExit(Dispatcher* dispatcher, WriteSessions* sessions, bool h
     : handle_termination_(handle_termination), state_(std::make_shared<State>()) {
   state_->dispatcher = dispatcher;
   state_->sessions = sessions;
-  if (handle_termination) HandleTermination();
 }
 
 SessionExit::~SessionExit() = default;
+
+void SessionExit::OnWrite() {
+  if (!handle_termination_ || has_written_.load(std::memory_order_relaxed)) return;
+  has_written_ = true;
+  HandleTermination();
+}
 
 void SessionExit::OnSessionOpened() {
   const std::lock_guard lock(state_->mutex);

@@ -3,6 +3,7 @@
 // job would leave a session in the cluster for an hour. Thread-safe.
 #pragma once
 
+#include <atomic>
 #include <memory>
 #include <optional>
 
@@ -16,14 +17,16 @@ class WriteSessions;
 
 class SessionExit {
  public:
-  // Both must outlive this object. With `handle_termination`, it installs the signal handlers now,
-  // because later it could replace one that the program is just installing.
+  // Both must outlive this object.
   SessionExit(Dispatcher* dispatcher, WriteSessions* sessions, bool handle_termination);
   // REQUIRES: Suspend was called.
   ~SessionExit();
   SessionExit(const SessionExit&) = delete;
   SessionExit& operator=(const SessionExit&) = delete;
 
+  // With `handle_termination`, the first call installs the signal handlers. Call it on the thread
+  // that writes: one of ours could replace a handler that the program is just installing.
+  void OnWrite();
   // Tells it that the client has a session. One that only reads thus pays for no thread.
   void OnSessionOpened();
   // Call Suspend before the dispatcher is closed or disconnected, and Resume after it has been
@@ -41,6 +44,7 @@ class SessionExit {
   void InstallHooks();
 
   const bool handle_termination_;
+  std::atomic<bool> has_written_ = false;
   const std::shared_ptr<State> state_;
   // The state's mutex guards these.
   std::optional<AtOrderlyExit> at_exit_;

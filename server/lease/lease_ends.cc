@@ -164,7 +164,12 @@ ApplyResult LeaseEnds::RevokeLarge(const Command& command) {
   }
   if (!status.ok()) return {status, nullptr};
 
-  status = Shrink(id, member_.node->status().term, as_of, command.note());
+  // A leader of 0.15.0, or a renewal that was already in flight, can replace the final checkpoint.
+  // The lease must not then live on without the keys that are gone.
+  constexpr int kCheckpointsMax = 100;
+  status = ErrTimeoutDueToLeaderFail();
+  for (int i = 0; i < kCheckpointsMax && status == ErrTimeoutDueToLeaderFail(); ++i)
+    status = Shrink(id, member_.node->status().term, as_of, command.note());
   if (status.ok()) status = waits_.Propose(*member_.pipeline, command);
   // The leader ends a lease with a final checkpoint too, and may have been faster. For that reason,
   // the outcome is unknown after any other error.

@@ -78,7 +78,7 @@ class Admission {
                          const KvStateMachine& machine) const {
     const std::shared_ptr<const LimitRules> limits = machine.limits();
     if (limits == nullptr || caller.kind == Caller::Kind::kDeniedUser) return absl::OkStatus();
-    return rates_.Take(*limits, request, absl::Nanoseconds(clock_->Sample().boot_ns));
+    return rates_.Take(*limits, machine, request, absl::Nanoseconds(clock_->Sample().boot_ns));
   }
   const WriteRates& rates() const { return rates_; }
 

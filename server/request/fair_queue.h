@@ -52,6 +52,12 @@ class FairQueue {
     return entry;
   }
 
+  // Takes a small write out of turn, which costs its class nothing. REQUIRES: has_small().
+  Entry PopSmall() {
+    --size_;
+    return classes_.front().users.Pop();
+  }
+
  private:
   // The largest write of each class but the last.
   static constexpr std::array<size_t, 3> kClassBytes = {WriteWindow::kSmallWriteBytes, 16 << 10,

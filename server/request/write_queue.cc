@@ -11,7 +11,8 @@ std::optional<WriteQueue::Ticket> WriteQueue::TryEnter(size_t bytes) {
   const WriteWindow::Progress progress = ReadProgress();
   const std::lock_guard lock(mutex_);
   if ((waiting_.empty() && window_.IsOpen(progress.now)) ||
-      (!waiting_.has_small() && window_.HasRoomForSmall(bytes)))
+      (bytes <= WriteWindow::kSmallWriteBytes && !waiting_.has_small() &&
+       window_.HasRoomForSmall()))
     return Ticket(this, window_.Begin(bytes, progress));
   return std::nullopt;
 }
@@ -30,7 +31,7 @@ void WriteQueue::Wait(uint64_t user, const std::string& connection, size_t bytes
   waiting_.Push(user, connection, {bytes, std::move(start)});
   ++delayed_;
   // Behind other writes, it is started by what starts those.
-  const bool is_first = waiting_.size() == 1;
+  const bool is_first = waiting_.size() == 1 || CanStartSmall();
   lock.unlock();
   if (is_first) starter_.Wake();
 }
@@ -41,7 +42,8 @@ void WriteQueue::End(const WriteWindow::Flight& flight, bool succeeded) {
   window_.End(flight, succeeded, progress, [&] { return CurrentRoute(progress.now); });
   if (waiting_.empty()) return;
   if (!succeeded && progress.now - flight.began.now >= kStalledAfter) is_stalled_ = true;
-  const bool can_start = is_stalled_ || window_.ClosedFor(progress.now) != absl::InfiniteDuration();
+  const bool can_start =
+      is_stalled_ || CanStartSmall() || window_.ClosedFor(progress.now) != absl::InfiniteDuration();
   lock.unlock();
   if (can_start) starter_.Wake();
 }
@@ -62,8 +64,10 @@ absl::Duration WriteQueue::StartWaitingWrites() {
   std::unique_lock lock(mutex_);
   FairQueue<StartWrite> rejected;
   if (std::exchange(is_stalled_, false)) std::swap(rejected, waiting_);
-  while (!waiting_.empty() && (is_stopped_ || window_.IsOpen(member_.runtime->Now()))) {
-    auto [bytes, start] = waiting_.Pop();
+  while (!waiting_.empty()) {
+    const bool is_open = is_stopped_ || window_.IsOpen(member_.runtime->Now());
+    if (!is_open && !CanStartSmall()) break;
+    auto [bytes, start] = is_open ? waiting_.Pop() : waiting_.PopSmall();
     Ticket ticket(this, window_.Begin(bytes, ReadProgress()));
     lock.unlock();
     std::exchange(start, nullptr)(std::move(ticket));

@@ -80,6 +80,8 @@ class WriteQueue {
   WriteWindow::Progress ReadProgress() const;
   void End(const WriteWindow::Flight& flight, bool succeeded);
   WriteWindow::Route CurrentRoute(absl::Duration now);  // REQUIRES: mutex_ is held.
+  // REQUIRES: mutex_ is held.
+  bool CanStartSmall() const { return waiting_.has_small() && window_.HasRoomForSmall(); }
   // Returns the time until it must run again.
   absl::Duration StartWaitingWrites();
 

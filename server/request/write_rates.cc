@@ -10,6 +10,7 @@
 #include "protocol/large_values.h"
 #include "protocol/prefix_limits.h"
 #include "server/apply/limit_rules.h"
+#include "server/apply/state_machine.h"
 #include "wire/etcd/call_terms.h"
 #include "wire/etcd/etcd_errors.h"
 
@@ -32,6 +33,16 @@ Charge& ChargeOf(const LimitRules::Rule* rule, Charges* charges) {
   return found != charges->end() ? *found : charges->emplace_back(Charge{.rule = rule});
 }
 
+int64_t BytesOfPut(const etcdserverpb::PutRequest& put, const KvStateMachine& machine) {
+  const int64_t bytes = protocol::kPutOverheadBytes + std::ssize(put.key()) +
+                        std::ssize(put.value()) + std::ssize(put.holdfast_metadata());
+  if (!put.ignore_value()) return bytes;
+  // The history gets the kept value again. After an error, the write itself will run into it.
+  const std::shared_ptr<storage::MvccStore> store = machine.store();
+  const auto kept = store->NewView()->Get(put.key()).value_or(std::nullopt);
+  return bytes + (kept.has_value() ? std::ssize(kept->value) : 0);
+}
+
 bool ContinuesValueInParts(const etcdserverpb::PutRequest& put) {
   if (!put.key().starts_with(protocol::kWorkersKvDataPrefix)) return false;
   const std::optional<protocol::Upload> upload = protocol::Upload::OfPart(put.key());
@@ -39,25 +50,26 @@ bool ContinuesValueInParts(const etcdserverpb::PutRequest& put) {
                             : protocol::Upload::NamedBy(put.key(), put.value()).has_value();
 }
 
-void AddCharges(const LimitRules& rules, const etcdserverpb::PutRequest& put, Charges* charges) {
+void AddCharges(const LimitRules& rules, const KvStateMachine& machine,
+                const etcdserverpb::PutRequest& put, Charges* charges) {
   for (const auto* rule = rules.Find(put.key()); rule != nullptr; rule = rule->outer) {
     if (!HasRate(rule->limits)) continue;
     Charge& charge = ChargeOf(rule, charges);
-    charge.bytes += protocol::kPutOverheadBytes + std::ssize(put.key()) + std::ssize(put.value()) +
-                    std::ssize(put.holdfast_metadata());
+    if (rule->limits.has_max_bytes_per_second()) charge.bytes += BytesOfPut(put, machine);
     charge.is_new_write = charge.is_new_write || !ContinuesValueInParts(put);
   }
 }
 
 // Only one branch is executed, so each prefix is charged for the larger one.
 // NOLINTNEXTLINE(misc-no-recursion): CheckTxn has limited the depth.
-void AddCharges(const LimitRules& rules, const etcdserverpb::TxnRequest& txn, Charges* charges) {
+void AddCharges(const LimitRules& rules, const KvStateMachine& machine,
+                const etcdserverpb::TxnRequest& txn, Charges* charges) {
   const Charges before = *charges;
   for (const auto* branch : {&txn.success(), &txn.failure()}) {
     Charges with_branch = before;
     for (const etcdserverpb::RequestOp& op : *branch) {
-      if (op.has_request_put()) AddCharges(rules, op.request_put(), &with_branch);
-      if (op.has_request_txn()) AddCharges(rules, op.request_txn(), &with_branch);
+      if (op.has_request_put()) AddCharges(rules, machine, op.request_put(), &with_branch);
+      if (op.has_request_txn()) AddCharges(rules, machine, op.request_txn(), &with_branch);
     }
     for (const Charge& one : with_branch) {
       Charge& charge = ChargeOf(one.rule, charges);
@@ -101,10 +113,10 @@ double WriteRates::Bucket::BytesOwed(int64_t rate, int64_t now_ns) const {
 }
 
 template <class Request>
-absl::Status WriteRates::TakeFor(const LimitRules& rules, const Request& request,
-                                 absl::Duration now) {
+absl::Status WriteRates::TakeFor(const LimitRules& rules, const KvStateMachine& machine,
+                                 const Request& request, absl::Duration now) {
   Charges charges;
-  if (request.holdfast_push().empty()) AddCharges(rules, request, &charges);
+  if (request.holdfast_push().empty()) AddCharges(rules, machine, request, &charges);
   if (charges.empty()) return absl::OkStatus();
   const int64_t now_ns = absl::ToInt64Nanoseconds(now);
   const std::lock_guard lock(mutex_);
@@ -134,14 +146,14 @@ absl::Status WriteRates::TakeFor(const LimitRules& rules, const Request& request
   return absl::OkStatus();
 }
 
-absl::Status WriteRates::Take(const LimitRules& rules, const etcdserverpb::PutRequest& put,
-                              absl::Duration now) {
-  return TakeFor(rules, put, now);
+absl::Status WriteRates::Take(const LimitRules& rules, const KvStateMachine& machine,
+                              const etcdserverpb::PutRequest& put, absl::Duration now) {
+  return TakeFor(rules, machine, put, now);
 }
 
-absl::Status WriteRates::Take(const LimitRules& rules, const etcdserverpb::TxnRequest& txn,
-                              absl::Duration now) {
-  return TakeFor(rules, txn, now);
+absl::Status WriteRates::Take(const LimitRules& rules, const KvStateMachine& machine,
+                              const etcdserverpb::TxnRequest& txn, absl::Duration now) {
+  return TakeFor(rules, machine, txn, now);
 }
 
 WriteRates::Totals WriteRates::TotalsOf(const std::string& prefix) const {

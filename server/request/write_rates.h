@@ -19,16 +19,18 @@ class PrefixLimits;
 
 namespace holdfast::server {
 
+class KvStateMachine;
 class LimitRules;
 
 class WriteRates {
  public:
   // Charges the request to each prefix under which it may put a key, or charges nothing and
   // returns ErrTooManyRequests with a RateRejection. `now` is monotonic.
-  absl::Status Take(const LimitRules& rules, const etcdserverpb::PutRequest& put,
-                    absl::Duration now);
-  absl::Status Take(const LimitRules& rules, const etcdserverpb::TxnRequest& txn,
-                    absl::Duration now);
+  // A put with `ignore_value` is charged for the value that `machine` has.
+  absl::Status Take(const LimitRules& rules, const KvStateMachine& machine,
+                    const etcdserverpb::PutRequest& put, absl::Duration now);
+  absl::Status Take(const LimitRules& rules, const KvStateMachine& machine,
+                    const etcdserverpb::TxnRequest& txn, absl::Duration now);
 
   struct Totals {
     uint64_t admitted = 0;
@@ -48,7 +50,8 @@ class WriteRates {
   };
 
   template <class Request>
-  absl::Status TakeFor(const LimitRules& rules, const Request& request, absl::Duration now);
+  absl::Status TakeFor(const LimitRules& rules, const KvStateMachine& machine,
+                       const Request& request, absl::Duration now);
 
   mutable std::mutex mutex_;
   absl::flat_hash_map<std::string, Bucket> buckets_;

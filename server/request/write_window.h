@@ -50,9 +50,7 @@ class WriteWindow {
   // last write may exceed the window, so a write of any size gets its turn.
   absl::Duration ClosedFor(absl::Duration now) const;
   bool IsOpen(absl::Duration now) const { return ClosedFor(now) == absl::ZeroDuration(); }
-  bool HasRoomForSmall(size_t bytes) const {
-    return bytes <= kSmallWriteBytes && small_bytes_ < kSmallWritesBytes;
-  }
+  bool HasRoomForSmall() const { return small_bytes_ < kSmallWritesBytes; }
   Flight Begin(size_t bytes, const Progress& progress);
   // `route` is not called for a light load.
   void End(const Flight& flight, bool succeeded, const Progress& progress,

@@ -139,7 +139,7 @@ TEST(WriteWindowTest, BesideALargeWriteThereIsRoomForSmallOnesAndOnlyALoneMember
     window.End(window.Begin(kLargeWrite, {}), true, later, AtLeader);
     window.Begin(kLargeWrite, later);
     size_t small_writes = 0;
-    for (; window.HasRoomForSmall(kSmallWrite); ++small_writes) window.Begin(kSmallWrite, later);
+    for (; window.HasRoomForSmall(); ++small_writes) window.Begin(kSmallWrite, later);
     EXPECT_EQ(small_writes, 110);
     EXPECT_EQ(window.IsOpen(later.now), bytes_of_others == 0);
   }

@@ -3,6 +3,7 @@
 #include <gtest/gtest.h>
 
 #include <atomic>
+#include <deque>
 #include <optional>
 #include <string>
 #include <utility>
@@ -52,6 +53,16 @@ TEST_F(WaitingWriteTest, ItIsAppliedInItsTurn) {
   blocker_.reset();
   EXPECT_EQ(ErrorOfPut(), "");
   EXPECT_EQ(revision(), 2);
+}
+
+TEST_F(WaitingWriteTest, ASmallOneWaitsOnlyForOtherSmallOnes) {
+  std::deque<WriteQueue::Ticket> small;
+  while (auto ticket = queue().TryEnter(WriteWindow::kSmallWriteBytes))
+    small.push_back(*std::move(ticket));
+  put_.clear_value();
+  StartPut();
+  small.pop_back();
+  EXPECT_EQ(ErrorOfPut(), "");
 }
 
 class SetTimeRuntime final : public base::SystemRuntime {

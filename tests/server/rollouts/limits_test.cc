@@ -247,8 +247,9 @@ TEST_F(LimitedStore, ARateAllowsABurstAndThenNamesTheWait) {
   Limit("a/b/", "max_writes_per_second: 2");
   WriteRates rates;
   const auto wait_ms = [&](const std::string& ops, int at_ms) {
-    const absl::Status status = rates.Take(
-        *machine_->limits(), Parse<etcdserverpb::TxnRequest>(ops), absl::Milliseconds(at_ms));
+    const absl::Status status =
+        rates.Take(*machine_->limits(), *machine_, Parse<etcdserverpb::TxnRequest>(ops),
+                   absl::Milliseconds(at_ms));
     return RateRejection::Of(status).value_or(RateRejection()).retry_after_ms;
   };
   for (const uint64_t wait : {0, 0, 500, 500})
@@ -273,7 +274,8 @@ TEST_F(LimitedStore, ARateInBytesAdmitsAMinuteAtOnceAndAValueOfAnySize) {
     *txn.add_success() = put_of(bytes / 2);
     *txn.add_success()->mutable_request_txn()->add_failure() = put_of(bytes / 2);
     *txn.add_failure() = put_of(bytes - 1);  // Only the larger branch counts.
-    const absl::Status status = rates.Take(*machine_->limits(), txn, absl::Seconds(at_seconds));
+    const absl::Status status =
+        rates.Take(*machine_->limits(), *machine_, txn, absl::Seconds(at_seconds));
     return RateRejection::Of(status).value_or(RateRejection()).retry_after_ms;
   };
   for (const uint64_t wait : {0, 0, 0, 0, 20'000}) EXPECT_EQ(wait_ms(20'000, 1), wait);

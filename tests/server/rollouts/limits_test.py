@@ -201,6 +201,14 @@ class Rates(Limited):
                 self.restore()
         self.assertIn("no longer limited", self.limit("--max-byte-rate=none"))
 
+    def test_a_put_that_keeps_its_value_is_charged_for_it(self):
+        self.start_store()
+        plain = self.client(self.member.client)
+        plain.put("/config/a", "v" * 100_000)
+        self.limit("--max-byte-rate=100")
+        body = {"key": base64_of("/config/a"), "ignore_value": True}
+        self.assertEqual([fetch(self.member.client, "/v3/kv/put", body).status for _ in range(2)], [200, 429])
+
     def test_a_share_refers_to_the_disk(self):
         self.start_store()
         self.limit("--max-byte-rate=50%")
