@@ -37,6 +37,7 @@ add_library(holdfast_server STATIC
   request/admission.cc request/response_helpers.cc request/background_task.cc request/write_metadata.cc request/request_pipeline.cc
   request/client_table.cc
   request/responders.cc request/write_queue.cc request/write_window.cc
+  request/rejection_pacer.cc
   features/features.cc features/format_raiser.cc
   metrics/measured_storage.cc metrics/metrics.cc metrics/process_metrics.cc metrics/rpc_metrics.cc
   metrics/server_metrics.cc

@@ -17,6 +17,7 @@
 #include "server/kv/bounded_read.h"
 #include "server/kv/range_stream.h"
 #include "server/kv/session_stamp.h"
+#include "server/request/rejection_pacer.h"
 #include "server/request/response_helpers.h"
 #include "server/request/write_metadata.h"
 #include "wire/etcd/etcd_errors.h"
@@ -97,6 +98,7 @@ class KvServiceImpl : public KvService, public RpcService {
   KvReads* reads() override { return &reads_; }
 
   void Stop() override {
+    rejections_.Stop();
     reads_.writes().Stop();
     reads_.pacer().Stop();
     reads_.scans().Stop();
@@ -189,16 +191,25 @@ class KvServiceImpl : public KvService, public RpcService {
     return member_.admission->CheckSpaceForCorrection(caller, request.ByteSizeLong(),
                                                       *member_.machine);
   }
+  UnaryReactor* Reject(CallContext* context, const absl::Status& status);
   absl::Status FreeCompacted();
 
   const Options options_;
   const MemberContext member_;
 
   KvReads reads_;
+  RejectionPacer rejections_{member_.runtime};
   std::atomic<bool> stopping_ = false;
   int64_t freed_ = 0;  // The compact revision whose space the last job of flushes_ has freed.
   ScanPool flushes_;   // last: it uses everything above
 };
+
+UnaryReactor* KvServiceImpl::Reject(CallContext* context, const absl::Status& status) {
+  if (!RateRejection::Of(status).has_value()) return FinishWith(context, ToGrpc(status));
+  UnaryReactor* const reactor = context->DefaultReactor();
+  rejections_.Pace(context->TimeLeft(), [reactor, status] { reactor->Finish(ToGrpc(status)); });
+  return reactor;
+}
 
 UnaryReactor* KvServiceImpl::Range(CallContext* context, const RangeRequest* request,
                                    RangeResponse* response) {
@@ -213,7 +224,7 @@ UnaryReactor* KvServiceImpl::Put(CallContext* context, const PutRequest* request
   absl::Status status = CheckPut(*request);
   if (status.ok()) status = CheckSize(*request);
   if (status.ok()) status = CheckRateAndSpace(context, *request);
-  if (!status.ok()) return FinishWith(context, ToGrpc(status));
+  if (!status.ok()) return Reject(context, status);
   return StartWrite(context, request, response, {}, request);
 }
 
@@ -235,7 +246,7 @@ UnaryReactor* KvServiceImpl::Txn(CallContext* context, const TxnRequest* request
   }
   if (Puts(*request)) {
     status = CheckRateAndSpace(context, *request);
-    if (!status.ok()) return FinishWith(context, ToGrpc(status));
+    if (!status.ok()) return Reject(context, status);
   }
   return StartWrite(context, request, response, {.txn = request});
 }

@@ -1,4 +1,5 @@
-// Tests what happens to writes that wait in a member's write queue (Wire W13).
+// Tests what happens to writes that wait in a member's write queue (Wire W13), and to rejections
+// that are held back (Limits L5).
 #include <grpcpp/grpcpp.h>
 #include <gtest/gtest.h>
 
@@ -9,6 +10,7 @@
 #include <utility>
 
 #include "absl/synchronization/notification.h"
+#include "server/request/rejection_pacer.h"
 #include "server/request/write_queue.h"
 #include "tests/eventually.h"
 #include "tests/server/kv/kv_test_member.h"
@@ -65,14 +67,13 @@ TEST_F(WaitingWriteTest, ASmallOneWaitsOnlyForOtherSmallOnes) {
   EXPECT_EQ(ErrorOfPut(), "");
 }
 
+// Its time stands still, and alarms are due only once it is advanced.
 class SetTimeRuntime final : public base::SystemRuntime {
  public:
   ~SetTimeRuntime() override { Drain(); }
-  absl::Duration Now() const override {
-    return SystemRuntime::Now() + absl::Seconds(ahead_seconds.load());
-  }
+  absl::Duration Now() const override { return absl::Milliseconds(now_ms.load()); }
 
-  std::atomic<int64_t> ahead_seconds = 0;
+  std::atomic<int64_t> now_ms = absl::ToInt64Milliseconds(SystemRuntime::Now());
 };
 
 TEST_F(WaitingWriteTest, HoweverLongItWaitsOnlyATimeoutBeforeItRejectsIt) {
@@ -88,7 +89,7 @@ TEST_F(WaitingWriteTest, HoweverLongItWaitsOnlyATimeoutBeforeItRejectsIt) {
       result = ticket.status();
       started.Notify();
     });
-    runtime.ahead_seconds += 60;
+    runtime.now_ms += 60'000;
     if (first.has_value()) first->End(succeeded);
     started.WaitForNotification();
     EXPECT_EQ(result, succeeded ? absl::OkStatus() : ErrTooManyRequests());
@@ -107,6 +108,19 @@ TEST_F(WaitingWriteTest, AMemberThatStopsLetsItFinish) {
   StartPut();
   queue().Stop();
   EXPECT_EQ(ErrorOfPut(), "");
+}
+
+TEST(RejectionPacerTest, OnlyAFloodOfRejectionsIsDelayedAndNeverPastADeadline) {
+  SetTimeRuntime runtime;
+  std::atomic<int> rejected = 0;
+  RejectionPacer pacer(&runtime);
+  for (int i = 0; i < 1000; ++i) pacer.Pace(absl::InfiniteDuration(), [&] { ++rejected; });
+  EXPECT_EQ(rejected, RejectionPacer::kBurst);
+  pacer.Pace(absl::Milliseconds(200), [&] { ++rejected; });
+  runtime.now_ms += 100;
+  EXPECT_TRUE(Eventually([&] { return rejected == RejectionPacer::kBurst + 50 + 1; }));
+  pacer.Stop();
+  EXPECT_EQ(rejected, 1001);
 }
 
 }  // namespace
