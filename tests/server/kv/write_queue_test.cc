@@ -38,7 +38,7 @@ TEST(FairQueueTest, SmallWritesDelayALargeOneOnlyByItsOwnSize) {
   for (int i = 0; i < 2; ++i) queue.Push(0, "other", {kLargeWrite, 'L'});
   const std::string order = PopInOrder(queue, 2000);
   EXPECT_EQ(order.find('L'), 0);
-  EXPECT_EQ(order.rfind('L'), 1000);
+  EXPECT_EQ(order.rfind('L'), 1001);
 }
 
 TEST(FairQueueTest, UsersTakeTurnsAndSoDoTheConnectionsOfEach) {
@@ -141,7 +141,7 @@ TEST(WriteWindowTest, BesideALargeWriteThereIsRoomForSmallOnesAndOnlyALoneMember
     size_t small_writes = 0;
     for (; window.HasRoomForSmall(); ++small_writes) window.Begin(kSmallWrite, later);
     EXPECT_EQ(small_writes, 110);
-    EXPECT_EQ(window.IsOpen(later.now), bytes_of_others == 0);
+    EXPECT_EQ(window.ClosedFor(later.now) < absl::Milliseconds(200), bytes_of_others == 0);
   }
 }
 

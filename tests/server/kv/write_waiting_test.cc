@@ -85,7 +85,7 @@ TEST_F(WaitingWriteTest, HoweverLongItWaitsOnlyATimeoutBeforeItRejectsIt) {
     absl::Notification started;
     WriteQueue slow(member);
     std::optional<WriteQueue::Ticket> first = slow.TryEnter(WriteWindow::kBytesMax);
-    slow.Wait(0, "", 1, [&](const absl::StatusOr<WriteQueue::Ticket>& ticket) {
+    slow.Wait(0, "", WriteWindow::kBytesMin, [&](const absl::StatusOr<WriteQueue::Ticket>& ticket) {
       result = ticket.status();
       started.Notify();
     });
