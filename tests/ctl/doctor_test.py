@@ -289,7 +289,7 @@ class Members(Doctor):
 
     def test_a_limit_and_a_stuck_rollout(self):
         self.sound()
-        self.ctl("rule limit \"/it's full/\" --max-keys 1")
+        self.ctl("rule limit \"/it's full/\" --max-keys 1 --max-byte-rate 1K")
         self.put("/it's full/a", "1")
         self.assertIn("a client at 127.0.0.1", self.names("prefix-limit /it's full/")["text"])
         self.ctl("del \"/it's full/a\"")
