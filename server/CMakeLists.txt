@@ -55,7 +55,7 @@ add_library(holdfast_server STATIC
   lease/lease_ends.cc lease/peer_lease_service.cc
   mirror/approvals.cc mirror/load_stream.cc mirror/mirror_service.cc
   mirror/prefix_summaries.cc
-  members/cluster_service.cc
+  members/cluster_service.cc members/first_revision.cc
   members/member_answer.cc members/member_changer.cc members/member_rules.cc
   members/member_service.cc members/members.cc members/peer_member_service.cc members/publisher.cc
   members/history_check.cc members/own_store.cc members/revision_service.cc members/store_replacement.cc
@@ -64,7 +64,7 @@ add_library(holdfast_server STATIC
   maintenance/downgrade.cc maintenance/history_limits.cc maintenance/maintenance.cc
   maintenance/maintenance_service.cc maintenance/snapshot_export.cc maintenance/snapshot_stream.cc
   maintenance/reclaim_schedule.cc maintenance/space_guard.cc maintenance/state_hash.cc
-  maintenance/space_alarm.cc maintenance/space_plan.cc
+  maintenance/backup_inquiry.cc maintenance/space_alarm.cc maintenance/space_plan.cc
   concurrency/caller_terms.cc concurrency/candidacy.cc concurrency/coordination.cc
   concurrency/election_service.cc concurrency/inner_client.cc
   concurrency/lock_service.cc concurrency/observation.cc concurrency/queue_wait.cc
@@ -93,7 +93,7 @@ add_library(holdfast_server STATIC
   request/client_access.cc request/slow_requests.cc
   start/backup_reader.cc start/fatal.cc start/first_identity.cc start/force_new_cluster.cc
   start/identity.cc start/join.cc start/repair.cc start/restore_import.cc start/thread_policy.cc
-  start/outdated_store.cc
+  start/outdated_store.cc start/shrinking_backup.cc
   peer_metrics.cc replica.cc server.cc ${page_bytes})
 target_link_libraries(holdfast_server
   PUBLIC holdfast_server_config holdfast_load_admission holdfast_workers_kv holdfast_wire_link

@@ -91,6 +91,8 @@ class Replica {
   void EndWaitForSource() { waits_for_source_ = false; }
   // Returns the store that this cluster replaces, if it was restored from a backup.
   const Predecessor& predecessor() const { return identity_.predecessor; }
+  // Whether the member was added to a running cluster, instead of founding it.
+  bool has_joined() const { return identity_.joined.known() || identity_.joined_at != Index(); }
   // The replica owns the objects that these return, and none of the pointers is null.
   const SpaceLimits& space_limits() const { return space_limits_; }
   const DataDir& data_dir() const { return *data_dir_; }

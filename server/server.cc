@@ -27,6 +27,7 @@
 #include "server/kv/key_values.h"
 #include "server/lease/leases.h"
 #include "server/maintenance/maintenance.h"
+#include "server/members/first_revision.h"
 #include "server/members/members.h"
 #include "server/members/new_store_gate.h"
 #include "server/members/store_record.h"
@@ -341,6 +342,8 @@ void ServerImpl::ObserveCertificates() {
 void ServerImpl::MakeComponents(const absl::StatusOr<std::string>& root_hash) {
   const auto own_store = [this] { return replica_->store(); };
   auto* const board = Add<RolloutCache>();
+  const auto resolve_revision =
+      std::bind_front(&FirstRevision::Resolve, Add<FirstRevision>(config_.data_dir));
   const ClientTable::Options clients;
   WatchLimits watches;
   for (size_t* const bytes : {&watches.pending_bytes, &watches.recent_bytes, &watches.total_bytes})
@@ -354,7 +357,8 @@ void ServerImpl::MakeComponents(const absl::StatusOr<std::string>& root_hash) {
                                   .seed = runtime_->Random(),
                                   .admission = member_.admission,
                                   .rollouts = std::bind_front(&RolloutCache::BookmarkValue, board),
-                                  .mirrors = clients.watches});
+                                  .mirrors = clients.watches,
+                                  .resolve_revision = resolve_revision});
   MirrorService* const mirrors = Add(MirrorService::Create(
       member_, {.limits = {.snapshots = static_cast<int>(config_.mirror_loads),
                            .bytes_per_second = config_.mirror_rate_bytes},
@@ -367,7 +371,8 @@ void ServerImpl::MakeComponents(const absl::StatusOr<std::string>& root_hash) {
       .compaction = config_.compaction,
       .history_bytes = config_.history_bytes,
       .needed_from = std::bind_front(&RolloutCache::OldestNeededRevision, board),
-      .old_log_bytes = std::bind_front(&Replica::OldLogBytes, replica_.get())});
+      .old_log_bytes = std::bind_front(&Replica::OldLogBytes, replica_.get()),
+      .has_joined = replica_->has_joined()});
   Add<Members>(Members::Options{.election_timeout = config_.election_timeout,
                                 .data_dir = &replica_->data_dir(),
                                 .name = config_.name,
@@ -406,14 +411,15 @@ void ServerImpl::MakeComponents(const absl::StatusOr<std::string>& root_hash) {
                                     .responses_memory = memory_.responses,
                                     .write_memory = memory_.write,
                                     .session_ttl = config_.session_ttl,
-                                    .election_timeout = config_.election_timeout});
+                                    .election_timeout = config_.election_timeout,
+                                    .resolve_revision = resolve_revision});
   Add<OverviewService>(OverviewService::Options{
       .data_dir = config_.data_dir,
       .clients = std::bind_front(&ClientTable::Visit, mirrors->client_table()),
       .topology = [this] { return replica_->topology(); },
       .client_table = mirrors->client_table(),
       .setup = {.platform = config_.is_in_kubernetes ? kKubernetes : kSystemd,
-                .has_joined = replica_->data_dir().joined_at() != Index(),
+                .has_joined = replica_->has_joined(),
                 .forces_new_cluster = [this] { return SettingsForceNewCluster(config_); }}});
   Add<Coordination>(kStopGrace);
   succession_ = Add<StoreReplacement>(StoreReplacement::Options{

@@ -10,7 +10,8 @@ KvService::Options KvServiceOptionsOf(const KeyValues::Options& options) {
   constexpr size_t kRecordOverheadBytes = 256;
   KvService::Options kv = {.max_txn_ops = options.max_txn_ops,
                            .max_request_bytes = options.max_request_bytes,
-                           .write_memory = options.write_memory};
+                           .write_memory = options.write_memory,
+                           .resolve_revision = options.resolve_revision};
   if (options.responses_memory >= kv.max_answers_bytes) return kv;
   kv.max_answer_bytes = std::min(kv.max_answer_bytes, options.response_memory);
   kv.max_answers_bytes = options.responses_memory;

@@ -58,6 +58,21 @@ bool ReadAnOlderOne(const TxnRequest& request, const TxnResponse& response, int6
   return false;
 }
 
+// Returns whether that has changed the revision of any range.
+bool ResolveRevisions(const std::function<int64_t(int64_t)>& resolve, TxnRequest* txn) {
+  bool is_changed = false;
+  for (auto* const ops : {txn->mutable_success(), txn->mutable_failure()}) {
+    for (etcdserverpb::RequestOp& op : *ops) {
+      if (op.has_request_txn()) is_changed |= ResolveRevisions(resolve, op.mutable_request_txn());
+      const int64_t revision = resolve(op.request_range().revision());
+      if (revision == op.request_range().revision()) continue;
+      op.mutable_request_range()->set_revision(revision);
+      is_changed = true;
+    }
+  }
+  return is_changed;
+}
+
 }  // namespace
 
 bool TellsOfThePast(const RangeRequest& request, const RangeResponse& response) {
@@ -170,6 +185,8 @@ absl::Status KvReads::ReadOn(const storage::MvccStore::View& view, const RangeRe
                              const std::function<bool(size_t)>& take,
                              RangeResponse* response) const {
   storage::RangeOptions range = ToRangeOptions(request, options_.max_answer_bytes);
+  if (range.revision > 0 && options_.resolve_revision)
+    range.revision = options_.resolve_revision(range.revision);
   range.take = take;
   range.record_overhead = IsScan(request) ? options_.record_overhead_bytes : 0;
   range.may_shorten = true;
@@ -182,8 +199,8 @@ absl::Status KvReads::ReadOn(const storage::MvccStore::View& view, const RangeRe
   if (!status.ok()) return ReadErrorForClient(status, options_.max_answer_bytes);
   FillRangeResponse(std::move(result), response);
   if (!request.holdfast_epoch()) return absl::OkStatus();
-  const absl::StatusOr<uint64_t> epoch = member_.machine->EpochOf(
-      request.revision() > 0 ? request.revision() : view.applied().revision);
+  const absl::StatusOr<uint64_t> epoch =
+      member_.machine->EpochOf(range.revision > 0 ? range.revision : view.applied().revision);
   if (!epoch.ok()) return epoch.status();
   response->set_holdfast_epoch(*epoch);
   return absl::OkStatus();
@@ -191,8 +208,16 @@ absl::Status KvReads::ReadOn(const storage::MvccStore::View& view, const RangeRe
 
 absl::Status KvReads::ReadOn(const storage::MvccStore::View& view, const TxnRequest& request,
                              const std::function<bool(size_t)>& take, TxnResponse* response) const {
-  return EvaluateReadOnly(request, view, options_.max_answer_bytes, take, response,
-                          options_.record_overhead_bytes);
+  const auto evaluate = [&](const TxnRequest& txn) {
+    return EvaluateReadOnly(txn, view, options_.max_answer_bytes, take, response,
+                            options_.record_overhead_bytes);
+  };
+  absl::Status status = evaluate(request);
+  if (!absl::IsOutOfRange(status) || !options_.resolve_revision) return status;
+  TxnRequest resolved = request;
+  if (!ResolveRevisions(options_.resolve_revision, &resolved)) return status;
+  response->Clear();
+  return evaluate(resolved);
 }
 
 void KvReads::FillHeader(etcdserverpb::ResponseHeader* header) const {

@@ -54,6 +54,8 @@ class KvReads {
     size_t short_read_work = kShortReadWork;
     int scan_threads = 8;
     size_t max_waiting_scans = 4096;
+    // As FirstRevision::Resolve. Null: every revision means itself.
+    std::function<int64_t(int64_t revision)> resolve_revision = nullptr;
   };
   KvReads(const MemberContext& member, const Options& options);
 

@@ -82,7 +82,8 @@ class KvServiceImpl : public KvService, public RpcService {
                         .write_memory = options.write_memory,
                         .short_read_work = options.short_read_work,
                         .scan_threads = options.scan_threads,
-                        .max_waiting_scans = options.max_waiting_scans}),
+                        .max_waiting_scans = options.max_waiting_scans,
+                        .resolve_revision = options.resolve_revision}),
         flushes_(member.runtime, 1, kMaxWaitingFlushes) {
     Serve("Range", &KvServiceImpl::Range);
     Serve("Put", &KvServiceImpl::Put);

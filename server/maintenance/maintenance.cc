@@ -25,7 +25,8 @@ Maintenance::Maintenance(const MemberContext& member, const Options& options)
       service_(member, {.quota_bytes = std::max<int64_t>(space_.quota_bytes, 0),
                         .on_defragmented = [this] { space_guard_.LookNow(); },
                         .data_dir = options.data_dir,
-                        .measure_room = [this] { return space_guard_.MeasureRoom(); }}) {
+                        .measure_room = [this] { return space_guard_.MeasureRoom(); }}),
+      has_joined_(options.has_joined) {
   member.machine->AddListener(&check_log_);
 }
 
@@ -97,6 +98,7 @@ void Maintenance::OnServing(const std::vector<Url>& /*bound*/,
                             const std::shared_ptr<LocalChannel>& /*self*/) {
   reclaimer_.emplace(member_.runtime, ReclaimSchedule::kInterval, [this] { ReclaimIfDue(); });
   compactor_ = std::make_unique<Compactor>(member_, compaction_, &history_);
+  if (has_joined_) backup_inquiry_.StartAsking();
 }
 
 SpaceUse Maintenance::MeasureSpace() {
@@ -152,6 +154,7 @@ void Maintenance::ReclaimIfDue() {
 
 void Maintenance::Stop() {
   stopping_ = true;
+  backup_inquiry_.Stop();
   space_guard_.Stop();
   if (compactor_ != nullptr) compactor_->Stop();
   divergence_checker_.Stop();

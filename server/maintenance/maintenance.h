@@ -13,6 +13,7 @@
 #include "base/timer.h"
 #include "replication/raft_node.h"
 #include "server/apply/state_machine.h"
+#include "server/maintenance/backup_inquiry.h"
 #include "server/maintenance/compactor.h"
 #include "server/maintenance/divergence_checker.h"
 #include "server/maintenance/maintenance_service.h"
@@ -39,6 +40,7 @@ class Maintenance : public Component {
     std::function<int64_t()> needed_from = [] { return INT64_MAX; };
     // Returns about how much a truncation of the Raft log would free.
     std::function<uint64_t()> old_log_bytes = [] { return 0; };
+    bool has_joined = false;  // The member was added to a running cluster.
   };
   Maintenance(const MemberContext& member, const Options& options);
   ~Maintenance() override { Stop(); }
@@ -77,6 +79,8 @@ class Maintenance : public Component {
   SpaceGuard space_guard_;
   std::unique_ptr<Compactor> compactor_;  // Created once clients can connect.
   MaintenanceService service_;
+  const bool has_joined_;
+  BackupInquiry backup_inquiry_{member_, &service_};
   absl::Duration next_trim_ = -absl::InfiniteDuration();  // Only the compactor uses it.
   std::mutex reclaim_mutex_;                              // Guards the schedule.
   ReclaimSchedule reclaim_schedule_;

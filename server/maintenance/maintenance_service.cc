@@ -105,19 +105,23 @@ absl::StatusOr<etcdserverpb::DowngradeInfo> MaintenanceService::ReadDowngrade() 
   return info;
 }
 
+void MaintenanceService::SetBackupTime(int64_t unix_seconds) {
+  backed_up_at_ = unix_seconds;
+  const auto save = [this] {
+    const absl::Status saved =
+        DataDir::WriteFile(options_.data_dir, kLastBackupFile, fmt::format("{}\n", backed_up_at()));
+    if (!saved.ok()) LOG_WARN("{}", base::Message(saved));
+  };
+  // If the pool is full, a restart falls back to the time of an earlier backup.
+  if (!options_.data_dir.empty()) hasher_.Post(save).IgnoreError();
+}
+
 absl::Status MaintenanceService::RecordBackup(const CallContext& context) {
   const auto store = context.Metadata(protocol::kBackedUpKey);
   if (!store.has_value()) return absl::OkStatus();
   absl::Status status = member_.admission->RightsOf(context.caller(), *member_.machine).CheckRoot();
   if (status.ok() && protocol::StoreId::Parse(*store) == member_.machine->store_id()) {
-    backed_up_at_ = absl::ToUnixSeconds(member_.runtime->WallTime());
-    const auto save = [this] {
-      const absl::Status saved = DataDir::WriteFile(options_.data_dir, kLastBackupFile,
-                                                    fmt::format("{}\n", backed_up_at()));
-      if (!saved.ok()) LOG_WARN("{}", base::Message(saved));
-    };
-    // If the pool is full, a restart falls back to the time of an earlier backup.
-    if (!options_.data_dir.empty()) hasher_.Post(save).IgnoreError();
+    SetBackupTime(absl::ToUnixSeconds(member_.runtime->WallTime()));
   }
   return status;
 }

@@ -39,8 +39,9 @@ class MaintenanceService final : public RpcService {
   // shut down, which would wait for them. Idempotent.
   void Stop();
 
-  // When a backup last reported its success to this member, in Unix seconds, or 0 if none has.
+  // When a backup last succeeded, in Unix seconds, or 0 if this member knows of none.
   int64_t backed_up_at() const { return backed_up_at_; }
+  void SetBackupTime(int64_t unix_seconds);
 
   // Of this member alone, with or without a leader, at once. Carries kv_service.h's freshness
   // trailers.

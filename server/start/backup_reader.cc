@@ -66,8 +66,8 @@ absl::Status BackupReader::Check(const Frame& frame) {
     case Frame::kAuth:
       return rules_.OnAuth(frame.auth());
     case Frame::kEnd:
-      return rules_.OnEnd({frame.end().records(), frame.end().leases(), frame.end().events(),
-                           frame.end().auth_items()});
+      return rules_.OnEnd({frame.end().records() - skipped_records_, frame.end().leases(),
+                           frame.end().events(), frame.end().auth_items()});
     case Frame::kPadding:
       return rules_.OnPadding();
     case Frame::PART_NOT_SET:

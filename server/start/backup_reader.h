@@ -4,6 +4,8 @@
 // Threads: one at a time. Memory: one frame.
 #pragma once
 
+#include <cstdint>
+#include <string>
 #include <utility>
 
 #include "absl/status/statusor.h"
@@ -15,7 +17,9 @@ namespace holdfast::server {
 
 class BackupReader {
  public:
-  explicit BackupReader(base::FrameReader::Source source) : frames_(std::move(source)) {}
+  // `skipped_records` were in frames that `source` leaves out.
+  explicit BackupReader(base::FrameReader::Source source, uint64_t skipped_records = 0)
+      : frames_(std::move(source)), skipped_records_(skipped_records) {}
 
   // Every frame but the padding, checked. False: the backup is complete. DataLoss: it is not sound;
   // FailedPrecondition: of a newer format; or the source's error.
@@ -25,6 +29,7 @@ class BackupReader {
   absl::Status Check(const backup::v1::Frame& frame);
 
   base::FrameReader frames_;
+  const uint64_t skipped_records_;
   protocol::BackupRules rules_;
   protocol::BackupFrameParser parser_;
   std::string bytes_;

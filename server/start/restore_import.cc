@@ -1,6 +1,5 @@
 #include "server/start/restore_import.h"
 
-#include <fcntl.h>
 #include <fmt/format.h>
 #include <openssl/evp.h>
 #include <unistd.h>
@@ -25,14 +24,17 @@
 #include "base/password.h"
 #include "base/strings.h"
 #include "base/user_text.h"
+#include "protocol/store_order.h"
 #include "server/apply/apply_command.h"
 #include "server/apply/db_directory.h"
 #include "server/apply/feature_table.h"
 #include "server/apply/lease_record.h"
 #include "server/apply/staging_records.h"
+#include "server/members/first_revision.h"
 #include "server/rights/auth_backup.h"
 #include "server/rights/auth_records.h"
 #include "server/start/backup_reader.h"
+#include "server/start/shrinking_backup.h"
 #include "storage/log/segmented_log.h"
 #include "storage/mvcc/mvcc_import.h"
 
@@ -130,13 +132,49 @@ absl::Status Wipe(const std::string& dir) {
   return DataDir::SyncDirectory(dir);
 }
 
+// Drops any storage::Damage from `status`, because no other member could repair this one yet.
+absl::Status ImportError(const std::string& path, const std::string& restore_dir,
+                         const absl::Status& status) {
+  return absl::Status(
+      status.code(),
+      fmt::format("{}: {}. This member has not served anything yet: {}", path,
+                  base::Message(status),
+                  absl::IsResourceExhausted(status)
+                      ? fmt::format("make room, or move {} to another disk and leave a symbolic "
+                                    "link in its place. Then start it again",
+                                    restore_dir)
+                      : "remove the data directory and run `holdfastctl snapshot restore` again "
+                        "from an intact backup"));
+}
+
+absl::Status CheckSha256(const RestorePlan::File& file, Sha256* hash) {
+  if (absl::BytesToHexString(base::ToAbsl(hash->Finish())) == file.sha256) return absl::OkStatus();
+  return absl::DataLossError("the file has changed since the restore: its SHA-256 differs");
+}
+
+absl::Status CheckWholeFile(const std::string& dir, const RestorePlan::File& file) {
+  constexpr size_t kChunkBytes = size_t{1} << 20;
+  auto in = ShrinkingBackup::Open({.dir = dir, .name = file.name, .bytes = file.bytes});
+  if (!in.ok()) return in.status();
+  Sha256 hash;
+  std::string chunk(kChunkBytes, '\0');
+  while (true) {
+    const absl::StatusOr<size_t> got = in->Read(chunk.data(), chunk.size());
+    if (!got.ok()) return got.status();
+    if (*got == 0) return CheckSha256(file, &hash);
+    hash.Add({chunk.data(), *got});
+  }
+}
+
 // One backup after the other, into the store.
 class Importer {
  public:
-  Importer(const RestorePlan& plan, std::string dir, MvccImport* store, const RestoreStep& step)
-      : plan_(plan), dir_(std::move(dir)), store_(*store), step_(step) {}
+  Importer(const RestorePlan& plan, std::string dir, const ImportedFrames& freed,
+           const storage::MvccStore::Options& options, const RestoreStep& step)
+      : plan_(plan), dir_(std::move(dir)), freed_(freed), options_(options), step_(step) {}
 
-  absl::Status Run();
+  absl::Status Run(uint64_t cluster_id);
+  absl::Status Finish(const storage::AppliedState& state) { return store_->Finish(state); }
   // After Run: the cluster version that the keys need, apart from users and roles.
   uint32_t level() const {
     return has_byte_rates_   ? kByteRates.cluster_version
@@ -147,29 +185,37 @@ class Importer {
   }
 
  private:
+  absl::Status OpenStore();
   absl::Status ImportFile(size_t number);
+  absl::Status Shrink(const RestorePlan::File& file, ShrinkingBackup* in);
   absl::Status TakeHeader(const backup::v1::Header& header, size_t number);
   absl::Status TakeFrame(const Frame& frame);
   absl::Status TakeEvents(const backup::v1::Revisions& revisions);
   absl::Status WriteLeases();
   absl::Status WriteAuth();
-  absl::Status Put(const mvccpb::KeyValue& kv) {
-    if (kv.key().starts_with(kLimitKeys)) {
+  void NoteFeatures(const storage::KeyValueView& kv) {
+    if (kv.key.starts_with(kLimitKeys)) {
       v1::PrefixLimits limits;
       has_limits_ = true;
-      has_byte_rates_ |=
-          ParseStagingRecord(kv.value(), &limits) && limits.has_max_bytes_per_second();
+      has_byte_rates_ |= ParseStagingRecord(kv.value, &limits) && limits.has_max_bytes_per_second();
     }
-    has_rules_ |= has_limits_ || DecodeRule(kv.key(), kv.value()).has_value();
-    has_attributes_ |= kv.holdfast_expires() != 0 || !kv.holdfast_metadata().empty();
-    return store_.Put({kv.key(), kv.value(), kv.create_revision(), kv.mod_revision(), kv.version(),
-                       kv.lease(), kv.holdfast_expires(), kv.holdfast_metadata()});
+    has_rules_ |= has_limits_ || DecodeRule(kv.key, kv.value).has_value();
+    has_attributes_ |= kv.expires != 0 || !kv.metadata.empty();
+  }
+  absl::Status Put(const mvccpb::KeyValue& kv) {
+    const storage::KeyValueView record = {
+        kv.key(),     kv.value(), kv.create_revision(),  kv.mod_revision(),
+        kv.version(), kv.lease(), kv.holdfast_expires(), kv.holdfast_metadata()};
+    NoteFeatures(record);
+    return store_->Put(record);
   }
 
   const RestorePlan& plan_;
   const std::string dir_;
-  MvccImport& store_;
+  const ImportedFrames freed_;  // By an earlier start.
+  const storage::MvccStore::Options& options_;
   const RestoreStep& step_;
+  std::unique_ptr<MvccImport> store_;
   backup::v1::Header header_;          // of the file before
   std::map<int64_t, int64_t> leases_;  // id -> TTL in seconds
   AuthImport auth_;
@@ -179,20 +225,15 @@ class Importer {
   bool has_attributes_ = false;
 };
 
-absl::Status Importer::Run() {
+absl::Status Importer::Run(uint64_t cluster_id) {
+  if (absl::Status status = OpenStore(); !status.ok())
+    return ImportError(options_.dir, dir_, status);
+  std::string id;
+  base::AppendBigEndian64(id, cluster_id);
+  if (absl::Status status = store_->PutMeta(kMetaClusterId, id); !status.ok()) return status;
   for (size_t i = 0; i < plan_.files.size(); ++i) {
-    if (absl::Status status = ImportFile(i); !status.ok()) {
-      return absl::Status(
-          status.code(),
-          base::ToAbsl(fmt::format(
-              "{}/{}: {}. This member has not served anything yet: {}", dir_, plan_.files[i].name,
-              base::Message(status),
-              absl::IsResourceExhausted(status)
-                  ? "to make room, move that directory to another disk, and leave a symbolic link "
-                    "in its place"
-                  : "remove the data directory and run `holdfastctl snapshot restore` again from "
-                    "an intact backup")));
-    }
+    if (absl::Status status = ImportFile(i); !status.ok())
+      return ImportError(fmt::format("{}/{}", dir_, plan_.files[i].name), dir_, status);
     if (step_) step_("file");
   }
   if (header_.revision() < plan_.revision) {
@@ -203,39 +244,64 @@ absl::Status Importer::Run() {
   return WriteLeases();
 }
 
+absl::Status Importer::OpenStore() {
+  uint64_t found = 0;
+  auto store = freed_.records == 0
+                   ? MvccImport::Open(options_)
+                   : MvccImport::Resume(options_, [&](const storage::KeyValueView& kv) {
+                       NoteFeatures(kv);
+                       ++found;
+                     });
+  if (!store.ok()) return store.status();
+  // An earlier release empties the store before it finds that the backup is no longer whole.
+  if (found < freed_.records) return absl::DataLossError("the keys that were imported are gone");
+  if (found > 0) LOG_INFO("continuing an import that has restored {} keys", found);
+  store_ = *std::move(store);
+  return absl::OkStatus();
+}
+
 absl::Status Importer::ImportFile(size_t number) {
   const RestorePlan::File& file = plan_.files[number];
-  const std::string path = fmt::format("{}/{}", dir_, file.name);
-  const base::OwnedFd in(open(path.c_str(), O_RDONLY | O_CLOEXEC));
-  if (!in.valid()) return FileError("open", path, errno);
+  // Increments would overwrite the keys from which a resumed import learns what it has seen.
+  auto in = ShrinkingBackup::Open({.dir = dir_,
+                                   .name = file.name,
+                                   .bytes = file.bytes,
+                                   .freed = freed_,
+                                   .may_shrink = plan_.files.size() == 1,
+                                   .disk_bytes = options_.disk_bytes});
+  if (!in.ok()) return in.status();
   Sha256 hash;
-  uint64_t bytes = 0;
-  const base::FrameReader::Source from = base::SourceOf(in.get(), file.bytes);
-  BackupReader reader([&](char* out, size_t n) {
-    absl::StatusOr<size_t> got = from(out, n);
-    if (got.ok()) {
-      hash.Add({out, *got});
-      bytes += *got;
-      if (bytes % kImportProgressBytes < *got)
-        LOG_INFO("restoring {}: {} of {} MiB", file.name, bytes >> 20, file.bytes >> 20);
-    }
+  const auto read = [&](char* out, size_t n) {
+    absl::StatusOr<size_t> got = in->Read(out, n);
+    if (got.ok()) hash.Add({out, *got});
+    if (in->position() % kImportProgressBytes < got.value_or(0))
+      LOG_INFO("restoring {}: {} of {} MiB", file.name, in->position() >> 20, file.bytes >> 20);
     return got;
-  });
+  };
+  BackupReader reader(read, freed_.records);
   Frame frame;
   while (true) {
+    const uint64_t begin = in->position();
     const absl::StatusOr<bool> more = reader.Next(&frame);
     if (!more.ok()) return more.status();
-    if (!*more) break;
-    const absl::Status status =
+    if (!*more) return in->is_whole() ? CheckSha256(file, &hash) : absl::OkStatus();
+    absl::Status status =
         frame.has_header() ? TakeHeader(frame.header(), number) : TakeFrame(frame);
+    in->NoteImported(begin, static_cast<uint64_t>(frame.records().kvs_size()));
+    if (status.ok() && in->ShouldShrink()) status = Shrink(file, &*in);
     if (!status.ok()) return status;
     if (step_) step_("frame");
   }
-  const std::string digest = hash.Finish();
-  if (bytes != file.bytes || absl::BytesToHexString(base::ToAbsl(digest)) != file.sha256) {
-    return absl::DataLossError("the file has changed since the restore: its SHA-256 differs");
-  }
-  return absl::OkStatus();
+}
+
+absl::Status Importer::Shrink(const RestorePlan::File& file, ShrinkingBackup* in) {
+  // This is the last chance to compare the whole file with the plan.
+  absl::Status status = in->is_whole() ? CheckWholeFile(dir_, file) : absl::OkStatus();
+  if (status.ok()) status = store_->Sync();
+  if (status.ok()) status = DataDir::SyncDirectory(options_.dir);
+  if (status.ok()) status = DataDir::SyncDirectory(base::DirectoryOf(options_.dir));
+  if (step_) step_("synced");
+  return status.ok() ? in->Shrink() : status;
 }
 
 absl::Status Importer::TakeHeader(const backup::v1::Header& header, size_t number) {
@@ -279,8 +345,9 @@ absl::Status Importer::TakeEvents(const backup::v1::Revisions& revisions) {
   for (const backup::v1::Revisions::Revision& revision : revisions.revisions()) {
     if (revision.revision() > plan_.revision) break;
     for (const mvccpb::Event& event : revision.events()) {
-      const absl::Status status =
-          event.type() == mvccpb::Event::DELETE ? store_.Delete(event.kv().key()) : Put(event.kv());
+      const absl::Status status = event.type() == mvccpb::Event::DELETE
+                                      ? store_->Delete(event.kv().key())
+                                      : Put(event.kv());
       if (!status.ok()) return status;
     }
   }
@@ -288,11 +355,12 @@ absl::Status Importer::TakeEvents(const backup::v1::Revisions& revisions) {
 }
 
 absl::Status Importer::WriteLeases() {
-  const absl::Status visited = store_.VisitLeases(
+  const absl::Status visited = store_->VisitLeases(
       [this](int64_t lease) { leases_.try_emplace(lease, kUnknownLeaseTtlSeconds); });
   if (!visited.ok()) return visited;
   for (const auto& [id, ttl_s] : leases_) {
-    if (absl::Status status = store_.PutMeta(LeaseMetaKey(id), EncodeLeaseRecord({.ttl_s = ttl_s}));
+    if (absl::Status status =
+            store_->PutMeta(LeaseMetaKey(id), EncodeLeaseRecord({.ttl_s = ttl_s}));
         !status.ok()) {
       return status;
     }
@@ -308,22 +376,16 @@ absl::Status Importer::WriteAuth() {
   LOG_INFO("restoring {} user(s) and {} role(s); auth is {}", tables->users().size(),
            tables->roles().size(), tables->enabled() ? "on" : "off");
   return WriteAuthTables(*tables, [this](const std::string& key, const std::string& value) {
-    return store_.PutMeta(key, value);
+    return store_->PutMeta(key, value);
   });
 }
 
 absl::Status ImportData(const RestorePlan& plan, const std::string& data_dir,
-                        const Identity& identity, const storage::MvccStore::Options& options,
-                        const RestoreStep& step, uint32_t agreed_level) {
-  const auto import = MvccImport::Open(options);
-  if (!import.ok()) return import.status();
-  std::string cluster_id;
-  base::AppendBigEndian64(cluster_id, identity.cluster_id);
-  if (absl::Status status = (*import)->PutMeta(kMetaClusterId, cluster_id); !status.ok()) {
-    return status;
-  }
-  Importer importer(plan, RestoreDir(data_dir), import->get(), step);
-  if (absl::Status status = importer.Run(); !status.ok()) return status;
+                        const ImportedFrames& freed, const Identity& identity,
+                        const storage::MvccStore::Options& options, const RestoreStep& step,
+                        uint32_t agreed_level) {
+  Importer importer(plan, RestoreDir(data_dir), freed, options, step);
+  if (absl::Status status = importer.Run(identity.cluster_id); !status.ok()) return status;
   if (importer.level() > agreed_level) {
     return absl::FailedPreconditionError(fmt::format(
         "the backup has {}, which --store-format=2 does not allow: start the member '{}' without "
@@ -334,10 +396,10 @@ absl::Status ImportData(const RestorePlan& plan, const std::string& data_dir,
         base::EscapeForMessage(plan.name)));
   }
   const int64_t revision = plan.revision + plan.bump_revision;
-  return (*import)->Finish({.index = kFirstIndex,
-                            .term = kFirstTerm,
-                            .revision = revision,
-                            .compact_revision = revision});
+  return importer.Finish({.index = kFirstIndex,
+                          .term = kFirstTerm,
+                          .revision = revision,
+                          .compact_revision = revision});
 }
 
 absl::Status WriteLog(const std::string& log_dir, const Identity& identity) {
@@ -434,15 +496,18 @@ absl::Status ImportRestore(const RestorePlan& plan, const std::string& data_dir,
   };
   LOG_INFO("restoring revision {} from {} file(s) in {}", plan.revision, plan.files.size(),
            RestoreDir(data_dir));
+  const absl::StatusOr<ImportedFrames> freed = ReadImportedFrames(RestoreDir(data_dir));
+  if (!freed.ok()) return ImportError(data_dir, RestoreDir(data_dir), freed.status());
   for (const std::string& part : {dir.db_dir(), dir.log_dir()}) {
+    if (part == dir.db_dir() && freed->records > 0) continue;
     if (absl::Status status = Wipe(part); !status.ok()) return status;
     at("wiped");
   }
   const absl::StatusOr<DbDirectory> directory = DbDirectory::Open(dir.db_dir());
-  if (!directory.ok()) return directory.status();
+  if (!directory.ok()) return ImportError(dir.db_dir(), RestoreDir(data_dir), directory.status());
   store.dir = directory->current();
   at("opened");
-  if (absl::Status status = ImportData(plan, data_dir, identity, store, step, agreed_level);
+  if (absl::Status status = ImportData(plan, data_dir, *freed, identity, store, step, agreed_level);
       !status.ok()) {
     return status;
   }
@@ -452,6 +517,11 @@ absl::Status ImportRestore(const RestorePlan& plan, const std::string& data_dir,
   if (absl::Status status = DataDir::SyncDirectory(dir.db_dir()); !status.ok()) return status;
   if (absl::Status status = WriteLog(dir.log_dir(), identity); !status.ok()) return status;
   at("log");
+  // After a small bump, the source may have used the announced revision for other data.
+  if (plan.revision_from_clock && plan.bump_revision >= protocol::kRevisionsPerSecond) {
+    absl::Status status = FirstRevision::Announce(data_dir, plan.revision + plan.bump_revision);
+    if (!status.ok()) return status;
+  }
   const std::string path = PlanPath(data_dir);
   if (unlink(path.c_str()) != 0) return FileError("remove", path, errno);
   if (absl::Status status = DataDir::SyncDirectory(RestoreDir(data_dir)); !status.ok()) {

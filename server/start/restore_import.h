@@ -1,7 +1,9 @@
 // The first start of a member from a backup that `holdfastctl snapshot restore` has laid down.
 //
 //   DIR/restore/plan.json   what is to become of it; written last, by rename
-//   DIR/restore/NAME        the backup files it names: a full one, and increments in order
+//   DIR/restore/NAME        the backup files it names: a full one. Releases up to 0.15.0 add
+//                           its increments, in order
+//   DIR/restore/imported    the part of a single backup that is in the store (shrinking_backup.h)
 //   plan.json: {format: 1, name, initial_cluster, initial_cluster_token,
 //               initial_advertise_peer_urls, revision, bump_revision,
 //               files: [{name, bytes, sha256}]}   (bytes: of the frames; sha256: of those, hex)
@@ -12,8 +14,9 @@
 //
 // While plan.json is there, nothing else in DIR counts: a start wipes what an earlier one left of
 // db/ and log/, imports from the beginning, syncs, and removes plan.json last. So a crash at any
-// point means: import again. What it makes is a function of the plan and the files alone, so that
-// all members that restore the same come to the same state.
+// point means: import again. Only with the file `imported` does db/ stay, and the import continue.
+// What it makes is a function of the plan and the files alone, so that all members that restore the
+// same come to the same state.
 //
 // The state is that of a snapshot at index 1, term 1, and the log begins behind it: whoever joins
 // later, or has nothing, gets it as a snapshot and never replays a log over an empty store. The

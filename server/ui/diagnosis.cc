@@ -129,7 +129,7 @@ class ClusterExaminer {
         age = std::min(age, absl::Seconds(checkup.backup_age_seconds()));
     }
     if (age <= kBackupAgeMax) return;
-    // A job tells only its own endpoints, and a new member learns nothing of earlier backups.
+    // A job tells only its own endpoints, and a new member may not have reached any of them.
     const auto is_new = [](const v1::Checkup& one) {
       return one.has_joined() && absl::Milliseconds(one.uptime_ms()) < kBackupAgeMax;
     };

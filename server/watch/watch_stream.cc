@@ -185,11 +185,13 @@ void WatchHubImpl::Create(StreamState& stream, const WatchCreateRequest& request
       WatchResponse created;
       created.set_created(true);
       PushControl(stream, terms.id, now, created);
-      if (request.start_revision() == 0) watch->caught_up = now;
-      Place(*watch, request.start_revision() == 0 ? now + 1 : request.start_revision());
+      const int64_t start = options_.resolve_revision
+                                ? options_.resolve_revision(request.start_revision())
+                                : request.start_revision();
+      if (start == 0) watch->caught_up = now;
+      Place(*watch, start == 0 ? now + 1 : start);
       if (terms.progress_notify && stream.notified_watches++ == 0) PlanProgress(stream);
       // Such a watch would wait for ever. A member at revision 1 may only lack its snapshot.
-      const int64_t start = request.start_revision();
       if (now > 1 && protocol::IsOfLaterRestore(start, now)) {
         CancelCompacted(*watch, now);
       } else if (start > dispatched_ + 1 && now - dispatched_ > protocol::kRevisionsPerSecond) {

@@ -23,6 +23,23 @@ class MvccImportImpl : public MvccImport {
  public:
   explicit MvccImportImpl(std::unique_ptr<Database> database) : database_(std::move(database)) {}
 
+  absl::Status ScanImported(const std::function<void(const KeyValueView&)>& visit) {
+    const std::unique_ptr<rocksdb::Iterator> it =
+        database_->NewIterator(mvcc::ColumnFamily::kCurrent);
+    for (it->SeekToFirst(); it->Valid(); it->Next()) {
+      Record record;
+      if (!mvcc::DecodeRecord(it->value().ToStringView(), &record))
+        return absl::DataLossError("a record that was imported cannot be read");
+      greatest_.assign(it->key().ToStringView());
+      newest_ = std::max(newest_, record.mod.main);
+      expiry_.uses_attributes |= record.expires != 0 || !record.metadata.empty();
+      if (record.expires != 0) ++expiry_.keys;
+      visit({greatest_, record.value, record.create_revision, record.mod.main, record.version,
+             record.lease, record.expires, record.metadata});
+    }
+    return ToStatus(it->status(), "cannot read what was imported");
+  }
+
   absl::Status Put(const KeyValueView& kv) override {
     if (kv.key > greatest_) {
       greatest_.assign(kv.key);  // new, so nothing is to be looked up: a full backup's only case
@@ -65,6 +82,11 @@ class MvccImportImpl : public MvccImport {
                      user_key.size() + value.size());
   }
 
+  absl::Status Sync() override {
+    const absl::Status status = WriteBatch();
+    return status.ok() ? database_->Flush() : status;
+  }
+
   absl::Status VisitLeases(const std::function<void(int64_t lease)>& visit) override {
     if (absl::Status status = WriteBatch(); !status.ok()) return status;
     const std::unique_ptr<rocksdb::Iterator> it = database_->NewIterator(mvcc::ColumnFamily::kMeta);
@@ -86,15 +108,12 @@ class MvccImportImpl : public MvccImport {
     CHECK(newest_ <= state.revision);
     if (absl::Status status = AddExpiryState(); !status.ok()) return status;
     // The applied state alone and last: a store that has it has everything.
-    if (absl::Status status = WriteBatch(); !status.ok()) return status;
-    if (absl::Status status = database_->Flush(); !status.ok()) return status;
+    if (absl::Status status = Sync(); !status.ok()) return status;
     const absl::Status put =
         Collected(batch_.Put(database_->meta(), rocksdb::Slice(mvcc::kAppliedKey),
                              mvcc::EncodeAppliedState(state)),
                   0);
-    if (!put.ok()) return put;
-    if (absl::Status status = WriteBatch(); !status.ok()) return status;
-    return database_->Flush();
+    return put.ok() ? Sync() : put;
   }
 
  private:
@@ -168,6 +187,16 @@ absl::StatusOr<std::unique_ptr<MvccImport>> MvccImport::Open(const MvccStore::Op
         "{} already holds a store: a backup can only be imported into a new one", options.dir));
   }
   return std::make_unique<MvccImportImpl>(*std::move(database));
+}
+
+absl::StatusOr<std::unique_ptr<MvccImport>> MvccImport::Resume(
+    const MvccStore::Options& options, const std::function<void(const KeyValueView&)>& visit) {
+  AppliedState applied;
+  absl::StatusOr<std::unique_ptr<Database>> database = Database::Open(options, &applied);
+  if (!database.ok()) return database.status();
+  auto import = std::make_unique<MvccImportImpl>(*std::move(database));
+  if (absl::Status status = import->ScanImported(visit); !status.ok()) return status;
+  return import;
 }
 
 }  // namespace holdfast::storage

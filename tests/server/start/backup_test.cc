@@ -2,6 +2,7 @@
 #include <gmock/gmock.h>
 #include <gtest/gtest.h>
 #include <openssl/evp.h>
+#include <sys/stat.h>
 #include <sys/wait.h>
 #include <unistd.h>
 
@@ -247,7 +248,8 @@ struct Restored {
 };
 
 // As a start does it, up to the node.
-Restored Restore(const std::string& data_dir, const RestoreStep& step = {}) {
+Restored Restore(const std::string& data_dir, const RestoreStep& step = {},
+                 uint64_t disk_bytes = UINT64_MAX) {
   Restored restored;
   Config config;
   config.name = "a";
@@ -267,7 +269,8 @@ Restored Restore(const std::string& data_dir, const RestoreStep& step = {}) {
                                   .name = "a",
                                   .bootstrap = restored.identity.bootstrap.Encode()});
   if (!dir.ok()) return {dir.status(), {}};
-  restored.status = ImportRestore(**plan, data_dir, **dir, restored.identity, {}, step);
+  restored.status = ImportRestore(**plan, data_dir, **dir, restored.identity,
+                                  {.dir = {}, .disk_bytes = disk_bytes}, step);
   return restored;
 }
 
@@ -319,13 +322,30 @@ TEST_F(RestoreTest, GivesTheSameRecordsAtAHigherRevisionAndALogThatBeginsBehindT
   EXPECT_EQ(start.row, raft::StartRow::kFits) << start.status;
 }
 
-// Run by the next test, in a process of its own.
+// Run by RestoreUntilStep, in a process of its own.
 TEST(RestoreChild, DISABLED_DiesAtItsStep) {
   const int cut = std::atoi(getenv("HOLDFAST_RESTORE_CUT"));
   int step = 0;
-  Restore(getenv("HOLDFAST_RESTORE_DIR"), [&step, cut](const char*) {
+  const auto die = [&step, cut](const char*) {
     if (++step == cut) _exit(9);  // as kill -9: nothing is closed or flushed
-  });
+  };
+  Restore(getenv("HOLDFAST_RESTORE_DIR"), die, std::stoull(getenv("HOLDFAST_RESTORE_DISK")));
+}
+
+// Returns whether the process has died at that step.
+bool RestoreUntilStep(const std::string& data_dir, int cut, uint64_t disk_bytes = UINT64_MAX) {
+  // A process of its own, begun anew: RocksDB's threads do not survive a fork.
+  const pid_t child = fork();
+  if (child == 0) {
+    setenv("HOLDFAST_RESTORE_DIR", data_dir.c_str(), 1);
+    setenv("HOLDFAST_RESTORE_CUT", std::to_string(cut).c_str(), 1);
+    setenv("HOLDFAST_RESTORE_DISK", std::to_string(disk_bytes).c_str(), 1);
+    execl("/proc/self/exe", "backup_test", "--gtest_also_run_disabled_tests",
+          "--gtest_filter=RestoreChild.DISABLED_DiesAtItsStep", nullptr);
+    _exit(127);
+  }
+  int status = 0;
+  return waitpid(child, &status, 0) == child && WEXITSTATUS(status) == 9;
 }
 
 TEST_F(RestoreTest, CutShortAtAnyStepItBeginsAgainAndEndsTheSame) {
@@ -337,18 +357,7 @@ TEST_F(RestoreTest, CutShortAtAnyStepItBeginsAgainAndEndsTheSame) {
   for (int cut = 1; cut <= steps; ++cut) {
     const std::string data_dir = dir_ / fmt::format("cut-{}", cut);
     LayDown(data_dir, {backup_}, revision());
-    // A process of its own, begun anew: RocksDB's threads do not survive a fork.
-    const pid_t child = fork();
-    if (child == 0) {
-      setenv("HOLDFAST_RESTORE_DIR", data_dir.c_str(), 1);
-      setenv("HOLDFAST_RESTORE_CUT", std::to_string(cut).c_str(), 1);
-      execl("/proc/self/exe", "backup_test", "--gtest_also_run_disabled_tests",
-            "--gtest_filter=RestoreChild.DISABLED_DiesAtItsStep", nullptr);
-      _exit(127);
-    }
-    int status = 0;
-    ASSERT_EQ(waitpid(child, &status, 0), child);
-    ASSERT_EQ(WEXITSTATUS(status), 9) << cut;
+    ASSERT_TRUE(RestoreUntilStep(data_dir, cut)) << cut;
     if (fs::exists(data_dir + "/restore/plan.json")) {
       const Restored again = Restore(data_dir);
       ASSERT_TRUE(again.status.ok()) << cut << ": " << again.status;
@@ -358,6 +367,66 @@ TEST_F(RestoreTest, CutShortAtAnyStepItBeginsAgainAndEndsTheSame) {
     }
     ExpectRestored(data_dir);
   }
+}
+
+// The backup has several frames of records, and the disk is so small that it shrinks as they go in.
+class ShrinkingRestoreTest : public RestoreTest {
+ protected:
+  static constexpr uint64_t kDiskBytes = uint64_t{4} << 20;
+
+  ShrinkingRestoreTest() {
+    const std::shared_ptr<MvccStore> store = MustOpen(dir_ / "source");
+    const auto writer = store->NewWriter();
+    for (int i = 0; i < 3; ++i) Put(*writer, fmt::format("/a/{}", i), std::string(1 << 20, 'a'), 5);
+    CHECK_OK(writer->Commit(Index(11), Term(2)));
+    source_ = DumpOf(*store);
+    backup_ = Export(store);
+  }
+
+  static uint64_t UsedBytes(const std::string& data_dir) {
+    struct stat file = {};
+    stat((data_dir + "/restore/backup-00000").c_str(), &file);
+    return static_cast<uint64_t>(file.st_blocks) * 512;
+  }
+};
+
+TEST_F(ShrinkingRestoreTest, CutShortAtAnyStepItContinuesAndEndsTheSame) {
+  int steps = 0;
+  uint64_t left = 0;
+  const auto count = [&](std::string_view step) {
+    ++steps;
+    if (step == "data") left = UsedBytes(dir_ / "whole");
+  };
+  LayDown(dir_ / "whole", {backup_}, revision());
+  ASSERT_TRUE(Restore(dir_ / "whole", count, kDiskBytes).status.ok());
+  EXPECT_LT(left, backup_.size() / 2);
+  for (int cut = 1; cut < steps; ++cut) {
+    const std::string data_dir = dir_ / fmt::format("cut-{}", cut);
+    LayDown(data_dir, {backup_}, revision());
+    ASSERT_TRUE(RestoreUntilStep(data_dir, cut, kDiskBytes)) << cut;
+    const Restored again = Restore(data_dir, {}, kDiskBytes);
+    ASSERT_TRUE(again.status.ok()) << cut << ": " << again.status;
+    ExpectRestored(data_dir);
+  }
+}
+
+TEST_F(ShrinkingRestoreTest, DoesNotContinueWithoutTheKeysThatItHasImported) {
+  const std::string data_dir = dir_ / "a";
+  LayDown(data_dir, {backup_}, revision());
+  for (int cut = 1; !fs::exists(data_dir + "/restore/imported"); ++cut)
+    ASSERT_TRUE(RestoreUntilStep(data_dir, cut, kDiskBytes)) << cut;
+  fs::remove_all(data_dir + "/db");
+  fs::create_directory(data_dir + "/db");
+  const absl::Status status = Restore(data_dir).status;
+  EXPECT_TRUE(absl::IsDataLoss(status)) << status;
+}
+
+TEST_F(ShrinkingRestoreTest, LeavesAFileWithAnotherNameWhole) {
+  LayDown(dir_ / "a", {backup_}, revision());
+  fs::create_hard_link(dir_ / "a/restore/backup-00000", dir_ / "kept");
+  ASSERT_TRUE(Restore(dir_ / "a", {}, kDiskBytes).status.ok());
+  std::ifstream kept(dir_ / "kept", std::ios::binary);
+  EXPECT_TRUE(std::string(std::istreambuf_iterator<char>(kept), {}) == backup_);
 }
 
 TEST_F(RestoreTest, ADamagedBackupIsRefusedAndIsNotTheMembersOwnDamage) {
