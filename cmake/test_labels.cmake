@@ -10,7 +10,7 @@ set(holdfast_quick_checks known_faults_test labels_test last_release_differences
 # These take too long for every push, so only `./dev long-run` runs them.
 set(holdfast_long_tests
   bench_commands_test bench_drills_test bench_wrong_answers_test python_fork_stress_test
-  recovery_small_machines_test)
+  recovery_restore_room_test recovery_small_machines_test)
 
 # `./dev test` runs the deterministic tests, except those of these programs. They need the bench or
 # the man pages, or are mostly real-time tests, and would take too long to compile.

@@ -7,11 +7,14 @@ add_library(holdfast_ctl STATIC
   remote/admin.cc
   auth/auth_commands.cc
   auth/auth_recover.cc
+  backup/backup_chain.cc
   backup/backup_directory.cc
   backup/backup_file.cc
   backup/backup_increment.cc
   backup/backup_job.cc
+  backup/backup_merge.cc
   backup/backup_users.cc
+  backup/restore_directory.cc
   backup/restore_point.cc
   certs/certs_command.cc
   certs/cluster_directory.cc

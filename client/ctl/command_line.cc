@@ -394,6 +394,12 @@ void AddBackupCommands(CLI::App& app, CommandLine& line) {
     command->add_option("DIR", args.dir, "The backup directory")->required();
     command->footer(kFooter);
   }
+  CLI::App& list = *backup->get_subcommand("list");
+  list.add_flag("--files", args.lists_files,
+                "Print only the paths of the files that a restore needs");
+  AddRestorePoint(list, line.restore.point);
+  for (const char* const name : {"--revision", "--at", "--generation"})
+    list.get_option(name)->needs("--files");
   // This comes last, because newer releases of CLI11 refuse a name that the parent already has.
   backup->add_option("DIR", args.dir, "The backup directory; created if it is missing");
 }

@@ -11,6 +11,7 @@
 #include "base/strings.h"
 #include "client/config/tls_files.h"
 #include "client/ctl/backup/backup_directory.h"
+#include "client/ctl/backup/restore_point.h"
 #include "client/ctl/clients/clients_command.h"
 #include "client/ctl/clients/doctor_command.h"
 #include "client/ctl/command_line.h"
@@ -33,6 +34,8 @@ ExitCode RunBackup(const CLI::App& backup, const CommandLine& line, Io io) {
   if (backup.got_subcommand("verify")) {
     return BackupVerify(line.common, line.backup.dir, io);
   }
+  if (line.backup.lists_files)
+    return ListRestoreFiles(line.common, line.backup.dir, line.restore.point, io);
   if (backup.got_subcommand("list")) return BackupList(line.common, line.backup.dir, io);
   if (line.backup.dir.empty()) {
     io.err << "holdfastctl: backup needs a DIR, or verify or list\n";

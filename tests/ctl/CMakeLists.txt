@@ -1,5 +1,5 @@
 holdfast_test(ctl_users_test client PROGRAM ctl_tests
-  DETERMINISTIC backup_auth_test.cc bolt_file_test.cc user_plan_test.cc
+  DETERMINISTIC backup_auth_test.cc backup_merge_test.cc bolt_file_test.cc user_plan_test.cc
   LIBS holdfast_ctl holdfast_crypto)
 
 holdfast_test(ctl_changes_units_test client PROGRAM ctl_tests

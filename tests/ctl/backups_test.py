@@ -3,6 +3,8 @@
 
 import base64
 import json
+import os
+import pty
 import re
 import shutil
 import signal
@@ -10,7 +12,7 @@ import struct
 import sys
 from pathlib import Path
 
-from ctl.shell import REFUSED, ROOT, UNAVAILABLE, USAGE, Base, http, main
+from ctl.shell import REFUSED, ROOT, UNAVAILABLE, USAGE, Base, http, main, read_until
 from harness.waiting import eventually
 
 DAY = 86400
@@ -57,10 +59,112 @@ class Backups(Base):
     def test_a_gap_is_reported_and_not_restored(self):
         self.serve()
         self.rounds("2")
-        self.rounds("3 4 5", options="--full")
+        for value in 3, 4, 5:
+            self.ctl(f"put k {value}")
+        times = self.times()
+        self.ctl("compact 5")
+        self.rounds("", options="--full")
         self.assertIn("revisions 3 to 4", self.said)
         self.assertTrue(self.json("backup list dir")[1]["follows_gap"])
-        self.assertIn("a gap", self.ctl(f"snapshot drill dir --at {self.times()[2]}", REFUSED))
+        self.assertIn("a gap", self.ctl(f"snapshot drill dir --at {times[2]}", REFUSED))
+
+    def test_a_full_backup_closes_the_generation_before_it(self):
+        self.serve()
+        self.rounds("2", "3 4 5", options="--full")
+        self.assertEqual((self.said, self.generations(), self.restored("--revision 4")), ("", [1, 2], "4"))
+
+    def test_large_increments_end_a_generation_unless_generations_are_counted(self):
+        self.serve()
+        self.rounds("2")
+        for _ in range(17):
+            self.ctl("put large", given=bytes(1 << 20))
+        self.rounds("", "3", options="--keep 2")
+        self.assertEqual(self.generations(), [1])
+        self.rounds("4 5", options="--keep-days 1")
+        self.assertIn("outgrown", self.said)
+        self.assertEqual((self.generations(), self.restored("--revision 21")), ([1, 2], "4"))
+
+    def test_the_listed_files_give_the_same_restore(self):
+        self.serve()
+        self.rounds("2", "3 4", "5", "6", "7", "8", options="--increments 2")
+        times = self.times()
+        for options, count in ("", 3), ("--revision 3", 2), (f"--at {times[2]}", 3), ("--generation 1", 4):
+            paths = self.ctl(f"backup list dir --files {options}").split()
+            self.assertEqual((len(paths), paths), (count, self.json(f"backup list dir --files {options}")["paths"]))
+            (self.folder / "few").mkdir()
+            for path in paths:
+                shutil.copy(self.folder / path, self.folder / "few")
+            plans = []
+            for source in "dir", "few":
+                self.ctl(f"snapshot restore {source} {options} --data-dir new")
+                plans.append(((self.folder / "new/restore/plan.json").read_text(), self.said))
+                shutil.rmtree(self.folder / "new")
+            self.assertEqual(plans[0], plans[1])
+            shutil.rmtree(self.folder / "few")
+        self.ctl("backup list dir --revision 3", USAGE)
+        self.ctl("backup list dir --files --revision 99", REFUSED)
+
+    def test_a_time_after_the_last_backup_is_reported(self):
+        self.serve()
+        self.rounds("2", "3")
+        self.ctl("put k 4")
+        at = f"--at {self.times()[-1]}"
+        for options in at, f"{at} --generation 1":
+            self.assertEqual(self.restored(options), "3")
+            self.assertIn("is not restored", self.said)
+
+    def test_writes_that_a_forced_recovery_has_lost_are_reported(self):
+        self.serve(3)
+        survivor = self.members[0]
+        self.rounds("2")
+        self.ctl("get k", ENDPOINTS=survivor.url)
+        survivor.stop()
+        self.rounds("lost")
+        for member in self.members[1:]:
+            member.kill()
+        survivor.start("holdfastd", "--force-new-cluster")
+        self.rounds("3 4 5")
+        self.assertEqual(self.restored(), "5")
+        self.assertRegex(self.said, "forced recovery.* pass --generation 1")
+        self.assertEqual((self.restored("--generation 1"), self.said), ("lost", ""))
+
+    def test_a_new_member_learns_of_the_last_backup(self):
+        self.serve()
+        self.rounds("2")
+        self.add(learner=True).start()
+        eventually(lambda: self.reported() == [True] * 2)
+
+    def test_a_terminal_without_an_answer_counts_as_none(self):
+        self.serve()
+        self.rounds("2")
+        peer = self.members[0].peer
+        keyboard, terminal = pty.openpty()
+        for descriptor in keyboard, terminal:
+            self.addCleanup(os.close, descriptor)
+        process = self.start(f"snapshot restore dir --data-dir new --initial-cluster default={peer} "
+                             f"--initial-advertise-peer-urls {peer}", stdin=terminal)
+        read_until(process.stderr.fileno(), "replace or copy: ")
+        os.write(keyboard, b"\x04")  # The end of the input.
+        self.assertIn(b"only presumed", process.communicate()[0])
+
+    def test_the_first_revision_of_a_restore_can_be_read_and_watched(self):
+        self.serve()
+        self.rounds("old")
+        self.members[0].kill()
+        plans = []
+        self.serve(prepare=lambda flags: plans.append(self.json(f"snapshot restore dir --copy {flags}")))
+        first, member = plans[0]["first_revision"], self.members[-1]
+        self.ctl("put k new")
+        for _ in range(2):
+            self.assertEqual(self.ctl(f"get k --raw --rev {first}"), "old")
+            self.post("kv/txn", success=[{"request_range": {"key": "aw==", "revision": first}}])
+            read_until(self.start(f"watch k --rev {first}").stdout.fileno(), "new")
+            for other in first - 1, first + 1:
+                self.assertIn("compacted", self.ctl(f"get k --rev {other}", REFUSED))
+            member.stop()
+            member.start("holdfastd")
+        self.ctl("compact --all")
+        self.assertIn("compacted", self.ctl(f"get k --rev {first}", REFUSED))
 
     def test_a_missing_increment_fails_the_restore_until_the_next_round(self):
         self.serve()
@@ -141,7 +245,7 @@ class Backups(Base):
         set_clock = self.serve_with_clock(-9)
         for days in -9, -6, -4, -2, 400:
             set_clock(days)
-            self.rounds("v", options="--full")
+            self.rounds("", options="--full")
         for options, kept in ("--keep 4", [2, 3, 4, 5]), ("", [3, 4, 5]):
             self.rounds("", options=f"--keep-days 3 {options}")
             self.assertEqual(self.generations(), kept)

@@ -301,7 +301,7 @@ class Chart(WithApiServer):
         self.sh("kubectl delete pvc data-holdfast-1 data-holdfast-2 --wait=false")
         self.follow("Pause the members", "Copy the backups")
         self.await_pause()
-        self.follow("Restore a backup")
+        self.follow("Select the files for a restore", "Restore a backup")
         self.end_the_pause("400")
         self.sh("kubectl delete pvc/data-holdfast-0 pod/holdfast-0; ready holdfast-0")
         self.await_endpoints(*MEMBERS)
@@ -325,6 +325,7 @@ class Chart(WithApiServer):
         self.sh("kubectl delete pvc,secret --all\n"
                 + blocks("Install")[0].replace("--wait --wait-for-jobs", "-f holdfast-values.yaml --set members.paused=true"))
         self.await_pause()
+        self.sh("cp backups.tar needed.tar")
         self.follow("Restore a backup")
         self.assertEqual(self.value(), "400")
         self.sh(blocks("End the pause")[0] + "kubectl wait --for=condition=Complete job --all --timeout=2m")

@@ -194,7 +194,7 @@ class SmallMachines(OperatorTest):
         self.members = [member := self.member]
         shutil.rmtree(member.data)
         member.data.mkdir()
-        self.leave_free(member, 230 * MIB)
+        self.leave_free(member, 180 * MIB)
         member.data.rmdir()
         done = run("holdfastctl", "snapshot", "restore", self.folder / "backup", "--data-dir", member.data,
                    "--name", member.name, f"--initial-cluster={member.name}={member.peer}", "--copy",

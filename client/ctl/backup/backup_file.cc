@@ -331,9 +331,9 @@ absl::StatusOr<base::FrameReader::Source> OpenSource(const std::string& path) {
 
 absl::StatusOr<BackupInfo> ReadBackup(const base::FrameReader::Source& source,
                                       const std::function<absl::Status(const Frame&)>& visit,
-                                      uint64_t total_bytes) {
-  ProgressLine progress(total_bytes > 0 ? "verifying the backup" : "receiving the backup",
-                        total_bytes);
+                                      uint64_t total_bytes, std::string_view step) {
+  if (step.empty()) step = total_bytes > 0 ? "verifying the backup" : "receiving the backup";
+  ProgressLine progress(std::string(step), total_bytes);
   BackupInfo info;
   BackupBytes bytes(source);
   Sha256 hash;
@@ -388,10 +388,13 @@ absl::StatusOr<std::optional<AuthSummary>> ReadBackupAuth(const std::string& pat
 }
 
 BackupWriter::BackupWriter(DurableFile* file, const backup::v1::Header& header)
-    : file_(*file),
+    : BackupWriter([file](std::string_view bytes) { return file->Write(bytes); }, header) {}
+
+BackupWriter::BackupWriter(base::FrameWriter::Sink sink, const backup::v1::Header& header)
+    : sink_(std::move(sink)),
       frames_([this](std::string_view bytes) {
         hash_.Add(bytes);
-        return file_.Write(bytes);
+        return sink_(bytes);
       }),
       header_(header) {}
 
@@ -410,7 +413,26 @@ absl::Status BackupWriter::Write(const Frame& frame) {
   return frame.part_case() == Frame::PART_NOT_SET ? absl::OkStatus() : Put(frame);
 }
 
+absl::Status BackupWriter::WriteLeases(const std::map<int64_t, int64_t>& ttl_by_lease) {
+  constexpr int kLeasesPerFrame = 8192;
+  Frame frame;
+  for (const auto& [id, ttl_s] : ttl_by_lease) {
+    auto& lease = *frame.mutable_leases()->add_leases();
+    lease.set_id(id);
+    lease.set_granted_ttl_s(ttl_s);
+    if (frame.leases().leases_size() < kLeasesPerFrame) continue;
+    if (absl::Status status = Write(frame); !status.ok()) return status;
+    frame.Clear();
+  }
+  return Write(frame);
+}
+
 absl::Status BackupWriter::Finish(const backup::v1::End& end) {
+  const absl::StatusOr<std::string> sha256 = FinishFrames(end);
+  return sha256.ok() ? sink_(*sha256) : sha256.status();
+}
+
+absl::StatusOr<std::string> BackupWriter::FinishFrames(const backup::v1::End& end) {
   if (absl::Status status = Write({}); !status.ok()) return status;
   Frame frame;
   *frame.mutable_end() = end;
@@ -424,7 +446,7 @@ absl::Status BackupWriter::Finish(const backup::v1::End& end) {
     frame.set_padding(std::string(padding, '\0'));
     if (absl::Status status = Put(frame); !status.ok()) return status;
   }
-  return file_.Write(hash_.Finish());
+  return hash_.Finish();
 }
 
 }  // namespace holdfast::ctl

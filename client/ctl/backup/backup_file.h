@@ -17,6 +17,7 @@
 
 #include <cstdint>
 #include <functional>
+#include <map>
 #include <memory>
 #include <optional>
 #include <string>
@@ -111,11 +112,12 @@ bool IsStream(const std::string& path);
 absl::StatusOr<base::FrameReader::Source> OpenSource(const std::string& path);
 
 // Reads all of it. `visit`, if given, gets every frame but the padding, before it is known whether
-// the rest is sound; its error ends the reading. A terminal shows the progress.
+// the rest is sound; its error ends the reading. A terminal shows the progress, under the name
+// `step` if that is given.
 absl::StatusOr<BackupInfo> ReadBackup(
     const base::FrameReader::Source& source,
     const std::function<absl::Status(const backup::v1::Frame&)>& visit = {},
-    uint64_t total_bytes = 0);
+    uint64_t total_bytes = 0, std::string_view step = {});
 absl::StatusOr<BackupInfo> ReadBackup(
     const std::string& path,
     const std::function<absl::Status(const backup::v1::Frame&)>& visit = {});
@@ -128,15 +130,20 @@ absl::StatusOr<std::optional<AuthSummary>> ReadBackupAuth(const std::string& pat
 class BackupWriter {
  public:
   BackupWriter(DurableFile* file, const backup::v1::Header& header);
+  BackupWriter(base::FrameWriter::Sink sink, const backup::v1::Header& header);
   // Records, leases, revisions or auth.
   absl::Status Write(const backup::v1::Frame& frame);
+  absl::Status WriteLeases(const std::map<int64_t, int64_t>& ttl_by_lease);
   // `end` with the counts, padding, hash. The file is not committed.
   absl::Status Finish(const backup::v1::End& end = {});
+  // The same, but returns the hash instead of writing it.
+  absl::StatusOr<std::string> FinishFrames(const backup::v1::End& end = {});
+  uint64_t frame_bytes() const { return frames_.bytes(); }
 
  private:
   absl::Status Put(const backup::v1::Frame& frame);
 
-  DurableFile& file_;
+  const base::FrameWriter::Sink sink_;
   Sha256 hash_;
   base::FrameWriter frames_;
   protocol::BackupRules rules_;

@@ -16,7 +16,6 @@ constexpr size_t kFrameBytes = size_t{256} << 10;
 // A larger revision needs a format that spans frames, which earlier releases cannot read.
 constexpr size_t kWholeRevisionBytesMax = base::kFrameBytesMax - 2 * kFrameBytes;
 constexpr size_t kEventOverheadBytes = 5;  // Its tag and its length.
-constexpr int kLeasesPerFrame = 8192;
 // An increment fails if no member sends its events for this long.
 constexpr absl::Duration kEventsTimeout = absl::Seconds(30);
 
@@ -62,19 +61,6 @@ absl::StatusOr<LeasesAndTimes> FetchLeasesAndTimes(Remote& remote,
   if (absl::IsUnimplemented(status)) return FetchEachLease(remote);
   if (!status.ok()) return status;
   return fetched;
-}
-
-absl::Status WriteLeases(const std::map<int64_t, int64_t>& ttl_by_lease, BackupWriter* writer) {
-  Frame frame;
-  for (const auto& [id, ttl_s] : ttl_by_lease) {
-    auto& lease = *frame.mutable_leases()->add_leases();
-    lease.set_id(id);
-    lease.set_granted_ttl_s(ttl_s);
-    if (frame.leases().leases_size() < kLeasesPerFrame) continue;
-    if (absl::Status status = writer->Write(frame); !status.ok()) return status;
-    frame.Clear();
-  }
-  return writer->Write(frame);
 }
 
 // Packs events into frames.
@@ -140,7 +126,7 @@ absl::StatusOr<SavedBackup> WriteIncrement(Remote& remote, const std::string& pa
     if (absl::Status status = writer.Write(frame); !status.ok()) return status;
   }
   absl::Status status = WriteEvents(remote, header, &writer);
-  if (status.ok()) status = WriteLeases(rest.ttl_by_lease, &writer);
+  if (status.ok()) status = writer.WriteLeases(rest.ttl_by_lease);
   if (status.ok()) status = writer.Finish(rest.end);
   // The events came by calls of their own, so they count only if the history is still the same.
   if (status.ok())

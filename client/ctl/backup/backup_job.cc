@@ -33,6 +33,9 @@ using nlohmann::ordered_json;
 constexpr int kStoreIdAttempts = 20;
 constexpr absl::Duration kStoreIdPause = absl::Milliseconds(50);
 
+// Smaller increments end no generation, or a small store would get a new one in every round.
+constexpr uint64_t kOutgrownBytesMin = uint64_t{16} << 20;
+
 absl::Status RemoveBackup(const BackupFile& file) {
   std::error_code error;
   fs::remove(file.path, error);
@@ -170,6 +173,8 @@ class BackupRound {
   std::vector<StrayBackup> strays_;
   StoreState now_;
   absl::Time began_;
+  uint64_t full_bytes_ = 0;       // Of the newest generation.
+  uint64_t increment_bytes_ = 0;  // The same. Files of users alone do not count.
   bool is_intact_ = false;  // The newest generation is verified, and is of the store's history.
   bool has_users_ = false;
   bool has_added_full_ = false;
@@ -216,9 +221,10 @@ absl::Status BackupRound::Begin() {
 }
 
 absl::Status BackupRound::AddFile() {
-  if (all_.empty() || args_.full) return AddFull(/*closes_generation=*/false);
+  if (all_.empty()) return AddFull(/*closes_generation=*/false);
   absl::Status status = CheckNewestGeneration();
   is_intact_ = status.ok();
+  if (args_.full && (is_intact_ || CallsForFull(status))) return AddFull(is_intact_);
   if (is_intact_) status = Continue();
   if (!CallsForFull(status)) return status;
   Complain(About("starting a new full backup", status), io_.err);
@@ -227,10 +233,13 @@ absl::Status BackupRound::AddFile() {
 
 absl::Status BackupRound::CheckNewestGeneration() {
   for (size_t i = 0; i < all_.back().files.size(); ++i) {
-    if (const auto info = VerifyBackup(all_.back(), i); !info.ok()) {
+    const auto info = VerifyBackup(all_.back(), i);
+    if (!info.ok()) {
       return absl::FailedPreconditionError(
           fmt::format("the newest backup cannot be continued ({})", base::Message(info.status())));
     }
+    if (!all_.back().files[i].users_alone())
+      (i == 0 ? full_bytes_ : increment_bytes_) += info->file_bytes;
   }
   return remote_.CheckContinues({StoreOf(Tail()), Tail().revision(), Tail().epoch()}, now_);
 }
@@ -248,6 +257,9 @@ absl::Status BackupRound::Continue() {
     return absl::FailedPreconditionError(
         fmt::format("the generation has {} increments", newest.increments()));
   }
+  // With --keep, the length of the generations decides how far back the backups reach.
+  if (args_.keep <= 1 && increment_bytes_ > std::max(full_bytes_, kOutgrownBytesMin))
+    return absl::FailedPreconditionError("the increments have outgrown the full backup");
   const bool same_keys = now_.revision == Tail().revision();
   const auto saved = same_keys ? AuthOf(newest) : std::optional<AuthSummary>();
   if (!saved.ok()) return absl::FailedPreconditionError(saved.status().message());

@@ -21,6 +21,7 @@ struct BackupArgs {
   std::string after;  // A shell command.
   absl::Duration after_timeout = absl::Hours(1);
   bool no_report = false;
+  bool lists_files = false;  // For `backup list`.
 };
 
 // Runs one round, or rounds until a signal ends the process.

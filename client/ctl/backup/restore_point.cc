@@ -4,9 +4,12 @@
 #include <utility>
 
 #include <fmt/format.h>
+#include <fmt/ranges.h>
+#include <nlohmann/json.hpp>
 
 #include "client/ctl/backup/backup_directory.h"
 #include "client/ctl/changes/moment.h"
+#include "client/ctl/json_fields.h"
 
 namespace holdfast::ctl {
 namespace {
@@ -119,15 +122,20 @@ absl::Status CheckNothingIsMissed(const std::vector<Generation>& all,
   return absl::OkStatus();
 }
 
+// Returns whether `next` begins with exactly the data that `one` ends with.
+bool Adjoins(const Generation& one, const Generation& next) {
+  const BackupFile& last = one.files.back();
+  const BackupFile& first = next.files.front();
+  return last.revision == first.revision && last.header.epoch() == first.header.epoch();
+}
+
 // Two generations can have one revision with different data after the disks were reverted, and a
 // cluster that has lost all its disks is backed up as a new, nearly empty one.
 void WarnOfOtherHistory(const std::vector<Generation>& all, const Generation& chosen,
                         const RestorePoint& point, std::ostream& err) {
-  const BackupFile& first = chosen.files.front();
   for (auto i = static_cast<size_t>(&chosen - all.data()); i-- > 0;) {
     const BackupFile& last = all[i].files.back();
-    const bool adjoins = all[i].store() == chosen.store() && last.revision == first.revision &&
-                         last.header.epoch() == first.header.epoch();
+    const bool adjoins = all[i].store() == chosen.store() && Adjoins(all[i], chosen);
     if (point.revision != 0 && CanRestore(all[i], point) && !adjoins) {
       err << fmt::format(
           "holdfastctl: WARNING: the generations {} and {} both contain a revision {}, possibly "
@@ -149,12 +157,47 @@ void WarnOfOtherHistory(const std::vector<Generation>& all, const Generation& ch
   }
 }
 
+void WarnOfLaterTime(const std::vector<Generation>& all, const Generation& chosen, int64_t unix_ms,
+                     std::ostream& err) {
+  const BackupFile& last = chosen.files.back();
+  if (unix_ms <= last.unix_ms()) return;
+  if (&chosen != &all.back()) {
+    const Generation& next = *(&chosen + 1);
+    if (next.store() == chosen.store() && Adjoins(chosen, next) &&
+        unix_ms <= next.files.front().unix_ms())
+      return;
+  }
+  err << fmt::format(
+      "holdfastctl: WARNING: generation {} ends with the backup of {}, so anything that was "
+      "written between then and {} is not restored\n",
+      chosen.number, TimeText(last.unix_ms()), TimeText(unix_ms));
+}
+
+// A forced recovery keeps the cluster id, and continues from its survivor's last revision. No file
+// records which that was, so only an unchanged epoch shows that nothing was lost.
+void WarnOfForcedRecovery(const std::vector<Generation>& all, const Generation& chosen,
+                          std::ostream& err) {
+  if (&chosen == &all.front()) return;
+  const Generation& before = *(&chosen - 1);
+  const BackupFile& last = before.files.back();
+  if (before.store().cluster_id != chosen.store().cluster_id || !before.store().known() ||
+      before.store() == chosen.store() || (last.header.epoch() != 0 && Adjoins(before, chosen)))
+    return;
+  err << fmt::format(
+      "holdfastctl: WARNING: generation {} begins after a forced recovery, and lacks any writes "
+      "that this has lost. For the data before it, up to revision {} of {}, pass --generation {}\n",
+      chosen.number, last.revision, TimeText(last.unix_ms()), before.number);
+}
+
 RestoreChain ChainTo(const Generation& generation, int64_t revision, int64_t unix_ms) {
   RestoreChain chain = {.paths = {}, .revision = revision};
   int64_t users_at = 0;
   for (const BackupFile& file : generation.files) {
     const bool is_later = file.revision > revision || (unix_ms != 0 && file.unix_ms() > unix_ms);
-    if (file.after >= revision && is_later) break;
+    if (file.after >= revision && is_later) {
+      if (unix_ms != 0) chain.following_path = file.path;
+      break;
+    }
     if (file.users_alone() && std::exchange(users_at, file.revision) == file.revision) {
       chain.paths.pop_back();  // This file replaces the one before.
     }
@@ -194,7 +237,19 @@ absl::StatusOr<RestoreChain> ChooseChain(const std::string& dir, const RestorePo
       return status;
   }
   if (point.generation == 0) WarnOfOtherHistory(*all, *chosen, point, err);
+  if (point.generation == 0 && point.revision == 0) WarnOfForcedRecovery(*all, *chosen, err);
+  if (*revision == last) WarnOfLaterTime(*all, *chosen, point.unix_ms, err);
   return ChainTo(*chosen, *revision, point.unix_ms);
+}
+
+ExitCode ListRestoreFiles(const Common& common, const std::string& dir, const RestorePoint& point,
+                          Io io) {
+  auto chain = ChooseChain(dir, point, io.err);
+  if (!chain.ok()) return Complain(chain.status(), io.err);
+  if (!chain->following_path.empty()) chain->paths.push_back(chain->following_path);
+  const nlohmann::ordered_json out = {{"revision", chain->revision}, {"paths", chain->paths}};
+  io.out << (common.json ? JsonLine(out) : fmt::format("{}\n", fmt::join(chain->paths, "\n")));
+  return kOk;
 }
 
 }  // namespace holdfast::ctl

@@ -7,6 +7,7 @@
 #include <vector>
 
 #include "absl/status/statusor.h"
+#include "client/ctl/commands.h"
 
 namespace holdfast::ctl {
 
@@ -23,11 +24,17 @@ struct RestoreChain {
   // the revision, or else the first after it.
   std::vector<std::string> paths;
   int64_t revision = 0;
+  // The next file, if only that shows that nothing more was written by the requested time.
+  std::string following_path = {};
 };
 
 // Returns an error instead of older data if the files for `point` are there but cannot be used.
 // Prints warnings to `err`.
 absl::StatusOr<RestoreChain> ChooseChain(const std::string& dir, const RestorePoint& point,
                                          std::ostream& err);
+
+// Implements `backup list --files`. A directory with only these files gives the same restore.
+ExitCode ListRestoreFiles(const Common& common, const std::string& dir, const RestorePoint& point,
+                          Io io);
 
 }  // namespace holdfast::ctl

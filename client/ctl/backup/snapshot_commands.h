@@ -61,7 +61,9 @@ bool WarnOfUsers(Remote& remote, Io io);
 
 ExitCode SnapshotSave(const Common& common, const std::string& path, Io io);
 ExitCode SnapshotStatus(const Common& common, const std::string& path, TableStyle style, Io io);
-ExitCode SnapshotRestore(const Common& common, const RestoreArgs& args, Io io);
+// `files` receives the paths of a full backup and its increments that have the restored data.
+ExitCode SnapshotRestore(const Common& common, const RestoreArgs& args, Io io,
+                         std::vector<std::string>* files = nullptr);
 // Uses the source and the point of `restore`.
 ExitCode SnapshotDrill(const Common& common, const RestoreArgs& restore, const DrillArgs& args,
                        Io io);

@@ -13,6 +13,7 @@
 #include <map>
 #include <sstream>
 #include <thread>
+#include <vector>
 
 #include <fmt/format.h>
 #include <unistd.h>
@@ -106,9 +107,9 @@ struct KeysSum {
   bool operator==(const KeysSum&) const = default;
 };
 
-// Replays the `files` that a restore has put into `dir`. The full backup is read last, so that only
-// the keys of the increments are held in memory.
-absl::StatusOr<KeysSum> SumOfBackup(const std::string& dir, int files, int64_t revision) {
+// Replays the `files` of a restore, independently of its merge. The full backup is read last, so
+// that only the keys of the increments are held in memory.
+absl::StatusOr<KeysSum> SumOfBackup(const std::vector<std::string>& files, int64_t revision) {
   KeysSum sum;
   std::map<std::string, KeysSum> changed;
   const auto replay = [&](const backup::v1::Frame& frame) {
@@ -124,8 +125,8 @@ absl::StatusOr<KeysSum> SumOfBackup(const std::string& dir, int files, int64_t r
     }
     return CheckNotInterrupted();
   };
-  for (int i = 1; i <= files; ++i) {
-    const auto info = ReadBackup(fmt::format("{}/backup-{:05}", dir, i % files), replay);
+  for (size_t i = 1; i <= files.size(); ++i) {
+    const auto info = ReadBackup(files[i % files.size()], replay);
     if (!info.ok()) return info.status();
   }
   for (const auto& [key, last] : changed) sum.Add(last);
@@ -177,7 +178,7 @@ class Drill {
     std::ostringstream plan;
     const absl::Duration began = base::SteadyNow();
     const ExitCode code =
-        SnapshotRestore({.endpoints = {}, .json = true}, restore, {io_.in, plan, io_.err});
+        SnapshotRestore({.endpoints = {}, .json = true}, restore, {io_.in, plan, io_.err}, &files_);
     if (code != kOk) return code;
     restore_time_ = base::SteadyNow() - began;
     status = Verify(nlohmann::ordered_json::parse(plan.str()), prints_json);
@@ -225,8 +226,7 @@ class Drill {
 
   absl::Status Verify(const nlohmann::ordered_json& plan, bool prints_json) {
     const auto number = [&](const char* name) { return plan.at(name).get<int64_t>(); };
-    const auto expected =
-        SumOfBackup(dir_ + "/data/restore", static_cast<int>(number("files")), number("revision"));
+    const auto expected = SumOfBackup(files_, number("revision"));
     if (!expected.ok()) return expected.status();
     const absl::Duration began = base::SteadyNow();
     if (absl::Status status = StartCopy(); !status.ok()) return status;
@@ -276,6 +276,7 @@ class Drill {
   Io io_;
   base::OwnedFd held_open_;  // See kRunWithCleanup.
   DrillProcess member_;
+  std::vector<std::string> files_;
   std::string endpoint_;
   absl::Duration restore_time_;
 };

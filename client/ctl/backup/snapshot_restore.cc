@@ -1,11 +1,8 @@
 // Implements `holdfastctl snapshot restore`.
-#include <fcntl.h>
-#include <fnmatch.h>
-#include <sys/file.h>
+#include <poll.h>
 #include <unistd.h>
 
 #include <algorithm>
-#include <cerrno>
 #include <filesystem>
 #include <set>
 #include <utility>
@@ -17,18 +14,16 @@
 #include "absl/strings/ascii.h"
 #include "absl/strings/escaping.h"
 #include "absl/strings/str_split.h"
-#include "base/file.h"
 #include "base/password.h"
 #include "base/strings.h"
 #include "base/user_text.h"
-#include "client/ctl/backup/backup_directory.h"
+#include "client/ctl/backup/backup_chain.h"
 #include "client/ctl/backup/backup_users.h"
+#include "client/ctl/backup/restore_directory.h"
 #include "client/ctl/backup/snapshot_commands.h"
 #include "client/ctl/changes/moment.h"
-#include "client/ctl/changes/restored_access.h"
 #include "client/ctl/json_fields.h"
 #include "client/ctl/passwords.h"
-#include "client/ctl/progress.h"
 #include "protocol/store_order.h"
 
 namespace holdfast::ctl {
@@ -36,6 +31,9 @@ namespace {
 
 namespace fs = std::filesystem;
 using nlohmann::ordered_json;
+
+// A script may run with a terminal at which nobody types.
+constexpr int kAnswerWaitSeconds = 30;
 
 std::string Hex(const std::string& bytes) { return absl::BytesToHexString(base::ToAbsl(bytes)); }
 
@@ -86,152 +84,6 @@ absl::Status CheckCluster(const RestoreArgs& args) {
   return absl::OkStatus();
 }
 
-// Copies only the frames of a backup, without the hash at its end, which goes into plan.json.
-absl::Status CopyFrames(const std::string& from, const BackupInfo& info, const std::string& to) {
-  auto file = DurableFile::Create(to);
-  if (!file.ok()) return file.status();
-  const base::OwnedFd fd(open(from.c_str(), O_RDONLY | O_CLOEXEC));
-  if (!fd.valid()) return absl::NotFoundError(base::ToAbsl("cannot open " + from));
-  const base::FrameReader::Source source = base::SourceOf(fd.get(), info.frame_bytes);
-  ProgressLine progress("copying the backup", info.frame_bytes);
-  std::string chunk(size_t{1} << 20, '\0');
-  Sha256 hash;
-  absl::Status status;
-  while (status.ok()) {
-    const auto got = source(chunk.data(), chunk.size());
-    if (!got.ok()) status = got.status();
-    if (!got.ok() || *got == 0) break;
-    hash.Add({chunk.data(), *got});
-    progress.Add(*got);
-    status = (*file)->Write({chunk.data(), *got});
-  }
-  if (!status.ok()) return status;
-  if (hash.Finish() != info.sha256) {
-    return absl::DataLossError(base::ToAbsl(from + " was changed while it was read"));
-  }
-  return (*file)->Commit();
-}
-
-// Returns true if `dir` has only what this command writes before plan.json.
-bool IsInterruptedRestore(const fs::path& dir) {
-  const auto is_ours = [](const fs::directory_entry& entry) {
-    const std::string name = entry.path().filename();
-    const std::string stem = entry.path().stem();
-    return name == "new.part" || name == "plan.json.part" ||
-           (fnmatch("backup-[0-9][0-9][0-9][0-9][0-9]", stem.c_str(), 0) == 0 &&
-            (name == stem || name == stem + ".part"));
-  };
-  std::error_code error;
-  return dir.filename() == "restore" &&
-         std::all_of(fs::directory_iterator(dir, error), fs::directory_iterator(), is_ours) &&
-         !error;
-}
-
-// Ignores lost+found, which a newly created file system contains, and an interrupted restore.
-bool IsEmpty(const std::string& dir) {
-  std::error_code error;
-  return std::all_of(fs::directory_iterator(dir, error), fs::directory_iterator(),
-                     [](const fs::directory_entry& entry) {
-                       return entry.path().filename() == "lost+found" ||
-                              IsInterruptedRestore(entry.path());
-                     });
-}
-
-// Creates DATA_DIR/restore. The destructor removes what was created unless Keep was called, so that
-// a failed command can be run again.
-class RestoreDirectory {
- public:
-  static absl::StatusOr<std::unique_ptr<RestoreDirectory>> Make(const std::string& data_dir) {
-    std::error_code error;
-    const bool existed = fs::exists(data_dir, error);
-    if (existed && !IsEmpty(data_dir)) {
-      return absl::FailedPreconditionError(base::ToAbsl(
-          fmt::format("{} is not empty: restore into a new or empty directory", data_dir)));
-    }
-    std::unique_ptr<RestoreDirectory> made(new RestoreDirectory(data_dir, existed));
-    for (const std::string& dir : {data_dir, made->dir_}) {
-      fs::create_directories(dir, error);
-      if (!error) fs::permissions(dir, fs::perms::owner_all, error);
-      if (error) {
-        return absl::InternalError(
-            base::ToAbsl(fmt::format("cannot create {}: {}", dir, error.message())));
-      }
-    }
-    made->lock_ = base::OwnedFd(open(made->dir_.c_str(), O_RDONLY | O_CLOEXEC));
-    const bool is_taken = flock(made->lock_.get(), LOCK_EX | LOCK_NB) != 0 && errno == EWOULDBLOCK;
-    if (is_taken || !IsEmpty(data_dir)) {
-      made->Keep();
-      return absl::FailedPreconditionError(
-          base::ToAbsl(fmt::format("another restore is using {}", data_dir)));
-    }
-    return made;
-  }
-  ~RestoreDirectory() {
-    if (kept_) return;
-    std::error_code ignored;
-    fs::remove_all(dir_, ignored);
-    if (!existed_) fs::remove(data_dir_, ignored);
-  }
-  RestoreDirectory(const RestoreDirectory&) = delete;
-  RestoreDirectory& operator=(const RestoreDirectory&) = delete;
-
-  void Keep() { kept_ = true; }
-
- private:
-  RestoreDirectory(std::string data_dir, bool existed)
-      : data_dir_(std::move(data_dir)), existed_(existed) {}
-  const std::string data_dir_;
-  const std::string dir_ = data_dir_ + "/restore";
-  const bool existed_;
-  bool kept_ = false;
-  base::OwnedFd lock_;
-};
-
-struct BackupSource {
-  std::string path;
-  BackupInfo info;
-  bool has_accounts = false;
-  std::unique_ptr<DurableFile> copy = nullptr;  // Set if the source can be read only once.
-};
-
-// Returns a visitor for ReadBackup that sets `*found` if the backup contains an account record.
-auto DetectAccounts(bool* found) {
-  return [found](const backup::v1::Frame& frame) {
-    const auto inspect = [found](const mvccpb::KeyValue& kv) {
-      *found = *found || IsAccountRecord(kv.key(), kv.value());
-    };
-    std::ranges::for_each(frame.records().kvs(), inspect);
-    for (const auto& revision : frame.revisions().revisions()) {
-      for (const mvccpb::Event& event : revision.events()) inspect(event.kv());
-    }
-    return absl::OkStatus();
-  };
-}
-
-// Copies a backup from a pipe to a temporary file in `dir`, and verifies it while it is read.
-absl::StatusOr<BackupSource> CopyStream(const std::string& path, const std::string& dir) {
-  const auto from = OpenSource(path);
-  if (!from.ok()) return from.status();
-  auto copy = DurableFile::Create(dir + "/new");
-  if (!copy.ok()) return copy.status();
-  absl::Status disk;
-  bool has_accounts = false;
-  auto info = ReadBackup(
-      [&](char* out, size_t n) -> absl::StatusOr<size_t> {
-        const absl::StatusOr<size_t> got = (*from)(out, n);
-        if (got.ok()) disk = (*copy)->Write({out, *got});
-        return disk.ok() ? got : disk;
-      },
-      DetectAccounts(&has_accounts));
-  if (!disk.ok()) return disk;
-  if (!info.ok()) {
-    return absl::Status(info.status().code(),
-                        base::ToAbsl(fmt::format("{}: {}", path == "-" ? "standard input" : path,
-                                                 base::Message(info.status()))));
-  }
-  return BackupSource{path, *std::move(info), has_accounts, *std::move(copy)};
-}
-
 absl::StatusOr<RestoreChain> ChainOf(const RestoreArgs& args, Io io) {
   if (std::error_code ignored; fs::is_directory(args.source, ignored))
     return ChooseChain(args.source, args.point, io.err);
@@ -241,41 +93,6 @@ absl::StatusOr<RestoreChain> ChainOf(const RestoreArgs& args, Io io) {
         args.source));
   }
   return RestoreChain{{args.source}, args.point.revision};
-}
-
-// Returns the files of `chain`, after verifying each of them.
-absl::StatusOr<std::vector<BackupSource>> VerifiedBackupSources(const RestoreChain& chain,
-                                                                const std::string& dir) {
-  std::vector<BackupSource> sources;
-  for (const std::string& path : chain.paths) {
-    if (IsStream(path)) {
-      auto source = CopyStream(path, dir);
-      if (!source.ok()) return source.status();
-      sources.push_back(*std::move(source));
-      continue;
-    }
-    bool has_accounts = false;
-    auto info = ReadBackup(path, DetectAccounts(&has_accounts));
-    if (!info.ok()) return info.status();
-    if (!sources.empty()) {
-      const absl::Status follows = CheckFollows(*info, sources.back().info.header);
-      if (!follows.ok()) return About(path, follows);
-    }
-    sources.push_back({path, *std::move(info), has_accounts});
-  }
-  if (sources.front().info.header.after_revision() != 0) {
-    return absl::FailedPreconditionError(
-        base::ToAbsl(fmt::format("{} is an incremental backup: give its directory instead, which "
-                                 "also contains the full backup",
-                                 chain.paths.front())));
-  }
-  const int64_t first = sources.front().info.header.revision();
-  const int64_t last = sources.back().info.header.revision();
-  if (chain.revision != 0 && (chain.revision < first || chain.revision > last)) {
-    return absl::FailedPreconditionError(base::ToAbsl(fmt::format(
-        "the backup contains revisions {} to {}, but not {}", first, last, chain.revision)));
-  }
-  return sources;
 }
 
 // Returns the new root password, or an empty secret if none was given.
@@ -325,34 +142,18 @@ void WarnOfLaterUsers(int64_t revision, const std::vector<BackupSource>& sources
 }
 
 // Warns that the restore brings back any access that was revoked after the backup.
-void WarnOfRevocations(int64_t revision, const std::vector<BackupSource>& sources, uint64_t users,
-                       Io io) {
+void WarnOfRevocations(const VerifiedChain& chain, uint64_t users, Io io) {
   const char* const kind = "holdfastctl: WARNING: {} revert to the backup of revision {}. {}\n";
-  if (std::ranges::any_of(sources, &BackupSource::has_accounts)) {
-    io.err << fmt::format(fmt::runtime(kind), "accounts", revision,
+  if (chain.has_accounts) {
+    io.err << fmt::format(fmt::runtime(kind), "accounts", chain.revision,
                           "Users who were disabled or removed since, old passwords and removed API "
                           "keys work again: repeat those revocations before services connect");
   }
   if (users > 0) {
-    io.err << fmt::format(fmt::runtime(kind), "the store's users and roles", revision,
+    io.err << fmt::format(fmt::runtime(kind), "the store's users and roles", chain.revision,
                           "Deleted users, old passwords and revoked permissions work again: repeat "
                           "those revocations before clients connect");
   }
-}
-
-// The member keeps the copy in `dir` until its import is complete. This only warns, because the
-// store may compress the data.
-void WarnOfSmallDisk(const std::string& dir, const std::vector<BackupSource>& sources, Io io) {
-  constexpr uint64_t kRaftLogBytes = uint64_t{128} << 20;  // For two segments.
-  const uint64_t needed = sources.front().info.frame_bytes + kRaftLogBytes;
-  std::error_code error;
-  const uint64_t available = fs::space(dir, error).available;
-  if (error || available >= needed) return;
-  io.err << fmt::format(
-      "holdfastctl: WARNING: the member may need {} MiB to import the backup, and its disk has {} "
-      "MiB left. Before you start it, move {} to another disk, and leave a symbolic link in its "
-      "place\n",
-      needed >> 20, available >> 20, dir);
 }
 
 // Returns the "host:port" of a peer URL, or of a "NAME=URL" in --initial-cluster.
@@ -379,10 +180,15 @@ absl::Status AskWhetherItReplaces(Io io, RestoreArgs* args) {
   io.err << "The new cluster takes a peer URL of the cluster that was backed up. Does it replace "
             "that\n"
             "cluster, or is it a copy for a test? Give the same answer for every member.\n"
-            "Type replace or copy: "
-         << std::flush;
+         << fmt::format("Without an answer in {} seconds, it is presumed to replace it.\n",
+                        kAnswerWaitSeconds)
+         << "Type replace or copy: " << std::flush;
+  pollfd input = {.fd = STDIN_FILENO, .events = POLLIN, .revents = 0};
   std::string answer;
-  std::getline(io.in, answer);
+  if (poll(&input, 1, kAnswerWaitSeconds * 1000) == 0 || !std::getline(io.in, answer)) {
+    io.err << "\nThere was no answer, so the restore continues as it does without a terminal.\n";
+    return absl::OkStatus();
+  }
   answer = absl::AsciiStrToLower(base::ToAbsl(base::Trim(answer)));
   args->replace_source = answer == "replace";
   args->copy = answer == "copy";
@@ -399,37 +205,22 @@ int64_t DefaultBump(int64_t revision, const backup::v1::Header& header) {
              : std::clamp<int64_t>(lead, 1, kDefaultBumpRevision);
 }
 
-// Writes the backup files and then plan.json. The plan is what makes the restore take effect, so
-// everything else is durable before it is written.
-absl::Status WriteRestoreFiles(const RestoreArgs& args, int64_t revision,
-                               const std::vector<BackupSource>& sources,
-                               const std::string& root_hash, const std::string& dir) {
+std::string PlanText(const RestoreArgs& args, const VerifiedChain& chain,
+                     const FramesSummary& written, const std::string& root_hash) {
   ordered_json files = ordered_json::array();
-  for (size_t i = 0; i < sources.size(); ++i) {
-    const std::string name = fmt::format("backup-{:05}", i);
-    const BackupSource& source = sources[i];
-    const std::string to = fmt::format("{}/{}", dir, name);
-    absl::Status status;
-    if (source.copy != nullptr) {
-      status = source.copy->Truncate(source.info.frame_bytes);
-      if (status.ok()) status = source.copy->Commit(to);
-    } else {
-      status = CopyFrames(source.path, source.info, to);
-    }
-    if (!status.ok()) return status;
-    files.push_back(
-        {{"name", name}, {"bytes", source.info.frame_bytes}, {"sha256", Hex(source.info.sha256)}});
-  }
+  files.push_back({{"name", RestoreDirectory::kBackupName},
+                   {"bytes", written.bytes},
+                   {"sha256", Hex(written.sha256)}});
   ordered_json plan = {{"format", 1},
                        {"name", args.name},
                        {"initial_cluster", args.initial_cluster},
                        {"initial_cluster_token", args.initial_cluster_token},
                        {"initial_advertise_peer_urls", args.initial_advertise_peer_urls},
-                       {"revision", revision},
+                       {"revision", chain.revision},
                        {"bump_revision", args.bump_revision},
                        {"files", files}};
   if (args.revision_from_clock) plan["revision_from_clock"] = true;
-  if (const backup::v1::Header& header = sources.back().info.header;
+  if (const backup::v1::Header& header = chain.sources.back().info.header;
       !args.copy && StoreOf(header).known()) {
     plan[ReplacesSource(args, header) ? "replaces" : "restored_from"] = {
         {"store", StoreOf(header).ToText()},
@@ -444,26 +235,14 @@ absl::Status WriteRestoreFiles(const RestoreArgs& args, int64_t revision,
     plan["without_users"] = args.without_users;
     plan["root_password_hash"] = root_hash;
   }
-  std::error_code error;
-  const std::string parent =
-      base::DirectoryOf(fs::absolute(args.data_dir, error).lexically_normal());
-  for (const std::string& path : {args.data_dir, parent}) {
-    if (absl::Status status = SyncDirectory(path); !status.ok()) return status;
-  }
-  const auto file = DurableFile::Create(dir + "/plan.json");
-  if (!file.ok()) return file.status();
   // A name from the command line may be invalid UTF-8, which must not make dump() throw.
-  if (absl::Status status =
-          (*file)->Write(plan.dump(2, ' ', false, ordered_json::error_handler_t::replace) + "\n");
-      !status.ok()) {
-    return status;
-  }
-  return (*file)->Commit();
+  return plan.dump(2, ' ', false, ordered_json::error_handler_t::replace) + "\n";
 }
 
 }  // namespace
 
-ExitCode SnapshotRestore(const Common& common, const RestoreArgs& given, Io io) {
+ExitCode SnapshotRestore(const Common& common, const RestoreArgs& given, Io io,
+                         std::vector<std::string>* files) {
   RestoreArgs args = given;
   args.initial_cluster = NormalizeUrlList(given.initial_cluster);
   args.initial_advertise_peer_urls = NormalizeUrlList(given.initial_advertise_peer_urls);
@@ -475,12 +254,12 @@ ExitCode SnapshotRestore(const Common& common, const RestoreArgs& given, Io io) 
   absl::StatusOr<std::unique_ptr<RestoreDirectory>> directory(nullptr);
   if (IsStream(args.source)) directory = RestoreDirectory::Make(args.data_dir);
   if (!directory.ok()) return Complain(directory.status(), io.err);
-  const std::string dir = args.data_dir + "/restore";
-  const auto chain = ChainOf(args, io);
+  const auto chosen = ChainOf(args, io);
+  if (!chosen.ok()) return Complain(chosen.status(), io.err);
+  const auto chain = VerifyChain(*chosen, args.data_dir + "/restore");
   if (!chain.ok()) return Complain(chain.status(), io.err);
-  const auto sources = VerifiedBackupSources(*chain, dir);
-  if (!sources.ok()) return Complain(sources.status(), io.err);
-  const backup::v1::Header& header = sources->back().info.header;
+  const std::vector<BackupSource>& sources = chain->sources;
+  const backup::v1::Header& header = sources.back().info.header;
   if (args.replace_source && !ReplacesSource(args, header)) {
     return Complain(absl::FailedPreconditionError(
                         "the backup does not say which store it is of: restore without "
@@ -493,26 +272,28 @@ ExitCode SnapshotRestore(const Common& common, const RestoreArgs& given, Io io) 
   }
   if (*directory == nullptr) directory = RestoreDirectory::Make(args.data_dir);
   if (!directory.ok()) return Complain(directory.status(), io.err);
-  const int64_t revision =
-      chain->revision != 0 ? chain->revision : sources->back().info.header.revision();
+  const int64_t revision = chain->revision;
   if (args.revision_from_clock) args.bump_revision = DefaultBump(revision, header);
-  const auto root_hash = RootHash(*password, args, *sources);
+  const auto root_hash = RootHash(*password, args, sources);
   if (!root_hash.ok()) return Complain(root_hash.status(), io.err);
-  if (absl::Status status = WriteRestoreFiles(args, revision, *sources, *root_hash, dir);
+  const auto written = (*directory)->WriteBackup(*chain);
+  if (!written.ok()) return Complain(written.status(), io.err);
+  if (absl::Status status = (*directory)->WritePlan(PlanText(args, *chain, *written, *root_hash));
       !status.ok()) {
     return Complain(status, io.err);
   }
-  (*directory)->Keep();
-  if (!args.is_drill) WarnOfSmallDisk(dir, *sources, io);
-  if (!args.without_users) WarnOfLaterUsers(revision, *sources, io);
+  if (files != nullptr)
+    *files = sources.size() > 1 ? chosen->paths : std::vector{(*directory)->backup_path()};
+  if (!args.is_drill) (*directory)->WarnOfSmallDisk(io.err);
+  if (!args.without_users) WarnOfLaterUsers(revision, sources, io);
   const int64_t begins = revision + args.bump_revision;
-  const AuthSummary auth = RestoredAuth(args, *sources);
-  if (!args.is_drill) WarnOfRevocations(revision, *sources, auth.users, io);
+  const AuthSummary auth = RestoredAuth(args, sources);
+  if (!args.is_drill) WarnOfRevocations(*chain, auth.users, io);
   if (common.json) {
     ordered_json out = {{"dataDir", args.data_dir},
                         {"revision", revision},
                         {"firstRevision", begins},
-                        {"files", sources->size()},
+                        {"files", sources.size()},
                         {"replacesSource", ReplacesSource(args, header)}};
     AddSnakeCase(out);
     out["backup_time_unix_ms"] = header.wall_time_unix_ms();
@@ -527,7 +308,7 @@ ExitCode SnapshotRestore(const Common& common, const RestoreArgs& given, Io io) 
       args.revision_from_clock ? " or a later one" : "");
   io.out << fmt::format(
       "Keys in the full backup: {}. Increments: {}.\nThe last of these files was taken at {}.\n",
-      sources->front().info.counts.records, sources->size() - 1,
+      sources.front().info.counts.records, sources.size() - 1,
       TimeText(header.wall_time_unix_ms()));
   io.out << fmt::format("It restores {} users and {} roles from the backup. Auth will be {}.\n",
                         auth.users, auth.roles,
