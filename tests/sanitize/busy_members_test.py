@@ -110,6 +110,12 @@ class BusyMembers(Staged):
         def index():
             return int(member.status(self.token)["raftIndex"])
 
+        def has_given_up():
+            return any(name.startswith("holdfast_peer_active") and not value
+                       for name, value in member.metrics().items())
+
+        # Until then, the leader keeps the entries for that member.
+        eventually(has_given_up, "the leader to count the stopped member as unreachable")
         enough = index() + ENTRIES_KEPT + 300
         while index() < enough:
             for response in [self.clients[member].begin("Put", key=b"/filler")
