@@ -114,6 +114,15 @@ absl::StatusOr<RestorePlan> Parse(const nlohmann::json& json) {
     }
     plan.files.push_back(std::move(file));
   }
+  if (const auto from = json.find("merged_from"); from != json.end()) {
+    from->at("sha256").get_to(plan.merged_from.sha256);
+    from->at("attributes").get_to(plan.merged_from.had_attributes);
+    for (const nlohmann::json& rule : from->at("rules")) {
+      plan.merged_from.rule_records.emplace_back(
+          absl::HexStringToBytes(rule.at(0).get<std::string>()),
+          absl::HexStringToBytes(rule.at(1).get<std::string>()));
+    }
+  }
   if (plan.files.empty() || plan.revision < 1 || plan.bump_revision < 0 ||
       plan.bump_revision > kBumpRevisionMax || plan.revision > INT64_MAX - kBumpRevisionMax) {
     return absl::DataLossError("its files or revisions are invalid");
@@ -228,6 +237,16 @@ class Importer {
 absl::Status Importer::Run(uint64_t cluster_id) {
   if (absl::Status status = OpenStore(); !status.ok())
     return ImportError(options_.dir, dir_, status);
+  for (const auto& [key, value] : plan_.merged_from.rule_records) {
+    storage::KeyValueView rule = {};
+    rule.key = key;
+    rule.value = value;
+    NoteFeatures(rule);
+  }
+  if (plan_.merged_from.had_attributes) {
+    has_attributes_ = true;
+    store_->UseAttributes();
+  }
   std::string id;
   base::AppendBigEndian64(id, cluster_id);
   if (absl::Status status = store_->PutMeta(kMetaClusterId, id); !status.ok()) return status;
@@ -482,7 +501,10 @@ absl::StatusOr<Identity> RestoredIdentity(const Config& config, const RestorePla
   Sha256 hash;
   hash.Add(fmt::format("holdfast restore\n{:016x}\n{}\n{}\n", identity->cluster_id, plan.revision,
                        plan.bump_revision));
-  for (const RestorePlan::File& file : plan.files) hash.Add(file.sha256 + "\n");
+  for (const std::string& sha256 : plan.merged_from.sha256) hash.Add(sha256 + "\n");
+  if (plan.merged_from.sha256.empty()) {
+    for (const RestorePlan::File& file : plan.files) hash.Add(file.sha256 + "\n");
+  }
   hash.Add((plan.without_users ? "without users\n" : "") + plan.root_password_hash);
   identity->cluster_id = base::ReadBigEndian64(hash.Finish());
   return identity;

@@ -37,6 +37,7 @@
 #include <functional>
 #include <optional>
 #include <string>
+#include <utility>
 #include <vector>
 
 #include "absl/status/status.h"
@@ -65,6 +66,13 @@ struct RestorePlan {
   int64_t revision = 0;
   int64_t bump_revision = 0;
   std::vector<File> files;
+  // If holdfastctl has merged several files into one, this is what importing those would have
+  // shown.
+  struct MergedFrom {
+    std::vector<std::string> sha256;
+    std::vector<std::pair<std::string, std::string>> rule_records;
+    bool had_attributes = false;
+  } merged_from = {};
   bool without_users = false;
   std::string root_password_hash;  // empty: as in the backup
   // The store that the backup was taken of, unless the restore is a declared copy, and its peer

@@ -82,6 +82,8 @@ class MvccImportImpl : public MvccImport {
                      user_key.size() + value.size());
   }
 
+  void UseAttributes() override { expiry_.uses_attributes = true; }
+
   absl::Status Sync() override {
     const absl::Status status = WriteBatch();
     return status.ok() ? database_->Flush() : status;

@@ -39,6 +39,8 @@ class MvccImport {
   // OK if there is no such key.
   virtual absl::Status Delete(std::string_view key) = 0;
   virtual absl::Status PutMeta(std::string_view key, std::string_view value) = 0;
+  // Gives the store the format for attributes, as the first record with some does.
+  virtual void UseAttributes() = 0;
   // Makes everything so far durable.
   virtual absl::Status Sync() = 0;
 

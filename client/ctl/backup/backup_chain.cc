@@ -8,6 +8,7 @@
 
 #include "client/ctl/backup/backup_directory.h"
 #include "client/ctl/changes/restored_access.h"
+#include "protocol/staging_prefixes.h"
 
 namespace holdfast::ctl {
 namespace {
@@ -19,6 +20,11 @@ using FrameVisitor = std::function<absl::Status(const backup::v1::Frame&)>;
 void NoteFrame(const backup::v1::Frame& frame, VerifiedChain* chain) {
   const auto inspect = [chain](const mvccpb::KeyValue& kv) {
     chain->has_accounts = chain->has_accounts || IsAccountRecord(kv.key(), kv.value());
+    // The record of a deletion has only a key.
+    if (kv.version() == 0 || (chain->revision != 0 && kv.mod_revision() > chain->revision)) return;
+    chain->had_attributes |= kv.holdfast_expires() != 0 || !kv.holdfast_metadata().empty();
+    if (kv.key().starts_with(protocol::kRuleKeys))
+      chain->rule_records.emplace(kv.key(), kv.value());
   };
   std::ranges::for_each(frame.records().kvs(), inspect);
   for (const auto& revision : frame.revisions().revisions()) {

@@ -6,7 +6,9 @@
 #include <cstdint>
 #include <map>
 #include <memory>
+#include <set>
 #include <string>
+#include <utility>
 #include <vector>
 
 #include "absl/status/statusor.h"
@@ -25,6 +27,9 @@ struct VerifiedChain {
   std::vector<BackupSource> sources;
   int64_t revision = 0;  // The one to restore.
   bool has_accounts = false;
+  // What the keys have used up to that revision, even if a later increment has deleted them.
+  bool had_attributes = false;
+  std::set<std::pair<std::string, std::string>> rule_records;
   // The leases that may have existed at that revision, and the newest users and roles.
   std::map<int64_t, int64_t> ttl_by_lease;
   std::vector<backup::v1::Frame> auth;

@@ -258,7 +258,7 @@ absl::Status BackupRound::Continue() {
         fmt::format("the generation has {} increments", newest.increments()));
   }
   // With --keep, the length of the generations decides how far back the backups reach.
-  if (args_.keep <= 1 && increment_bytes_ > std::max(full_bytes_, kOutgrownBytesMin))
+  if (args_.keep == 0 && increment_bytes_ > std::max(full_bytes_, kOutgrownBytesMin))
     return absl::FailedPreconditionError("the increments have outgrown the full backup");
   const bool same_keys = now_.revision == Tail().revision();
   const auto saved = same_keys ? AuthOf(newest) : std::optional<AuthSummary>();

@@ -205,6 +205,19 @@ int64_t DefaultBump(int64_t revision, const backup::v1::Header& header) {
              : std::clamp<int64_t>(lead, 1, kDefaultBumpRevision);
 }
 
+// Earlier releases import the original files. With this, a member that imports their merge gets the
+// same cluster id, cluster version and store format (decision 036).
+ordered_json MergedFrom(const VerifiedChain& chain) {
+  ordered_json from = {{"sha256", ordered_json::array()},
+                       {"rules", ordered_json::array()},
+                       {"attributes", chain.had_attributes}};
+  for (const BackupSource& source : chain.sources)
+    from["sha256"].push_back(Hex(source.info.sha256));
+  for (const auto& [key, value] : chain.rule_records)
+    from["rules"].push_back(ordered_json::array({Hex(key), Hex(value)}));
+  return from;
+}
+
 std::string PlanText(const RestoreArgs& args, const VerifiedChain& chain,
                      const FramesSummary& written, const std::string& root_hash) {
   ordered_json files = ordered_json::array();
@@ -219,6 +232,7 @@ std::string PlanText(const RestoreArgs& args, const VerifiedChain& chain,
                        {"revision", chain.revision},
                        {"bump_revision", args.bump_revision},
                        {"files", files}};
+  if (chain.sources.size() > 1) plan["merged_from"] = MergedFrom(chain);
   if (args.revision_from_clock) plan["revision_from_clock"] = true;
   if (const backup::v1::Header& header = chain.sources.back().info.header;
       !args.copy && StoreOf(header).known()) {
@@ -252,6 +266,14 @@ ExitCode SnapshotRestore(const Common& common, const RestoreArgs& given, Io io,
   // A pipe must be copied into the directory while it is verified. A file is verified first, so
   // nothing is written if it is corrupt.
   absl::StatusOr<std::unique_ptr<RestoreDirectory>> directory(nullptr);
+  std::error_code missing;
+  if (std::filesystem::equivalent(
+          std::filesystem::weakly_canonical(args.source, missing).parent_path(),
+          args.data_dir + "/restore", missing)) {
+    return Complain(absl::FailedPreconditionError(
+                        "the backup is inside the data directory: move it out, and try again"),
+                    io.err);
+  }
   if (IsStream(args.source)) directory = RestoreDirectory::Make(args.data_dir);
   if (!directory.ok()) return Complain(directory.status(), io.err);
   const auto chosen = ChainOf(args, io);
