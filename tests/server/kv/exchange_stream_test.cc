@@ -3,6 +3,7 @@
 #include <atomic>
 #include <fstream>
 #include <memory>
+#include <optional>
 #include <set>
 #include <string>
 #include <thread>
@@ -125,6 +126,25 @@ TEST_F(ExchangeStreamTest, TheFirstMessageTellsTheLimitsAndNoOtherDoes) {
     ASSERT_TRUE(caller->Await(id).has_value());
   }
   EXPECT_EQ(caller->stray_limits(), 0);
+}
+
+TEST_F(ExchangeStreamTest, WritesWaitForTheWindowInOrderAndOnlyReadsAndOtherCallersPass) {
+  WriteQueue& queue = service_->reads()->writes();
+  std::optional<WriteQueue::Ticket> blocker = queue.TryEnter(WriteWindow::kBytesMax);
+  auto caller = Open();
+  ExchangeRequest large = Request(1, "put { key: 'a' }");
+  large.mutable_put()->mutable_value()->resize(WriteWindow::kSmallWriteBytes);
+  ASSERT_TRUE(caller->Send(large));
+  ASSERT_TRUE(caller->Send(Request(2, "put { key: 'a' value: 'last' }")));
+  ASSERT_TRUE(caller->Send(Request(3, "range { key: 'a' }")));
+  ASSERT_TRUE(caller->Await(3).has_value());
+  PutValue("other", 1);
+  EXPECT_EQ(queue.stats().waiting, 1);
+  EXPECT_EQ(revision(), 2);
+
+  blocker.reset();
+  for (const uint64_t id : {1, 2})
+    EXPECT_EQ(caller->Await(id).value_or(DoorAnswer()).reply.put().header().revision(), 2 + id);
 }
 
 TEST_F(ExchangeStreamTest, AnIdOfZeroEndsTheStream) {
