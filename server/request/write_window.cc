@@ -18,16 +18,11 @@ absl::Duration WriteWindow::ClosedFor(absl::Duration now) const {
 }
 
 WriteWindow::Flight WriteWindow::Begin(size_t bytes, const Progress& progress) {
-  if (progress.now - used_at_ > kMemory) {
-    limit_ = kBytesMin;
-    lone_latency_ = absl::ZeroDuration();
-  }
-  const bool is_alone = total_bytes_ <= kSmallWritesBytes || limit_ == kBytesMin;
+  if (progress.now - used_at_ > kMemory) limit_ = kBytesMin;
   total_bytes_ += bytes;
   bytes <= kSmallWriteBytes ? small_bytes_ += bytes : last_bytes_ = bytes;
   return {.bytes = bytes,
           .window_bytes = std::max(bytes, std::min(total_bytes_, limit_)),
-          .is_alone = is_alone,
           .began = progress};
 }
 
@@ -47,40 +42,27 @@ void WriteWindow::End(const Flight& flight, bool succeeded, const Progress& prog
   if (is_window_used) used_at_ = progress.now;
 
   const auto [idle_latency, is_forwarded] = route();
-  absl::Duration base = idle_latency;
-  // Beside other members' writes, no write is alone, and those keep the links busy anyway.
-  if (progress.bytes_of_others - flight.began.bytes_of_others < flight.window_bytes / 2) {
-    if (is_window_used) MeasureLoneLatency(flight, latency);
-    base = std::max(base, lone_latency_);
-    // A forwarded write crosses two links, and the news of its commit may then wait for the next
-    // write to cross one.
-    if (is_forwarded) base += (base - idle_latency) / 2;
-  }
-  // Longer paths vary more.
-  allowed_latency_ = std::min(base, kLatencyMax) + std::max(kDelay, idle_latency / 4);
-  Resize(flight, latency, succeeded);
-}
-
-void WriteWindow::MeasureLoneLatency(const Flight& flight, absl::Duration latency) {
-  // A measurement that a write of that size beats by far was taken during a stall.
-  if (flight.is_alone || (2 * flight.bytes >= lone_bytes_ && 2 * latency < lone_latency_)) {
-    lone_latency_ = latency;
-    lone_bytes_ = flight.bytes;
-  }
-}
-
-void WriteWindow::Resize(const Flight& flight, absl::Duration latency, bool succeeded) {
-  if (limit_ == kBytesMin) doubles_ = true;
-  // All of window_bytes was committed within `latency`, so this much fits into the allowed time.
-  // The window at most doubles, because a link may deliver a short burst faster than its rate.
-  const double factor = doubles_ && latency < allowed_latency_ - kDelay / 2
+  // A forwarded write crosses two links, and the news of its commit may then wait for the next
+  // write to cross one. If other members write too, their writes keep the links busy meanwhile.
+  const bool is_lone_member =
+      progress.bytes_of_others - flight.began.bytes_of_others < flight.window_bytes / 2;
+  const int crossings = !is_lone_member ? 0 : is_forwarded ? 3 : 1;
+  // All of window_bytes was committed within `latency`.
+  const size_t write_bytes = std::max(flight.bytes, total_bytes_ > small_bytes_ ? last_bytes_ : 0);
+  const absl::Duration crossing =
+      latency *
+      std::min(static_cast<double>(write_bytes) / static_cast<double>(flight.window_bytes), 1.0);
+  const absl::Duration delay = std::max(kDelay, idle_latency / 4);  // Longer paths vary more.
+  allowed_latency_ = std::min(idle_latency + crossings * crossing, kLatencyMax) + delay;
+  // The window doubles while nothing queues, and never grows faster, because a link may deliver a
+  // short burst above its rate.
+  const double factor = latency < idle_latency + kDelay / 2
                             ? 2
                             : std::min(absl::FDivDuration(allowed_latency_, latency), 2.0);
   const size_t fits = std::clamp(
       static_cast<size_t>(factor * static_cast<double>(flight.window_bytes)), kBytesMin, kBytesMax);
   if (latency > allowed_latency_) {
     limit_ = std::min(limit_, fits);
-    doubles_ = false;
   } else if (succeeded) {  // A rejection may be quick because it has never left this member.
     limit_ = std::max(limit_, fits);
   }

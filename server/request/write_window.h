@@ -1,8 +1,9 @@
 // Decides how many bytes of writes a member may have in flight (Wire W13).
 //
 // The log is applied in order, so every write waits for all bytes that were proposed before it. The
-// window therefore holds enough to keep the links and disks busy, and little more. It learns that
-// amount from the time that writes take.
+// window therefore holds enough to keep the links and disks busy, and little more: what the cluster
+// commits in its idle latency plus kDelay, and the writes that are on a link at that moment. The
+// rate comes from the latency of each write, and cannot be higher than that of the links.
 //
 // The class reads no clock: `now` is the time since any fixed instant. It is not thread-safe.
 #pragma once
@@ -42,7 +43,6 @@ class WriteWindow {
   struct Flight {
     size_t bytes = 0;
     size_t window_bytes = 0;  // How much of the window was in use once it had begun.
-    bool is_alone = false;    // It had as little before it as the window ever allows.
     Progress began;
   };
 
@@ -59,11 +59,7 @@ class WriteWindow {
   size_t limit() const { return limit_; }
 
  private:
-  void MeasureLoneLatency(const Flight& flight, absl::Duration latency);
-  void Resize(const Flight& flight, absl::Duration latency, bool succeeded);
-
   size_t limit_ = kBytesMin;
-  bool doubles_ = true;  // Until a write takes longer than allowed.
   absl::Duration allowed_latency_;
   absl::Duration used_at_;
   size_t total_bytes_ = 0;
@@ -71,9 +67,6 @@ class WriteWindow {
   // Of the last writes that were not small.
   size_t last_bytes_ = 0;
   absl::Duration ended_at_;
-  // How long a write of `lone_bytes_` takes alone, which includes the time to send it.
-  absl::Duration lone_latency_;
-  size_t lone_bytes_ = 0;
 };
 
 }  // namespace holdfast::server
