@@ -176,6 +176,18 @@ void WriteSessions::Do(Work work) {
 
 // ---------------------------------------------------------------- opening and closing
 
+void WriteSessions::OpenAhead(absl::Duration deadline) {
+  const auto job = std::make_shared<Job>();
+  job->request.what = {.verb = "Opening a write session"};
+  job->deadline = Steady::now() + absl::ToChronoNanoseconds(std::min(deadline, kLongestWait));
+  {
+    const absl::MutexLock lock(&mutex_);
+    if (!enabled_ || !sessions_.empty() || opening_for_ != nullptr) return;
+    opening_for_ = job;
+  }
+  OpenSession(job);
+}
+
 void WriteSessions::OpenSession(const std::shared_ptr<Job>& job) {
   CallSpec spec;
   spec.what = job->request.what;  // an error is told to the writes that wait
@@ -205,6 +217,7 @@ void WriteSessions::OnOpened(const std::shared_ptr<Job>& job, uint64_t id, uint6
   {
     absl::MutexLock lock(&mutex_);
     opening_for_ = nullptr;
+    open_ended_.SignalAll();
     if (status.ok()) {
       auto session = std::make_shared<Session>();
       session->id = id;
@@ -293,6 +306,8 @@ void WriteSessions::Close() {
   std::vector<uint64_t> ids;
   {
     absl::MutexLock lock(&mutex_);
+    // A session that is being opened ahead, and that no write has needed, must be closed too.
+    if (opening_for_ != nullptr && waiting_.empty()) open_ended_.WaitFor(&mutex_, kCloseWait);
     closing_ = true;
     // What still waits is answered when the dispatcher is closed.
     if (timer_ != nullptr) timer_->Cancel();

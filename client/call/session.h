@@ -24,6 +24,7 @@
 #include "absl/status/statusor.h"
 #include "absl/synchronization/mutex.h"
 #include "absl/time/time.h"
+#include "base/steady.h"
 #include "client/call/call.h"
 #include "client/call/dispatcher.h"
 #include "client/call/event_loop.h"
@@ -85,6 +86,8 @@ class WriteSessions {
   WriteSessions(Dispatcher* dispatcher, bool enabled, std::function<void()> on_opened);
 
   void Start(WriteRequest request, Call::Done done);
+  // Begins to open the first session, so that a write that follows a read need not wait for that.
+  void OpenAhead(absl::Duration deadline);
   // Asks again for the write that `ticket` (client/common/claim.h) stands for. False: none that can
   // be asked for; `done` is then not used. `decode` gets the answer and the method that was called.
   using DecodeAny = std::function<bool(Method method, RpcReply&, AnswerHeader*)>;
@@ -173,6 +176,7 @@ class WriteSessions {
   absl::Mutex mutex_;
   bool enabled_ ABSL_GUARDED_BY(mutex_);
   std::shared_ptr<Job> opening_for_ ABSL_GUARDED_BY(mutex_);  // null: no session is being opened
+  base::SteadyCondVar open_ended_;
   bool closing_ ABSL_GUARDED_BY(mutex_) = false;
   std::vector<std::shared_ptr<Session>> sessions_ ABSL_GUARDED_BY(mutex_);  // for new writes
   size_t filled_ ABSL_GUARDED_BY(mutex_) = 0;  // which of them took the last write

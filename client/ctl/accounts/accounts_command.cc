@@ -8,6 +8,7 @@
 #include "client/ctl/json_fields.h"
 #include "client/ctl/passwords.h"
 #include "client/disk/last_good.h"
+#include "client/engine.h"
 
 namespace holdfast::ctl {
 namespace accounts_handler {
@@ -73,7 +74,12 @@ ExitCode RunAccounts(const std::string& command, const Common& common, AccountsA
   if (!client.ok()) return Complain(client.status(), io.err);
   const accounts_handler::AccountsSubcommand subcommand = accounts_handler::FindSubcommand(command);
   ReadOptions read = ReadOptions::Linearizable().Deadline(common.timeout);
-  if (subcommand.read_only) read.OrStale(absl::InfiniteDuration());
+  if (subcommand.read_only) {
+    read.OrStale(absl::InfiniteDuration());
+  } else {
+    // On busy links, each round trip counts for a revocation.
+    internal::EngineOf(**client).sessions().OpenAhead(common.timeout);
+  }
   const absl::Time now = internal::Surroundings::OfThisMachine().wall().now;
   for (int run = 1;; ++run) {
     accounts_handler::AccountsHandler handler{**client, args, io, read, absl::ToUnixSeconds(now)};
