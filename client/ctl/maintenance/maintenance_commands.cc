@@ -69,6 +69,12 @@ ExitCode RunAlarms(const Common& common, bool disarm, Io io) {
       absl::IsUnavailable(status) ? absl::AbortedError(status.message()) : status, io);
 }
 
+// The member is asked, because a pause that begins during a call just closes the connection.
+bool HasPaused(Common common, const std::string& endpoint) {
+  common.endpoints = {endpoint};
+  return IsPausedMember(AskStatus(common).front().status.status());
+}
+
 }  // namespace
 
 ExitCode ListAlarms(const Common& common, Io io) { return RunAlarms(common, /*disarm=*/false, io); }
@@ -117,7 +123,10 @@ ExitCode DefragmentMembers(const Common& common, const MaintenanceArgs& args, Io
   for (const std::string& endpoint : common.endpoints) {
     const absl::Status status = SendOnce(common, {endpoint}, defragment, args.call_timeout);
     list.push_back({{"endpoint", endpoint}, {"done", status.ok()}});
-    if (!status.ok()) {
+    if ((absl::IsUnavailable(status) || absl::IsAborted(status)) && HasPaused(common, endpoint)) {
+      io.err << "holdfastctl: skipped " << endpoint
+             << ": it has paused for lack of disk space, and frees what it can by itself\n";
+    } else if (!status.ok()) {
       worst = std::max(worst, ReportMaintenanceError(About(endpoint, status), io));
     } else if (!common.json) {
       io.out << "defragmented " << endpoint << "\n" << std::flush;
