@@ -1,7 +1,7 @@
 # What a member is told, and its directory. It is apart because the man pages link it.
 add_library(holdfast_server_config STATIC
   config/compaction_policy.cc config/config.cc config/config_file.cc config/data_dir.cc
-  config/flag_table.cc config/flags.cc config/store_memory.cc)
+  config/flag_table.cc config/flags.cc config/memory_monitor.cc config/store_memory.cc)
 target_link_libraries(holdfast_server_config
   PUBLIC holdfast_wire holdfast_damage holdfast_protocol
   PRIVATE CLI11::CLI11 nlohmann_json::nlohmann_json tomlplusplus::tomlplusplus)
@@ -48,6 +48,7 @@ add_library(holdfast_server STATIC
   kv/exchange_writes.cc kv/write_memory.cc kv/write_pacer.cc
   expiry/clock_votes.cc expiry/cluster_clock.cc expiry/expiry.cc expiry/part_sweeper.cc
   request/attribute_gate.cc
+  watch/response_memory.cc
   watch/watch_catch_up.cc watch/watch_codec.cc watch/watch_hub.cc watch/watch_index.cc
   watch/watch_permissions.cc watch/watch_service.cc watch/watch_stream.cc watch/watching.cc
   lease/lease_clock.cc lease/lease_router.cc lease/lease_service.cc lease/lease_stream.cc

@@ -25,9 +25,12 @@
 #include "base/runtime.h"
 #include "base/standard_output.h"
 #include "base/strings.h"
+#include "base/timer.h"
 #include "base/version.h"
 #include "server/config/data_dir.h"
 #include "server/config/flags.h"
+#include "server/config/memory_monitor.h"
+#include "server/config/store_memory.h"
 #include "server/members/store_replacement.h"
 #include "server/server.h"
 #include "wire/etcd/api_version.h"
@@ -171,6 +174,21 @@ void FitAllocatorToMemoryLimit() {
     mallctl(name, nullptr, nullptr, &milliseconds, sizeof(milliseconds));
 }
 
+// Returns null without a memory limit, and with a sanitizer's allocator, which takes far more.
+std::unique_ptr<base::Timer> MonitorMemory(const Config& config) {
+  const uint64_t high_bytes = DivideWorkMemory(config).high;
+  if (mallctl == nullptr || high_bytes == UINT64_MAX) return nullptr;
+  // jemalloc uses the number 4096 for all arenas.
+  MemoryMonitor monitor({.high_bytes = high_bytes, .release_free_memory = [] {
+                           mallctl("arena.4096.purge", nullptr, nullptr, nullptr, 0);
+                         }});
+  base::Runtime* const runtime = base::Runtime::System();
+  auto timer = std::make_unique<base::Timer>(
+      runtime, [runtime, monitor]() mutable { return monitor.Check(runtime->Now()); });
+  timer->Wake();
+  return timer;
+}
+
 // Where a start may wait for others, it says for whom.
 std::string StartingText(const Config& config) {
   const absl::StatusOr<std::optional<DataDir::Owner>> owner = DataDir::ReadOwner(config.data_dir);
@@ -200,6 +218,7 @@ int Run(const CommandLine& line) {
   LOG_INFO("holdfastd {}, etcd API level {}", base::Version(), kEtcdApiVersion);
   for (const std::string& warning : line.warnings) LOG_WARN("{}", warning);
   manager.Notify(kMoreTime, StartingText(line.config));
+  const std::unique_ptr<base::Timer> memory_monitor = MonitorMemory(line.config);
   std::atomic<bool> removed = false;
   std::atomic<bool> outdated = false;
   do {

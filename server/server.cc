@@ -67,6 +67,8 @@ constexpr absl::Duration kFounderWait = absl::Seconds(4);
 
 // A higher --max-txn-ops also allows more fields in other requests, such as a proposed rollout.
 constexpr size_t kFieldsPerTxnOp = 40;
+// An event on its way to one watch, in a list that grows by doubling.
+constexpr size_t kBytesPerDelivery = 48;
 
 class ServerImpl : public Server {
  public:
@@ -348,6 +350,8 @@ void ServerImpl::MakeComponents(const absl::StatusOr<std::string>& root_hash) {
   WatchLimits watches;
   for (size_t* const bytes : {&watches.pending_bytes, &watches.recent_bytes, &watches.total_bytes})
     *bytes = std::min(*bytes, memory_.watch_queue);
+  watches.large_responses_bytes = std::min(watches.large_responses_bytes, memory_.watch_queue);
+  watches.deliveries = std::min(watches.deliveries, memory_.watch_queue / kBytesPerDelivery);
   watches.revision_bytes = memory_.connections;
   Add<Watching>(WatchHub::Options{.limits = watches,
                                   .max_request_bytes = config_.max_request_bytes,

@@ -7,6 +7,8 @@
 #include <array>
 #include <utility>
 
+#include "base/memory_pressure.h"
+
 namespace holdfast::server {
 namespace {
 
@@ -18,6 +20,12 @@ constexpr std::chrono::milliseconds kLingerMax{2'000};
 constexpr uint64_t kDiscardedBytesMax = uint64_t{1} << 30;
 constexpr size_t kShortAnswerBytes = 256;
 constexpr std::string_view kContinue = "HTTP/1.1 100 Continue\r\n\r\n";
+// A shortage of memory does not concern a request or a response up to this size.
+constexpr size_t kModestBytes = size_t{256} << 10;
+
+size_t LimitFor(size_t bytes, size_t share) {
+  return bytes > kModestBytes ? base::MemoryPressure::Usable(share) : share;
+}
 
 }  // namespace
 
@@ -66,6 +74,11 @@ bool HttpConnection::OnEvents(uint32_t events) {
 bool HttpConnection::Expired(Time now) {
   if (socket_.CertificateRevoked()) return true;
   const HttpServer::Options& limits = shared_->options;
+  if (base::MemoryPressure::IsHigh() && output_.size() > kModestBytes &&
+      shared_->buffered_bytes - output_.size() >
+          base::MemoryPressure::Usable(limits.max_buffered_bytes)) {
+    return true;
+  }
   const auto waited = now - since_;
   switch (state_) {
     case State::kLingering:
@@ -181,7 +194,8 @@ void HttpConnection::Send(const HttpResponse& response) {
   if (streaming_) return;
   // A short one always passes: the refusal is one.
   if (response.body.size() > kShortAnswerBytes &&
-      shared_->buffered_bytes + response.body.size() > shared_->options.max_buffered_bytes) {
+      shared_->buffered_bytes + response.body.size() >
+          LimitFor(response.body.size(), shared_->options.max_buffered_bytes)) {
     return Send(PlainError(503, kResponseDropped));
   }
   answer_complete_ = true;
@@ -195,6 +209,7 @@ void HttpConnection::Send(const HttpResponse& response) {
 void HttpConnection::Begin(const HttpResponse& head) {
   if (streaming_) return;
   streaming_ = true;
+  sent_bytes_ = head.sent_bytes;
   // HTTP/1.0 knows no chunks: the answer ends with the connection.
   chunked_ = is_http11_;
   if (!chunked_) keep_alive_ = false;
@@ -217,6 +232,7 @@ void HttpConnection::End() {
 }
 
 bool HttpConnection::Proceed() {
+  if (is_aborted_) return false;
   // A client that sends ahead is served from what was read.
   do {
     if (!Flush()) return false;
@@ -244,6 +260,7 @@ bool HttpConnection::Flush() {
   const Socket::IoResult count = socket_.Write(std::string_view(output_).substr(written_));
   if (!count.has_value()) return false;
   if (*count > 0) since_ = shared_->loop->now();
+  if (sent_bytes_ != nullptr) *sent_bytes_ += *count;
   written_ += *count;
   if (written_ < output_.size()) return true;
   shared_->buffered_bytes -= output_.size();
@@ -283,6 +300,7 @@ void HttpConnection::NextRequest() {
   began_ = has_head_ = complete_ = streams_body_ = false;
   streaming_ = chunked_ = head_only_ = answer_complete_ = false;
   exchange_.reset();
+  sent_bytes_.reset();
   exchange_number_ = 0;
   since_ = shared_->loop->now();
 }
@@ -338,7 +356,8 @@ std::optional<HttpResponse> HttpConnection::OnBody(std::string_view piece) {
     const size_t size = request_.body.size() + piece.size();
     if (auto refusal = shared_->options.RefuseBody(size, data_body_bytes_))
       return Postpone(*std::move(refusal));
-    if (shared_->arriving_bytes + piece.size() > shared_->options.max_arriving_bytes)
+    if (shared_->arriving_bytes + piece.size() >
+        LimitFor(size, shared_->options.max_arriving_bytes))
       return Postpone(RejectionResponse(503));
     shared_->arriving_bytes += piece.size();
     arriving_bytes_ += piece.size();

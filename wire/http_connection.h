@@ -66,6 +66,7 @@ class HttpConnection final : private HttpResponder {
   void Begin(const HttpResponse& head) override;
   void Write(std::string_view chunk) override;
   void End() override;
+  void Abort() override { is_aborted_ = true; }
   // Writes, and goes on to the next request.
   bool Proceed();
 
@@ -132,6 +133,8 @@ class HttpConnection final : private HttpResponder {
   bool answer_complete_ = false;
   std::string output_;
   std::shared_ptr<void> held_until_sent_;
+  std::shared_ptr<std::atomic<uint64_t>> sent_bytes_;  // As in HttpResponse.
+  bool is_aborted_ = false;
   size_t written_ = 0;  // of output_
   size_t stream_unwritten_ = 0;
 };

@@ -41,6 +41,11 @@ void HttpExchange::End() {
   dispatch_([](HttpResponder& to) { to.End(); });
 }
 
+void HttpExchange::Abort() {
+  responded_ = true;
+  dispatch_([](HttpResponder& to) { to.Abort(); });
+}
+
 void HttpExchange::NotifyDrained(size_t bytes) {
   buffered_ -= bytes;
   if (wants_drain_.exchange(false) && callbacks.on_drained) callbacks.on_drained();

@@ -30,6 +30,8 @@ class HttpResponder {
   virtual void Begin(const HttpResponse& head) = 0;
   virtual void Write(std::string_view chunk) = 0;
   virtual void End() = 0;
+  // Breaks the response off, so that the client sees that it is incomplete.
+  virtual void Abort() = 0;
 };
 
 // A handler responds either with Send, or with Begin, any number of Writes, and End. If the
@@ -53,6 +55,8 @@ class HttpExchange {
   void Begin(HttpResponse head);
   bool Write(std::string chunk);
   void End();
+  // Ends the response as a lost connection would, and drops what is not sent yet.
+  void Abort();
 
   // The handler must set these before it returns. They are called on the handler's thread, and
   // never after `on_closed` was called.

@@ -1,6 +1,8 @@
 // What an HTTP request and its answer are made of.
 #pragma once
 
+#include <atomic>
+#include <cstdint>
 #include <memory>
 #include <string>
 #include <string_view>
@@ -37,6 +39,8 @@ struct HttpResponse {
   std::string reason = {};
   // The connection keeps this until the client has taken the body, or has gone.
   std::shared_ptr<void> held_until_sent = nullptr;
+  // For a streamed response, the connection adds to this what the client has taken. It may be null.
+  std::shared_ptr<std::atomic<uint64_t>> sent_bytes = nullptr;
   bool ends_connection = false;  // Only in HTTP/1.1, and only for a response that is not streamed.
 };
 

@@ -3,6 +3,7 @@
 #include <algorithm>
 #include <cstdint>
 
+#include "base/memory_pressure.h"
 #include "workers_kv/limits.h"
 
 namespace holdfast::workers_kv {
@@ -12,7 +13,8 @@ MemoryBudget::MemoryBudget(base::Runtime* runtime, std::optional<size_t> process
       bytes_max_(std::min(kInFlightBytesMax, process_bytes.value_or(SIZE_MAX) / 2)) {}
 
 bool MemoryBudget::Grant(Reservation* reservation, size_t bytes, size_t limit) {
-  if (used_ != reservation->bytes_ && used_ + bytes > limit) return false;
+  if (used_ != reservation->bytes_ && used_ + bytes > base::MemoryPressure::Usable(limit))
+    return false;
   used_ += bytes;
   reservation->bytes_ += bytes;
   return true;

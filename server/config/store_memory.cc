@@ -75,7 +75,8 @@ WorkMemory DivideWorkMemory(uint64_t store_budget, std::optional<uint64_t> limit
           .connections = 6 * sixteenth,
           .watch_queue = sixteenth,
           .log_entries = 2 * sixteenth,
-          .write = 10 * sixteenth};
+          .write = 10 * sixteenth,
+          .high = store_budget + kProgramBytes + 8 * sixteenth};
 }
 
 WorkMemory DivideWorkMemory(const Config& config) {

@@ -44,6 +44,8 @@ struct WorkMemory {
   uint64_t log_entries = UINT64_MAX;  // Committed entries of the Raft log.
   // Applying one write. This is rare and brief, so it has no share of its own.
   uint64_t write = UINT64_MAX;
+  // While the whole process uses this much, the shares shrink (base/memory_pressure.h).
+  uint64_t high = UINT64_MAX;
 };
 
 // Divides what `limit` leaves beside the store's budget.

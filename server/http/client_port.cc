@@ -22,8 +22,10 @@ constexpr size_t kMetricsConnectionsMax = 64;
 // More loops find less to do at once, and the rest of the member needs cores too.
 constexpr size_t kCoresPerLoop = 2;
 constexpr size_t kLoopsMax = 8;
-// The conversion to JSON takes six times the size of a response, so twice `memory_bytes` at most.
+// As JSON, a response is larger, and it has to fit into the buffers beside others.
 constexpr size_t kMemoryPerJsonRange = 3;
+// So many streams may have a full buffer within `memory_bytes`.
+constexpr size_t kFullStreamBuffers = 1024;
 // For up to this long after a pause has begun, calls still arrive and fail.
 constexpr absl::Duration kPausePollInterval = absl::Milliseconds(100);
 
@@ -175,6 +177,8 @@ absl::Status ClientPort::StartHttp(const Options& options) {
   http.max_body_bytes = max_body_bytes;
   http.max_buffered_bytes = std::min(http.max_buffered_bytes, options.memory_bytes);
   http.max_arriving_bytes = std::min(http.max_arriving_bytes, options.memory_bytes);
+  http.stream_buffer_bytes =
+      std::min(http.stream_buffer_bytes, options.memory_bytes / kFullStreamBuffers);
   http.max_connections = std::min(http.max_connections, QuarterOf(options.fds_end));
   http.streams_body = [this](const HttpRequest& request) {
     return !workers_kv::Handler::Serves(request) && gateway_->StreamsBody(request);

@@ -7,6 +7,7 @@
 
 #include <fmt/format.h>
 
+#include "base/memory_pressure.h"
 #include "protocol/reasons.h"
 #include "server/apply/apply_command.h"
 #include "server/apply/kv_codec.h"
@@ -138,10 +139,11 @@ absl::Status KvReads::EvaluateOne(const Caller& caller, const Request& request,
   member_.StopIfDamaged(status);
   if (IsLong(status) && long_read != nullptr) return absl::CancelledError("the read was cancelled");
   if (!status.ok() && reservation != nullptr && reservation->refused()) {
-    return absl::ResourceExhaustedError(fmt::format(
-        "{}are using all {} bytes reserved for them: try again, or page through the "
-        "range with limit",
-        protocol::PhraseOf(protocol::Reason::kResponseMemoryFull), options_.max_answers_bytes));
+    return absl::ResourceExhaustedError(
+        fmt::format("{}are using all {} bytes reserved for them: try again, or page through the "
+                    "range with limit",
+                    protocol::PhraseOf(protocol::Reason::kResponseMemoryFull),
+                    base::MemoryPressure::Usable(options_.max_answers_bytes)));
   }
   if (!status.ok()) return status;
   response->mutable_header()->set_revision(revision);

@@ -10,16 +10,19 @@
 #include <atomic>
 #include <cstddef>
 
+#include "base/memory_pressure.h"
+
 namespace holdfast::server {
 
 class AnswerBudget {
  public:
-  explicit AnswerBudget(size_t bytes) : left_(bytes) {}
+  explicit AnswerBudget(size_t bytes) : bytes_(bytes), left_(bytes) {}
 
   bool Take(size_t bytes) {
+    const size_t unusable = bytes_ - base::MemoryPressure::Usable(bytes_);
     size_t left = left_.load(std::memory_order_relaxed);
     do {
-      if (left < bytes) return false;
+      if (left < bytes + unusable) return false;
     } while (!left_.compare_exchange_weak(left, left - bytes, std::memory_order_relaxed));
     return true;
   }
@@ -46,6 +49,7 @@ class AnswerBudget {
   };
 
  private:
+  const size_t bytes_;
   std::atomic<size_t> left_;
 };
 

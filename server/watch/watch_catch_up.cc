@@ -51,13 +51,21 @@ bool WatchHubImpl::IsReady(const StreamState& stream) {
   return stream.wants_empty ? stream.outbox.bytes() == 0 : stream.outbox.IsDrained();
 }
 
-// The next stream, in turn, that lags and has room.
-StreamState* WatchHubImpl::NextReady() {
+bool WatchHubImpl::WaitsForMemory(const Watch& watch) const {
+  return watch.awaited != nullptr && !response_memory_.HasRoom(*watch.awaited);
+}
+
+// Of the next stream, in turn, that lags and has room: the watch that is furthest behind.
+const Watch* WatchHubImpl::NextReady() {
   for (size_t i = lagging_streams_.size(); i > 0; --i) {
     StreamState* stream = lagging_streams_.front();
     lagging_streams_.pop_front();
     lagging_streams_.push_back(stream);
-    if (IsReady(*stream)) return stream;
+    if (!IsReady(*stream)) continue;
+    for (const auto& [next, id] : stream->lagging) {
+      const Watch& watch = *stream->watches.at(id);
+      if (!WaitsForMemory(watch)) return &watch;
+    }
   }
   return nullptr;
 }
@@ -68,14 +76,13 @@ int64_t WatchHubImpl::RecentFloor(const WatchTerms& terms) const {
 
 // Whether the recent events have all that the watch needs or not decides how it is read for.
 bool WatchHubImpl::PlanPass() {
-  StreamState* const stream = NextReady();
-  if (stream == nullptr) return false;
-  const auto& [next, id] = *stream->lagging.begin();
-  const Watch& first = *stream->watches.at(id);
-  const bool recent = next >= RecentFloor(first.terms);
+  const Watch* const first = NextReady();
+  if (first == nullptr) return false;
+  const int64_t next = first->next;
+  const bool recent = next >= RecentFloor(first->terms);
   auto pass = std::make_unique<Pass>();
   pass->from = next;
-  JoinPass(*pass, recent);
+  JoinPass(*pass, *first, recent);
   CHECK(!pass->items.empty());
   CHECK(pass->items.front()->next == next);
   if (recent) {
@@ -90,7 +97,7 @@ bool WatchHubImpl::PlanPass() {
 
 // Whoever lags nearby, on any stream with room. The stream whose turn it is stands last, and is
 // taken first: a pass that others fill would not move the one that it begins at.
-void WatchHubImpl::JoinPass(Pass& pass, bool recent) {
+void WatchHubImpl::JoinPass(Pass& pass, const Watch& first, bool recent) {
   for (auto turn = lagging_streams_.rbegin(); turn != lagging_streams_.rend(); ++turn) {
     StreamState* const stream = *turn;
     if (!IsReady(*stream)) continue;
@@ -100,6 +107,7 @@ void WatchHubImpl::JoinPass(Pass& pass, bool recent) {
       if (pass.items.size() >= limits().pass_watches) return;
       const std::shared_ptr<Watch>& watch = stream->watches.at(it->second);
       if (recent && it->first < RecentFloor(watch->terms)) continue;
+      if (watch.get() != &first && WaitsForMemory(*watch)) continue;
       pass.items.push_back(std::make_unique<PassItem>(watch));
       pass.index.Insert(pass.items.back().get());
     }
@@ -109,13 +117,12 @@ void WatchHubImpl::JoinPass(Pass& pass, bool recent) {
 namespace {
 
 // Gives the event to those of `found` who want it; the bytes that are kept for that.
-size_t Give(const EncodedEvent& event, const std::vector<WatchIndex::Entry*>& found) {
+size_t Give(const EncodedEvent& event, const std::vector<WatchIndex::Entry*>& found, Pass& pass) {
   bool plain = false, full = false;
   size_t given = 0;
   for (WatchIndex::Entry* entry : found) {
     PassItem& item = static_cast<PassItem&>(*entry);
     if (event.revision() < item.next || !item.terms.Wants(event.is_delete())) continue;
-    if (item.is_left_out) continue;
     (item.terms.prev_kv ? full : plain) = true;
     item.events.push_back(
         {event.revision(), item.terms.prev_kv ? event.with_previous() : event.plain()});
@@ -123,8 +130,16 @@ size_t Give(const EncodedEvent& event, const std::vector<WatchIndex::Entry*>& fo
         (item.terms.prev_kv ? event.with_previous() : event.plain())->size() + sizeof(Delivery);
     ++given;
   }
+  pass.deliveries += given;
   return (plain ? event.plain()->size() : 0) + (full ? event.with_previous()->size() : 0) +
          given * sizeof(Delivery);
+}
+
+void LeaveOut(PassItem& item, Pass& pass) {
+  item.is_left_out = true;
+  pass.index.Remove(&item);
+  pass.deliveries -= item.events.size();
+  item.events = std::vector<Delivery>();
 }
 
 // Leaves watches out of the pass until it takes at most `bytes_max`, and returns what it takes.
@@ -133,14 +148,26 @@ size_t Shrink(Pass& pass, size_t bytes_max) {
   for (const auto& item : pass.items) {
     if (item->is_left_out) continue;
     if (item->bytes > bytes_max) item->too_large_revision = pass.through;
-    item->is_left_out = kept + item->bytes > bytes_max;
-    if (item->is_left_out) {
-      item->events = std::vector<Delivery>();
+    if (kept + item->bytes > bytes_max) {
+      LeaveOut(*item, pass);
     } else {
       kept += item->bytes;
     }
   }
   return kept;
+}
+
+// If the watches after the first one have more than `deliveries_max` events, leaves out those with
+// many, from the back, until half as many are left. Returns the memory that this frees.
+size_t LimitDeliveries(Pass& pass, size_t deliveries_max) {
+  const size_t of_first = pass.items.front()->events.size();
+  const size_t before = pass.deliveries;
+  if (before - of_first <= deliveries_max) return 0;
+  const size_t share = deliveries_max / 2 / pass.items.size();
+  for (size_t i = pass.items.size() - 1; pass.deliveries - of_first > deliveries_max / 2; --i) {
+    if (pass.items[i]->events.size() > share) LeaveOut(*pass.items[i], pass);
+  }
+  return (before - pass.deliveries) * sizeof(Delivery);
 }
 
 }  // namespace
@@ -157,7 +184,8 @@ void WatchHubImpl::ReadRecent(Pass& pass) {
     if (full && it->revision() != pass.through) return;
     found.clear();
     pass.index.Find(it->key(), &found);
-    bytes += Give(*it, found);
+    bytes += Give(*it, found, pass);
+    LimitDeliveries(pass, limits().deliveries);
     pass.through = it->revision();
   }
   pass.through = dispatched_;
@@ -194,7 +222,8 @@ void WatchHubImpl::ReadHistory(Pass& pass) const {
     pass.index.Find(event.kv.key, &found);
     if (found.empty()) return true;
     event.is_decision = any_decisions && decisions.IsDecisionAt(event.revision);
-    bytes += Give(EncodedEvent(event, any_previous), found);
+    bytes += Give(EncodedEvent(event, any_previous), found, pass);
+    bytes -= LimitDeliveries(pass, limits().deliveries);
     if (bytes > limits().revision_bytes) {
       bytes = Shrink(pass, limits().revision_bytes / 2);
       events = limits().pass_events;  // The pass ends with this revision.

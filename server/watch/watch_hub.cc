@@ -1,5 +1,7 @@
 #include "server/watch/watch_hub.h"
 
+#include <fmt/format.h>
+
 #include <algorithm>
 
 #include "base/check.h"
@@ -23,9 +25,46 @@ constexpr absl::Duration kTick = absl::Milliseconds(100);
 // apart. A batch more often than every few milliseconds is rare: this covers seconds.
 constexpr size_t kIndexesMax = 4096;
 
+// Returns the first whole revisions that fit into `bytes_max`, but at least one, and their size.
+std::pair<std::span<const Delivery>, size_t> FirstResponse(std::span<const Delivery> events,
+                                                           size_t bytes_max) {
+  size_t end = 0;
+  size_t bytes = 0;
+  while (end < events.size()) {
+    size_t next = end;
+    size_t more = 0;
+    for (; next < events.size() && events[next].revision == events[end].revision; ++next)
+      more += events[next].bytes->size();
+    if (end > 0 && bytes + more > bytes_max) break;
+    bytes += more;
+    end = next;
+  }
+  return {events.first(end), bytes};
+}
+
+ResponseMemory::Request MemoryRequestOf(const Watch& watch, std::span<const Delivery> events) {
+  const WatchTerms& terms = watch.terms;
+  const std::shared_ptr<WatchSink>& sink = watch.stream->sink;
+  return {
+      .key = {.selection = fmt::format(
+                  "{:d}{:d}{:d}{:d}{:d} {} {} {}{}", terms.no_put, terms.no_delete, terms.prev_kv,
+                  terms.fragment, terms.decisions, static_cast<int>(watch.range.kind),
+                  watch.range.begin.size(), watch.range.begin, watch.range.end),
+              .first_revision = events.front().revision,
+              .last_revision = events.back().revision},
+      .own_bytes = ResponseMemory::OwnBytesOf(events, sink != nullptr && sink->converts_responses)};
+}
+
 }  // namespace
 
 WatchHubImpl::WatchHubImpl(Options options) : options_(std::move(options)), rng_(options_.seed) {}
+
+// Releasing a hold wakes the catch-up timer, so that must happen while the timer exists.
+WatchHubImpl::~WatchHubImpl() {
+  Stop();
+  absl::MutexLock lock(&mutex_);
+  for (const auto& [key, stream] : streams_) stream->outbox.Close();
+}
 
 // --- the apply thread ---
 
@@ -269,7 +308,7 @@ void WatchHubImpl::DispatchChunk() {
     last = revision;
     EncodedEvent event = std::move(queue.front());
     queue.pop_front();
-    deliveries += Collect(event);
+    deliveries += Collect(event, /*has_room=*/deliveries < limits().deliveries);
     ++events;
     KeepRecent(std::move(event));
   }
@@ -302,7 +341,7 @@ void WatchHubImpl::SkipGap(int64_t through) {
 }
 
 // Gives the event to the batches of those who watch it; to how many.
-size_t WatchHubImpl::Collect(const EncodedEvent& event) {
+size_t WatchHubImpl::Collect(const EncodedEvent& event, bool has_room) {
   found_.clear();
   index_.Find(event.key(), &found_);
   for (WatchIndex::Entry* entry : found_) {
@@ -310,10 +349,11 @@ size_t WatchHubImpl::Collect(const EncodedEvent& event) {
     if (event.revision() < watch.next || watch.lag_from != 0) continue;
     if (!watch.terms.Wants(event.is_delete())) continue;
     if (watch.batch.empty()) touched_.push_back(&watch);
-    if (watch.terms.prev_kv && !event.knows_previous()) {
-      // Of a batch from before anybody asked for it; the history knows.
+    // The history has the previous value, also from before anybody asked for it.
+    if (!has_room || (watch.terms.prev_kv && !event.knows_previous())) {
       watch.lag_from = event.revision();
-      if (watch.batch.empty()) watch.batch.reserve(1);
+      while (!watch.batch.empty() && watch.batch.back().revision == watch.lag_from)
+        watch.batch.pop_back();
       continue;
     }
     watch.batch.push_back(
@@ -337,48 +377,41 @@ void WatchHubImpl::FlushTouched(int64_t through) {
 
 std::optional<int64_t> WatchHubImpl::Deliver(Watch& watch, const std::vector<Delivery>& events,
                                              int64_t through) {
-  const Delivery* const all_end = events.data() + events.size();
-  const Delivery* begin = events.data();
-  while (begin != all_end) {
-    const Delivery* end = begin;
-    size_t bytes = 0;
-    // Whole revisions, one at least.
-    while (end != all_end) {
-      const Delivery* next = end;
-      size_t more = 0;
-      for (; next != all_end && next->revision == end->revision; ++next) {
-        more += next->bytes->size();
+  watch.awaited.reset();
+  size_t bytes_max = limits().response_bytes;
+  for (std::span<const Delivery> left = events; !left.empty();) {
+    const auto [first, bytes] = FirstResponse(left, bytes_max);
+    if (!watch.stream->outbox.HasRoom(bytes)) return left.front().revision;
+    const size_t fragment_bytes = watch.terms.fragment ? options_.max_request_bytes : SIZE_MAX;
+    std::optional<ResponseMemory::Response> response;
+    if (bytes <= limits().small_response_bytes) {
+      response = {.messages = MessagesOf(first, fragment_bytes), .hold = nullptr};
+    } else {
+      ResponseMemory::Request request = MemoryRequestOf(watch, first);
+      response = response_memory_.TryHold(request, first, fragment_bytes);
+      if (!response.has_value() && first.front().revision == first.back().revision) {
+        watch.awaited = std::make_unique<ResponseMemory::Request>(std::move(request));
+        return left.front().revision;
       }
-      if (end != begin && bytes + more > limits().response_bytes) break;
-      bytes += more;
-      end = next;
     }
-    if (!watch.stream->outbox.HasRoom(bytes)) return begin->revision;
-    PushEvents(watch, begin, end, bytes, end == all_end ? through : (end - 1)->revision);
-    begin = end;
+    if (!response.has_value()) {
+      bytes_max = limits().small_response_bytes;  // Small revisions do not wait for that memory.
+      continue;
+    }
+    left = left.subspan(first.size());
+    events_delivered_ += first.size();
+    PushEvents(watch, *std::move(response), left.empty() ? through : first.back().revision);
   }
   return std::nullopt;
 }
 
-void WatchHubImpl::PushEvents(Watch& watch, const Delivery* begin, const Delivery* end,
-                              size_t bytes, int64_t revision) {
+void WatchHubImpl::PushEvents(Watch& watch, ResponseMemory::Response response, int64_t revision) {
   watch.had_events = true;
-  events_delivered_ += static_cast<uint64_t>(end - begin);
   ResponseHead head = Head(watch.terms.id, revision);
-  const bool split = watch.terms.fragment && bytes >= options_.max_request_bytes;
-  while (begin != end) {
-    WatchMessage message;
-    const Delivery* part = begin;
-    for (; part != end; ++part) {
-      const size_t next = part->bytes->size();
-      if (split && part != begin && message.event_bytes + next >= options_.max_request_bytes) break;
-      message.events.push_back(part->bytes);
-      message.event_bytes += next;
-    }
-    head.fragment = part != end;
+  for (WatchMessage& message : response.messages) {
+    head.fragment = &message != &response.messages.back();
     message.head = EncodeHead(head);
-    Push(*watch.stream, std::move(message));
-    begin = part;
+    Push(*watch.stream, std::move(message), response.hold);
   }
 }
 
@@ -414,8 +447,8 @@ void WatchHubImpl::NoteState(const storage::AppliedState& state) {
 
 // --- queues ---
 
-void WatchHubImpl::Push(StreamState& stream, WatchMessage message) {
-  stream.outbox.Push(std::move(message));
+void WatchHubImpl::Push(StreamState& stream, WatchMessage message, ResponseMemory::Hold hold) {
+  stream.outbox.Push(std::move(message), std::move(hold));
   if (stream.waking || stream.sink == nullptr) return;
   stream.waking = true;
   waking_streams_.push_back(&stream);

@@ -22,8 +22,8 @@
 // Why no queue can grow: pending batch, recent events, each stream's queue and all queues together
 // have limits in bytes. Answers to requests are not refused, but a stream whose queue is over its
 // limit says so (MayRead), and its reader then takes no further request. A stream whose queue is
-// empty may always take one response, so the sum of all may pass its limit by one response
-// (max_response_bytes, or one revision) a stream.
+// empty may always take one small response. Larger ones share an account (response_memory.h). While
+// watches wait for that account, the streams that hold it and do not read are cut off.
 //
 // Locks: mutex_ (watches and who lags), then a stream's queue. Sinks are called without any. The
 // apply thread takes pending_mutex_ and never waits for mutex_: if that is free and nothing is
@@ -62,6 +62,11 @@ struct WatchLimits {
   // Encoded responses that wait in one stream's queue, and in all together.
   size_t stream_bytes = size_t{4} << 20;
   size_t total_bytes = size_t{256} << 20;
+  // The memory of all responses above `small_response_bytes`, until they are sent.
+  size_t large_responses_bytes = size_t{512} << 20;
+  size_t small_response_bytes = size_t{16} << 10;
+  // While others wait for that memory, a stream that holds some may read nothing for this long.
+  absl::Duration stall = absl::Seconds(5);
   // Responses are cut at the first revision behind this.
   size_t response_bytes = size_t{1} << 20;
   // What is applied and not yet dispatched; beyond it: a gap.
@@ -79,6 +84,9 @@ struct WatchLimits {
   // A pass cannot end inside a revision. At this size, it cancels the watches that need more than
   // half of it, as if the revision were compacted.
   size_t revision_bytes = SIZE_MAX;
+  // Events times watches that a chunk or a pass collects, even inside one revision. Watches beyond
+  // it wait for a later pass.
+  size_t deliveries = size_t{4} << 20;
   // Who joins a pass: watches whose next revision is at most so far behind the first one's.
   int64_t pass_near_revisions = 10'000;
   size_t pass_watches = 16'384;
@@ -111,8 +119,15 @@ class WatchSink {
   virtual void OnReady() = 0;
   // The hub wants the stream to end with this status: the consumer stops and calls Close.
   virtual void OnEnd(const absl::Status& why) = 0;
+  // The same, but the consumer also drops the response that it is sending.
+  virtual void OnCutOff(const absl::Status& why) { OnEnd(why); }
+  // Returns a number that changes whenever the client has taken a part of a response. This one is
+  // called under the hub's lock, so it must take none.
+  virtual uint64_t Progress() const { return 0; }
 
-  std::string peer_address;  // Set before the stream is opened.
+  // These are set before the stream is opened.
+  std::string peer_address;
+  bool converts_responses = false;  // It makes a copy of its own, such as JSON.
 };
 
 // A consumer's end of one stream. Threads: all methods from any thread.

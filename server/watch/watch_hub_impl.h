@@ -25,7 +25,7 @@ namespace holdfast::server::watch {
 class WatchHubImpl : public WatchHub {
  public:
   explicit WatchHubImpl(Options options);
-  ~WatchHubImpl() override { Stop(); }
+  ~WatchHubImpl() override;
 
   // --- ApplyListener ---
   bool WantsEvents() override;
@@ -69,7 +69,7 @@ class WatchHubImpl : public WatchHub {
   bool TakePending();
   void DispatchChunk() ABSL_EXCLUSIVE_LOCKS_REQUIRED(mutex_);
   void SkipGap(int64_t through) ABSL_EXCLUSIVE_LOCKS_REQUIRED(mutex_);
-  size_t Collect(const EncodedEvent& event) ABSL_EXCLUSIVE_LOCKS_REQUIRED(mutex_);
+  size_t Collect(const EncodedEvent& event, bool has_room) ABSL_EXCLUSIVE_LOCKS_REQUIRED(mutex_);
   void FlushTouched(int64_t through) ABSL_EXCLUSIVE_LOCKS_REQUIRED(mutex_);
   void KeepRecent(EncodedEvent event) ABSL_EXCLUSIVE_LOCKS_REQUIRED(mutex_);
   void NoteState(const storage::AppliedState& state) ABSL_EXCLUSIVE_LOCKS_REQUIRED(mutex_);
@@ -78,9 +78,10 @@ class WatchHubImpl : public WatchHub {
   // `through`: with the last event the watch has everything up to there.
   std::optional<int64_t> Deliver(Watch& watch, const std::vector<Delivery>& events, int64_t through)
       ABSL_EXCLUSIVE_LOCKS_REQUIRED(mutex_);
-  void PushEvents(Watch& watch, const Delivery* begin, const Delivery* end, size_t bytes,
-                  int64_t revision) ABSL_EXCLUSIVE_LOCKS_REQUIRED(mutex_);
-  void Push(StreamState& stream, WatchMessage message) ABSL_EXCLUSIVE_LOCKS_REQUIRED(mutex_);
+  void PushEvents(Watch& watch, ResponseMemory::Response response, int64_t revision)
+      ABSL_EXCLUSIVE_LOCKS_REQUIRED(mutex_);
+  void Push(StreamState& stream, WatchMessage message, ResponseMemory::Hold hold = nullptr)
+      ABSL_EXCLUSIVE_LOCKS_REQUIRED(mutex_);
   void PushControl(StreamState& stream, int64_t watch_id, int64_t revision,
                    const etcdserverpb::WatchResponse& response)
       ABSL_EXCLUSIVE_LOCKS_REQUIRED(mutex_);
@@ -101,9 +102,10 @@ class WatchHubImpl : public WatchHub {
   absl::Duration CatchUp();
   bool PlanPass() ABSL_EXCLUSIVE_LOCKS_REQUIRED(mutex_);
   static bool IsReady(const StreamState& stream);
-  StreamState* NextReady() ABSL_EXCLUSIVE_LOCKS_REQUIRED(mutex_);
+  bool WaitsForMemory(const Watch& watch) const;
+  const Watch* NextReady() ABSL_EXCLUSIVE_LOCKS_REQUIRED(mutex_);
   int64_t RecentFloor(const WatchTerms& terms) const ABSL_EXCLUSIVE_LOCKS_REQUIRED(mutex_);
-  void JoinPass(Pass& pass, bool recent) ABSL_EXCLUSIVE_LOCKS_REQUIRED(mutex_);
+  void JoinPass(Pass& pass, const Watch& first, bool recent) ABSL_EXCLUSIVE_LOCKS_REQUIRED(mutex_);
   void ReadRecent(Pass& pass) ABSL_EXCLUSIVE_LOCKS_REQUIRED(mutex_);
   void ReadHistory(Pass& pass) const;
   void FinishPass(Pass& pass) ABSL_EXCLUSIVE_LOCKS_REQUIRED(mutex_);
@@ -123,6 +125,8 @@ class WatchHubImpl : public WatchHub {
   bool TryProgress(StreamState& stream) ABSL_EXCLUSIVE_LOCKS_REQUIRED(mutex_);
   void PlanProgress(StreamState& stream) ABSL_EXCLUSIVE_LOCKS_REQUIRED(mutex_);
   void NotifyProgress(StreamState& stream) ABSL_EXCLUSIVE_LOCKS_REQUIRED(mutex_);
+  // Returns the sinks of the streams that must be cut off.
+  Sinks TakeStalled(int64_t now_ns) ABSL_EXCLUSIVE_LOCKS_REQUIRED(mutex_);
   std::optional<Index> IndexFor(int64_t delivered) const ABSL_EXCLUSIVE_LOCKS_REQUIRED(mutex_);
   void WakeDispatch();
   bool DispatchHere(const storage::AppliedState& state);
@@ -147,6 +151,8 @@ class WatchHubImpl : public WatchHub {
   const Options options_;
   // Set by Start.
   MemberContext member_;
+  ResponseMemory response_memory_{limits().large_responses_bytes, limits().small_response_bytes,
+                                  [this] { WakeCatchUp(); }};
 
   // --- the apply thread's ---
   std::deque<EncodedEvent> collecting_;

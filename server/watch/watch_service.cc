@@ -95,6 +95,9 @@ class Reactor : public BidiReactor<ByteBuffer, ByteBuffer>,
   // --- WatchSink ---
   void OnReady() override { Write(); }
   void OnEnd(const absl::Status& why) override { End(why); }
+  void OnCutOff(const absl::Status& why) override;
+  // The hub calls this only until the stream is closed, which OnDone does at the latest.
+  uint64_t Progress() const override { return context_->SendProgress(); }
 
   // --- gRPC ---
   void OnReadDone(bool ok) override;
@@ -132,6 +135,7 @@ class Reactor : public BidiReactor<ByteBuffer, ByteBuffer>,
 void Reactor::Begin(WatchHub* hub) {
   self_ = shared_from_this();
   peer_address = context_->peer();
+  converts_responses = context_->IsLocal();
   absl::Status status = admission_->Admit(*context_, Admission::Call::kRead);
   if (status.ok() && !open_->Add(self_)) status = ErrStopped();
   std::shared_ptr<WatchStream> stream;
@@ -217,6 +221,7 @@ void Reactor::OnWriteDone(bool ok) {
   {
     absl::MutexLock lock(&mutex_);
     writing_ = false;
+    out_.Clear();
     if (ending_) return FinishIfIdle();
   }
   if (!ok) return End(ErrWatchCanceled());
@@ -236,6 +241,14 @@ void Reactor::End(const absl::Status& why) {
   }
   // What waits is of no use to anybody; gives its memory back now and not when the client reacts.
   if (stream != nullptr) stream->Close();
+}
+
+void Reactor::OnCutOff(const absl::Status& why) {
+  {
+    absl::MutexLock lock(&mutex_);
+    if (!done_) context_->CutOff(ToGrpc(why));
+  }
+  End(why);
 }
 
 void Reactor::FinishIfIdle() {

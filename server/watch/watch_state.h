@@ -15,6 +15,7 @@
 
 #include "absl/base/thread_annotations.h"
 #include "absl/synchronization/mutex.h"
+#include "server/watch/response_memory.h"
 #include "server/watch/watch_codec.h"
 #include "server/watch/watch_hub.h"
 #include "server/watch/watch_index.h"
@@ -23,12 +24,6 @@ namespace holdfast::server::watch {
 
 class WatchHubImpl;
 class StreamState;
-
-// An event on its way to one watch.
-struct Delivery {
-  int64_t revision;
-  SharedBytes bytes;
-};
 
 // What a watch asked for; never changes.
 struct WatchTerms {
@@ -61,6 +56,8 @@ struct Watch : WatchIndex::Entry {
   // Everything up to here is queued, though it may not be dispatched yet.
   int64_t caught_up = 0;
   bool had_events = false;  // since the last progress notification was due
+  // kLagging: the large response for which there was no memory; null: none.
+  std::unique_ptr<ResponseMemory::Request> awaited;
   // Of the chunk that is being dispatched.
   std::vector<Delivery> batch;
   int64_t lag_from = 0;  // the chunk's event that it can not take from the batch; 0: none
@@ -78,11 +75,14 @@ class Outbox {
   // Whether catching up is worth its while: half of it is free.
   bool IsDrained() const;
   bool IsOverLimit() const;
-  void Push(WatchMessage message);
+  // `hold` is kept until the message has been sent.
+  void Push(WatchMessage message, ResponseMemory::Hold hold);
   // False: empty. What Next gave before counts until the following call.
   bool Next(WatchMessage* message);
   void Close();
   size_t bytes() const;
+  // Returns how many messages Next has given out, or nullopt if no message has a hold.
+  std::optional<uint64_t> ProgressOfHolder() const;
 
  private:
   // What a message costs beside its bytes, so that empty ones have a bound too.
@@ -94,7 +94,10 @@ class Outbox {
   std::atomic<size_t>* const total_;
   mutable absl::Mutex mutex_;
   bool closed_ ABSL_GUARDED_BY(mutex_) = false;
-  std::deque<WatchMessage> messages_ ABSL_GUARDED_BY(mutex_);
+  std::deque<std::pair<WatchMessage, ResponseMemory::Hold>> messages_ ABSL_GUARDED_BY(mutex_);
+  size_t holds_ ABSL_GUARDED_BY(mutex_) = 0;  // In messages_.
+  ResponseMemory::Hold taken_hold_ ABSL_GUARDED_BY(mutex_);
+  uint64_t messages_taken_ ABSL_GUARDED_BY(mutex_) = 0;
   size_t bytes_ ABSL_GUARDED_BY(mutex_) = 0;
   size_t taken_ ABSL_GUARDED_BY(mutex_) = 0;  // part of bytes_: given out, and not yet sent
 };
@@ -127,6 +130,9 @@ class StreamState : public WatchStream, public std::enable_shared_from_this<Stre
   bool in_lagging_streams = false;
   // What comes next is too large for the room that was there: wait for all of it.
   bool wants_empty = false;
+  // The consumer's progress when it was last looked at, and since when that has not changed.
+  std::optional<uint64_t> progress;
+  int64_t progress_since_ns = 0;
   enum class PassOutcome { kNothing, kBlocked, kMoved } pass_outcome = PassOutcome::kNothing;
   int64_t next_id = 0;
   size_t key_bytes = 0;
@@ -168,6 +174,7 @@ struct PassItem : WatchIndex::Entry {
 struct Pass {
   std::vector<std::unique_ptr<PassItem>> items;
   WatchIndex index;
+  size_t deliveries = 0;  // The events of all items.
   int64_t from = 0;
   bool read = false;
   bool failed = false;

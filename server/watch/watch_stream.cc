@@ -1,5 +1,6 @@
 // A stream's side of the hub: what clients ask, what time brings about, and the queue of answers.
 #include <algorithm>
+#include <tuple>
 #include <utility>
 
 #include "base/check.h"
@@ -46,21 +47,25 @@ bool Outbox::IsOverLimit() const {
   return bytes_ > limits_.stream_bytes;
 }
 
-void Outbox::Push(WatchMessage message) {
+void Outbox::Push(WatchMessage message, ResponseMemory::Hold hold) {
   absl::MutexLock lock(&mutex_);
   if (closed_) return;
   const size_t cost = Cost(message);
   bytes_ += cost;
   total_->fetch_add(cost);
-  messages_.push_back(std::move(message));
+  if (hold != nullptr) ++holds_;
+  messages_.emplace_back(std::move(message), std::move(hold));
 }
 
 bool Outbox::Next(WatchMessage* message) {
   absl::MutexLock lock(&mutex_);
   Release(std::exchange(taken_, 0));
+  taken_hold_ = nullptr;
   if (messages_.empty()) return false;
-  *message = std::move(messages_.front());
+  std::tie(*message, taken_hold_) = std::move(messages_.front());
   messages_.pop_front();
+  if (taken_hold_ != nullptr) --holds_;
+  ++messages_taken_;
   taken_ = Cost(*message);
   return true;
 }
@@ -71,6 +76,14 @@ void Outbox::Close() {
   messages_.clear();
   Release(bytes_);
   taken_ = 0;
+  holds_ = 0;
+  taken_hold_ = nullptr;
+}
+
+std::optional<uint64_t> Outbox::ProgressOfHolder() const {
+  absl::MutexLock lock(&mutex_);
+  if (holds_ == 0 && taken_hold_ == nullptr) return std::nullopt;
+  return messages_taken_;
 }
 
 size_t Outbox::bytes() const {
@@ -371,12 +384,35 @@ void WatchHubImpl::NotifyProgress(StreamState& stream) {
   }
 }
 
+WatchHubImpl::Sinks WatchHubImpl::TakeStalled(int64_t now_ns) {
+  Sinks stalled;
+  if (!response_memory_.IsFull()) return stalled;
+  const bool is_wanted = std::ranges::any_of(lagging_streams_, [this](const StreamState* stream) {
+    return std::ranges::any_of(stream->lagging, [&](const auto& lagging) {
+      return WaitsForMemory(*stream->watches.at(lagging.second));
+    });
+  });
+  for (const auto& [key, stream] : streams_) {
+    std::optional<uint64_t> progress = stream->outbox.ProgressOfHolder();
+    if (progress.has_value()) *progress += stream->sink->Progress();
+    if (std::exchange(stream->progress, progress) != progress) stream->progress_since_ns = now_ns;
+    if (!is_wanted || !progress.has_value() ||
+        absl::Nanoseconds(now_ns - stream->progress_since_ns) < limits().stall) {
+      continue;
+    }
+    stream->ended = true;
+    stalled.push_back(stream->sink);
+  }
+  return stalled;
+}
+
 void WatchHubImpl::Tick() {
   RefreshTerm();
   const raft::NodeStatus status = member_.node->status();
   const bool leaderless = status.leaderless >= kLeaderlessElections * options_.election_timeout;
   const absl::Status fence = options_.fence ? options_.fence() : absl::OkStatus();
   Sinks sinks;
+  Sinks stalled;
   Ends ends;
   {
     absl::MutexLock lock(&mutex_);
@@ -397,9 +433,15 @@ void WatchHubImpl::Tick() {
         ends.emplace_back(stream->sink, fence.ok() ? ErrNoLeader() : fence);
       }
     }
+    stalled = TakeStalled(now);
     sinks = TakeSinks();
   }
   for (const auto& [sink, why] : ends) sink->OnEnd(why);
+  for (const auto& sink : stalled) {
+    sink->OnCutOff(absl::UnavailableError(
+        "holdfast: this client has stopped reading a large response, and other watchers need the "
+        "memory: resume the watch"));
+  }
   Wake(sinks);
 }
 

@@ -8,6 +8,7 @@ the server in a cgroup.
 """
 
 import itertools
+import json
 import os
 import re
 import shutil
@@ -16,7 +17,7 @@ import sys
 from pathlib import Path
 
 from agent.agents import ENVIRONMENT, await_result, main, output, refusal_of, run
-from agent.calls import base64_of
+from agent.calls import base64_of, connect
 from harness.members import Member
 from harness.programs import NEW
 from harness.waiting import PATIENCE, eventually
@@ -184,6 +185,27 @@ class SmallMachines(OperatorTest):
         with self.assertRaisesRegex(Exception, "larger than"):
             self.member.call("kv/range", **keys)
 
+    def test_watchers_of_a_very_large_revision_stay_within_the_memory(self):
+        count = 128_000
+        for first in range(0, count, 128):
+            keys = (f"/many/{i:024}" for i in range(first, first + 128))
+            await_result(lambda values=dict.fromkeys(keys, ""): self.store.put_all(values))
+        many = {"key": base64_of("/many/"), "range_end": base64_of("/many0")}
+
+        def watch_as_json():
+            connection = connect(self.member.client)
+            self.addCleanup(connection.close)
+            connection.request("POST", "/v3/watch", json.dumps({"create_request": many}))
+            lines = connection.getresponse()
+            self.assertTrue(json.loads(lines.readline())["result"]["created"])
+            return lines
+
+        # Without a limit, the ones that never read would take several times the memory.
+        reader, *_ = [watch_as_json() for _ in range(12)]
+        self.delete("/many/")
+        self.assertEqual(len(json.loads(reader.readline())["result"]["events"]), count)
+        self.ctl("put", "/config/limit", "200")
+
     def test_a_restore_says_how_to_make_room_for_its_import(self):
         for _ in range(60):
             self.put_mebibyte()
@@ -218,6 +240,7 @@ class SmallMachines(OperatorTest):
         with self.refused("UNAVAILABLE"):
             self.store.get("/config/limit", serializable=True)
         self.assertIn(" paused ", self.ctl("status"))
+        self.assertEqual(self.ctl("defrag").count("defragmented"), 2)
         self.assertEqual(self.ctl("alarm", "list"), "")
         other = self.client(self.followers[0].client)
         self.assertEqual(other.get("/config/limit", revision=first).value, "200")

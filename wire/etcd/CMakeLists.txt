@@ -4,7 +4,7 @@ target_link_libraries(holdfast_wire_etcd PUBLIC holdfast_wire_service holdfast_p
 
 # The JSON gateway, and gRPC's health protocol.
 add_library(holdfast_wire_gateway STATIC
-  gateway.cc gateway_codec.cc gateway_json.cc gateway_routes.cc gateway_stream.cc grpc_health.cc
+  gateway.cc gateway_codec.cc gateway_json.cc gateway_routes.cc gateway_stream.cc json_pieces.cc grpc_health.cc
   shorten_range.cc)
 target_link_libraries(holdfast_wire_gateway
   PUBLIC holdfast_wire holdfast_wire_etcd nlohmann_json::nlohmann_json)

@@ -15,6 +15,7 @@
 #include "absl/time/time.h"
 #include "base/strings.h"
 #include "wire/etcd/gateway_json.h"
+#include "wire/etcd/json_pieces.h"
 #include "wire/grpc/framing.h"
 
 namespace holdfast::server {
@@ -106,20 +107,10 @@ absl::StatusOr<grpc::ByteBuffer> JsonToGrpc(const google::protobuf::Descriptor* 
 
 absl::StatusOr<std::string> GrpcToJson(const google::protobuf::Descriptor* type,
                                        const grpc::ByteBuffer& bytes) {
-  grpc::Slice slice;
-  if (!bytes.DumpToSingleSlice(&slice).ok()) return absl::InternalError("an empty response");
-  const std::unique_ptr<google::protobuf::Message> message(
-      google::protobuf::MessageFactory::generated_factory()->GetPrototype(type)->New());
-  if (!message->ParseFromArray(slice.begin(), static_cast<int>(slice.size()))) {
-    return absl::InternalError("a response that cannot be parsed");
-  }
-  google::protobuf::util::JsonPrintOptions options;
-  options.preserve_proto_field_names = true;
   std::string json;
-  const auto printed = google::protobuf::util::MessageToJsonString(*message, &json, options);
-  if (!printed.ok()) {
-    return absl::InternalError(
-        absl::string_view(printed.message().data(), printed.message().size()));
+  json.reserve(2 * bytes.Length());
+  for (JsonPieces pieces(type, bytes); !pieces.done();) {
+    if (absl::Status status = pieces.AppendNext(&json); !status.ok()) return status;
   }
   return json;
 }

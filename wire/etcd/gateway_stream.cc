@@ -1,12 +1,15 @@
 #include "wire/etcd/gateway_stream.h"
 
+#include <atomic>
 #include <functional>
+#include <optional>
 #include <string_view>
 #include <utility>
 #include <vector>
 
 #include "wire/etcd/etcd_errors.h"
 #include "wire/etcd/gateway_codec.h"
+#include "wire/etcd/json_pieces.h"
 #include "wire/grpc/grpc_status.h"
 
 namespace holdfast::server {
@@ -19,14 +22,28 @@ class ResponseLines {
       : type_(type), exchange_(std::move(exchange)) {}
 
   void OnResponse(LocalCall& call, const grpc::ByteBuffer& response) {
-    const absl::StatusOr<std::string> json = GrpcToJson(type_, response);
-    if (!json.ok()) return call.Cancel(ToGrpc(json.status()));
-    Begin();
-    // Otherwise on_drained asks for the next response.
-    if (exchange_->Write("{\"result\":" + *json + "}\n")) call.Next();
+    pieces_.emplace(type_, response);
+    WriteOn(call);
+  }
+
+  // Writes until the client's buffer is full. on_drained then calls this again.
+  void WriteOn(LocalCall& call) {
+    while (pieces_.has_value()) {
+      const absl::StatusOr<bool> has_room = WritePiece();
+      if (!has_room.ok()) return call.Cancel(ToGrpc(has_room.status()));
+      if (!*has_room) return;
+    }
+    call.Next();
   }
 
   void OnEnd(const LocalReply& reply) {
+    // An error follows a whole line, unless the call was ended to free its memory or has no client.
+    const grpc::StatusCode code = reply.status.error_code();
+    if (code != grpc::StatusCode::UNAVAILABLE && code != grpc::StatusCode::CANCELLED) {
+      while (pieces_.has_value()) WritePiece().IgnoreError();
+    }
+    pieces_.reset();
+    if (is_inside_line_) return exchange_->Abort();
     if (!reply.status.ok() && !began_) {
       HttpResponse response = ErrorResponse(reply.status);
       // A request that cannot be read is reported as in a unary call, as grpc-gateway does.
@@ -38,14 +55,32 @@ class ResponseLines {
     exchange_->End();
   }
 
+  const std::shared_ptr<std::atomic<uint64_t>>& sent_bytes() const { return sent_bytes_; }
+
  private:
+  // Returns whether the client's buffer has room for another.
+  absl::StatusOr<bool> WritePiece() {
+    std::string chunk = is_inside_line_ ? "" : "{\"result\":";
+    const absl::Status status = pieces_->AppendNext(&chunk);
+    if (!status.ok() || pieces_->done()) pieces_.reset();
+    if (!status.ok()) return status;
+    is_inside_line_ = pieces_.has_value();
+    if (!is_inside_line_) chunk += "}\n";
+    Begin();
+    return exchange_->Write(std::move(chunk));
+  }
+
   void Begin() {
     if (std::exchange(began_, true)) return;
-    exchange_->Begin({.content_type = "application/json", .body = {}});
+    exchange_->Begin({.content_type = "application/json", .body = {}, .sent_bytes = sent_bytes_});
   }
 
   const google::protobuf::Descriptor* const type_;
   const std::shared_ptr<HttpExchange> exchange_;
+  const std::shared_ptr<std::atomic<uint64_t>> sent_bytes_ =
+      std::make_shared<std::atomic<uint64_t>>();
+  std::optional<JsonPieces> pieces_;  // What is left of the current response.
+  bool is_inside_line_ = false;
   bool began_ = false;
 };
 
@@ -73,12 +108,18 @@ absl::Status SendObjects(const GatewayStreamOptions& options,
 void StartGatewayStream(const GatewayStreamOptions& options, LocalChannel* channel,
                         const HttpRequest& request, const std::shared_ptr<HttpExchange>& exchange) {
   const auto lines = std::make_shared<ResponseLines>(options.method->output_type(), exchange);
+  LocalCallOptions terms = TermsOfRequest(request);
+  terms.sent_bytes = lines->sent_bytes();
   const std::shared_ptr<LocalCall> call = channel->Open(
-      options.rpc, TermsOfRequest(request), std::bind_front(&ResponseLines::OnResponse, lines),
+      options.rpc, std::move(terms), std::bind_front(&ResponseLines::OnResponse, lines),
       std::bind_front(&ResponseLines::OnEnd, lines));
   if (call == nullptr) return exchange->Send(ErrorResponse(ToGrpc(ErrStopped())));
   exchange->callbacks.on_closed = [call] { call->Cancel(); };
-  exchange->callbacks.on_drained = [call] { call->Next(); };
+  exchange->callbacks.on_drained = [call, weak = std::weak_ptr(lines)] {
+    call->Continue([call = call.get(), weak] {
+      if (const auto strong = weak.lock()) strong->WriteOn(*call);
+    });
+  };
   if (!options.method->client_streaming()) {
     const absl::Status status = SendObjects(options, {request.body}, /*last=*/true, call.get());
     if (!status.ok()) call->Cancel(ToGrpc(status));

@@ -76,7 +76,10 @@ class GrpcCall final : public Http2Stream,
   void AddTrailingMetadata(std::string_view key, std::string_view value) override;
   bool HasSendCapacity() const override { return shared_state_->response_budget.HasCapacity(); }
   void WaitForSendCapacity(EventLoop::Task then) override;
-  void TryCancel() override;
+  uint64_t SendProgress() const override { return progress_.load(std::memory_order_relaxed); }
+  void TryCancel() override { PostReset(NGHTTP2_CANCEL); }
+  // etcd's client resumes its watches after this code, but not after CANCEL.
+  void CutOff(const grpc::Status& /*why*/) override { PostReset(NGHTTP2_INTERNAL_ERROR); }
 
   // Overrides of BoundCall.
   void SendHead() override { PostStep<&GrpcCall::OnHeadWanted>(); }
@@ -101,6 +104,7 @@ class GrpcCall final : public Http2Stream,
   void RunFairly(EventLoop::Task task) {
     worker_->scheduler->Run({shared_state_, &shared_state_->work}, std::move(task));
   }
+  void PostReset(uint32_t error);
   void OnHeadWanted();
   void OnReadWanted();
   void OnWriteWanted();
@@ -146,6 +150,7 @@ class GrpcCall final : public Http2Stream,
 
   std::atomic<int> posted_steps_ = 0;  // Steps that are posted but have not run yet.
   std::atomic<bool> cancelled_ = false;
+  std::atomic<uint64_t> progress_ = 0;  // Only the event loop changes it.
 
   // Only the event loop uses the rest.
   Http2Connection* connection_;  // Null once the stream is closed.
@@ -367,10 +372,10 @@ void GrpcCall::WaitForSendCapacity(EventLoop::Task then) {
 }
 
 // This does not use PostStep, because it may be called while OnDone runs.
-void GrpcCall::TryCancel() {
-  worker_->loop->Post([weak = weak_from_this()] {
+void GrpcCall::PostReset(uint32_t error) {
+  worker_->loop->Post([weak = weak_from_this(), error] {
     const auto self = weak.lock();
-    if (self != nullptr && self->connection_ != nullptr) self->connection_->Reset(self->id_);
+    if (self != nullptr && self->connection_ != nullptr) self->connection_->Reset(self->id_, error);
   });
 }
 
@@ -434,6 +439,7 @@ void GrpcCall::SendWhatIsQueued() {
 Http2Stream::Produced GrpcCall::Produce(std::span<char> into) {
   const size_t bytes = out_.Take(into);
   since_ = worker_->loop->now();
+  progress_.store(SendProgress() + bytes, std::memory_order_relaxed);
   if (out_.size() > 0) return {bytes};
   StopSharing();
   UpdateCharge();

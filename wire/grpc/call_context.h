@@ -8,6 +8,7 @@
 // service gets the call.
 #pragma once
 
+#include <cstdint>
 #include <memory>
 #include <optional>
 #include <string>
@@ -61,11 +62,18 @@ class CallContext {
   // call is cancelled.
   // REQUIRES: HasSendCapacity has returned false.
   virtual void WaitForSendCapacity(absl::AnyInvocable<void() &&> then) { std::move(then)(); }
+  // Returns a number that changes whenever the caller has taken a part of a response. It takes no
+  // lock.
+  virtual uint64_t SendProgress() const { return 0; }
+  // Returns whether the caller is in this process, and so makes its own copy of each response.
+  virtual bool IsLocal() const { return false; }
 
   // Must be called before Finish.
   virtual void AddTrailingMetadata(std::string_view key, std::string_view value) = 0;
   // Cancels the call. Its reactor must still call Finish.
   virtual void TryCancel() = 0;
+  // The same, but with an error after which clients try again. `why` may not reach the caller.
+  virtual void CutOff(const grpc::Status& /*why*/) { TryCancel(); }
   // Returns a reactor for a unary call that needs no callbacks. The service calls its Finish, and
   // does not delete it.
   UnaryReactor* DefaultReactor() { return &plain_reactor_; }

@@ -18,6 +18,9 @@ namespace {
 constexpr char kLocalThreadName[] = "hf-local";
 // More than one, so that a large response that is turned into JSON does not delay other calls.
 constexpr int kLocalThreads = 4;
+// As on the network, the write of a larger response ends only when the caller is done with it, so
+// that the service can account for its memory (Wire W5).
+constexpr size_t kBufferedResponseBytesMax = size_t{16} << 10;
 
 // These two use the same messages that a client of the gRPC library would report.
 grpc::Status LocalTimeout() { return {grpc::StatusCode::DEADLINE_EXCEEDED, "Deadline Exceeded"}; }
@@ -63,6 +66,11 @@ class LocalChannel::ActiveCall final : public LocalCall,
   void Next() override {
     Post([this] { caller_reads_ = true; });
   }
+  void Continue(base::Runtime::Task step) override {
+    Post([this, step = std::move(step)]() mutable {
+      if (!ended()) std::move(step)();
+    });
+  }
   void Cancel(grpc::Status why) override {
     Post([this, why = std::move(why)] { Abort(why, /*by_caller=*/true); });
   }
@@ -86,6 +94,13 @@ class LocalChannel::ActiveCall final : public LocalCall,
   }
   void TryCancel() override {
     Post([this] { Abort({grpc::StatusCode::CANCELLED, "Cancelled on the server side"}); });
+  }
+  void CutOff(const grpc::Status& why) override {
+    Post([this, why] { Abort(why); });
+  }
+  bool IsLocal() const override { return true; }
+  uint64_t SendProgress() const override {
+    return options_.sent_bytes != nullptr ? options_.sent_bytes->load() : 0;
   }
 
   // Overrides of BoundCall.
@@ -194,6 +209,7 @@ void LocalChannel::ActiveCall::Begin() {
 void LocalChannel::ActiveCall::Advance() {
   if (!ended() && reading_ && (requests_closed_ || !requests_.empty())) PassRequest();
   if (!ended() && caller_reads_ && response_.has_value()) PassResponse();
+  if (!ended() && caller_reads_ && std::exchange(writing_, false)) binding_->OnWritten(true);
   if (!ended() && caller_reads_ && concluded_) NotifyCaller(std::move(reply_));
   if (!ended() || reactor_ == nullptr) return;
   if (std::exchange(reading_, false)) binding_->OnRead(false);
@@ -264,8 +280,9 @@ void LocalChannel::ActiveCall::PassResponse() {
   } else {
     reply_.response = *response_;
   }
+  const bool is_small = response_->Length() <= kBufferedResponseBytesMax;
   response_.reset();
-  if (std::exchange(writing_, false)) binding_->OnWritten(true);
+  if (is_small && std::exchange(writing_, false)) binding_->OnWritten(true);
 }
 
 void LocalChannel::ActiveCall::Conclude(const grpc::Status& status) {

@@ -14,6 +14,7 @@
 #include <grpcpp/support/byte_buffer.h>
 #include <grpcpp/support/status.h>
 
+#include <atomic>
 #include <cstddef>
 #include <cstdint>
 #include <functional>
@@ -46,6 +47,8 @@ struct LocalCallOptions {
   CallMetadata metadata = {};
   absl::Duration timeout = absl::InfiniteDuration();  // Ends the call with DEADLINE_EXCEEDED.
   size_t max_response_bytes = SIZE_MAX;  // A larger message ends the call with RESOURCE_EXHAUSTED.
+  // What the client has taken of the responses, for CallContext::SendProgress. It may be null.
+  std::shared_ptr<const std::atomic<uint64_t>> sent_bytes = nullptr;
 };
 
 struct LocalReply {
@@ -68,6 +71,8 @@ class LocalCall {
   virtual void CloseRequests() = 0;
   // Asks for the next response or the status. Until then, the service's write waits (Wire W5).
   virtual void Next() = 0;
+  // Runs `step` like a callback, for a caller that handles a large response in parts.
+  virtual void Continue(base::Runtime::Task step) = 0;
   // Cancels the call. Unless it ends first, its OnEnd callback gets `why` as the status.
   virtual void Cancel(grpc::Status why) = 0;
   void Cancel() { Cancel({grpc::StatusCode::CANCELLED, "CANCELLED"}); }

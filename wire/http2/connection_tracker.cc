@@ -3,6 +3,8 @@
 #include <algorithm>
 #include <string_view>
 
+#include "base/memory_pressure.h"
+
 namespace holdfast::server {
 namespace {
 
@@ -35,7 +37,8 @@ ConnectionTracker::Account::~Account() {
 bool ConnectionTracker::Account::Full() const {
   const size_t weight = weight_.load(std::memory_order_relaxed);
   return weight > tracker_->max_connection_bytes_ ||
-         (weight > kModestBytes && tracker_->bytes() > tracker_->max_bytes_);
+         (weight > kModestBytes &&
+          tracker_->bytes() > base::MemoryPressure::Usable(tracker_->max_bytes_));
 }
 
 void ConnectionTracker::Charge::Set(size_t bytes) {
@@ -89,10 +92,12 @@ size_t ConnectionTracker::Count() {
 }
 
 void ConnectionTracker::ShedIfOver(Clock::time_point now) {
-  if (bytes() <= max_bytes_) return;
+  const size_t max_bytes = base::MemoryPressure::Usable(max_bytes_);
+  if (bytes() <= max_bytes) return;
   const std::lock_guard lock(mutex_);
   if (now < next_shed_) return;
   next_shed_ = now + kShedPause;
+  const bool is_over_limit = bytes() > max_bytes_;
   struct Holder {
     Account* account;
     size_t bytes;
@@ -113,8 +118,14 @@ void ConnectionTracker::ShedIfOver(Clock::time_point now) {
   }
   std::sort(holders.begin(), holders.end(),
             [](const Holder& a, const Holder& b) { return a.host_bytes > b.host_bytes; });
+  const Account* const largest =
+      holders.empty() ? nullptr : std::ranges::max(holders, {}, &Holder::bytes).account;
   for (const Holder& holder : holders) {
-    if (held <= max_bytes_ - max_bytes_ / 4) break;
+    if (held <= max_bytes - max_bytes / 4) break;
+    // Memory pressure alone spares small connections, and one with a large response that it would
+    // only ask for again.
+    const bool is_spared = holder.bytes <= kModestBytes || holder.account == largest;
+    if (is_spared && (!is_over_limit || held <= max_bytes_ - max_bytes_ / 4)) continue;
     held -= holder.bytes;
     holder.account->SetClosed();
     holder.account->on_action_(Action::kShed);

@@ -38,6 +38,7 @@ class HttpStream final : public Http2Stream,
   void Begin(const HttpResponse& head) override;
   void Write(std::string_view chunk) override;
   void End() override;
+  void Abort() override { connection_->Reset(id_, NGHTTP2_INTERNAL_ERROR); }
 
  private:
   enum class State { kReading, kHandled, kStreaming, kComplete };
@@ -75,6 +76,7 @@ class HttpStream final : public Http2Stream,
   bool end_to_pass_ = false;
   std::weak_ptr<HttpExchange> exchange_;
   std::shared_ptr<void> held_until_sent_;
+  std::shared_ptr<std::atomic<uint64_t>> sent_bytes_;  // As in HttpResponse.
 
   std::string out_;
   size_t produced_ = 0;  // The bytes of out_ that were handed to nghttp2.
@@ -221,7 +223,9 @@ void HttpStream::Send(const HttpResponse& response) {
 }
 
 void HttpStream::Begin(const HttpResponse& head) {
-  if (state_ != State::kStreaming) SendFields(head, /*streamed=*/true);
+  if (state_ == State::kStreaming) return;
+  sent_bytes_ = head.sent_bytes;
+  SendFields(head, /*streamed=*/true);
 }
 
 void HttpStream::Write(std::string_view chunk) {
@@ -242,6 +246,7 @@ void HttpStream::End() {
 Http2Stream::Produced HttpStream::Produce(std::span<char> into) {
   const size_t bytes = out_.copy(into.data(), into.size(), produced_);
   produced_ += bytes;
+  if (sent_bytes_ != nullptr) *sent_bytes_ += bytes;
   since_ = worker_->loop->now();
   if (produced_ < out_.size()) return {bytes};
   if (state_ == State::kComplete) return {bytes, Produced::kEnd};

@@ -1,7 +1,6 @@
 holdfast_test(server_config_test server PROGRAM server_start_tests
   DETERMINISTIC config_flags_test.cc config_habits_test.cc config_identity_test.cc
-  store_memory_test.cc
-    config_data_dir_test.cc
+    memory_monitor_test.cc store_memory_test.cc config_data_dir_test.cc
   REAL_TIME config_services_test.cc thread_policy_test.cc
   LIBS holdfast_source_path holdfast_server)
 holdfast_test(server_member_test server PROGRAM server_start_tests

@@ -1,4 +1,5 @@
 holdfast_test(server_watch_test server
-  DETERMINISTIC watch_hub_test.cc watch_index_test.cc watch_model_test.cc watch_test_world.cc
+  DETERMINISTIC response_memory_test.cc watch_hub_test.cc watch_index_test.cc watch_model_test.cc
+    watch_test_world.cc
   REAL_TIME watch_service_test.cc
   LIBS holdfast_server)

@@ -39,6 +39,10 @@ WatchLimits TightLimits(base::Rng& rng) {
   limits.pass_bytes = 200 + rng.Below(1000);
   limits.pass_near_revisions = static_cast<int64_t>(rng.Below(30));
   limits.pass_watches = 1 + rng.Below(8);
+  limits.large_responses_bytes = 1 + rng.Below(20'000);
+  limits.small_response_bytes = rng.Below(400);
+  limits.stall = absl::InfiniteDuration();
+  limits.deliveries = 1 + rng.Below(40);
   return limits;
 }
 
@@ -145,15 +149,18 @@ class Client {
     }
   }
 
-  void Drain() {
+  // Returns whether it has received anything.
+  bool Drain() {
+    bool any = false;
     for (bool more = true; more && !::testing::Test::HasFailure();) {
       world_.Settle();
       more = false;
       while (const auto response = stream_->Take()) {
-        more = true;
+        more = any = true;
         Check(*response);
       }
     }
+    return any;
   }
 
   // Everything was drained: nothing may be missing.
@@ -374,15 +381,13 @@ class History {
 
   void Go(Figures* figures) {
     for (int step = 0; step < 1500 && !::testing::Test::HasFailure(); ++step) Step(figures);
-    for (const auto& client : clients_) {
-      client->Drain();
-      if (::testing::Test::HasFailure()) return;
-    }
+    DrainAll();
+    if (::testing::Test::HasFailure()) return;
     // A watch of the future, and the progress that waits for it.
     std::vector<Command> puts(8, testing::PutCommand("zz", ""));
     world_.Apply(puts);
+    DrainAll();
     for (const auto& client : clients_) {
-      client->Drain();
       client->CheckComplete();
       Count(*client, figures);
     }
@@ -395,6 +400,14 @@ class History {
   }
 
  private:
+  // One client may wait for the memory that another holds.
+  void DrainAll() {
+    for (bool more = true; more;) {
+      more = false;
+      for (const auto& client : clients_) more |= client->Drain();
+    }
+  }
+
   void Step(Figures* figures) {
     switch (rng_.Below(20)) {
       case 0:

@@ -61,6 +61,8 @@ class TestStream {
    public:
     void OnReady() override { ++ready; }
     void OnEnd(const absl::Status& why) override { end = why; }
+    uint64_t Progress() const override { return progress; }
+    uint64_t progress = 0;
     int ready = 0;
     std::optional<absl::Status> end;
   };
