@@ -67,7 +67,7 @@ def cluster_plan(common: Json) -> Json:
         require(isinstance(service, dict) and set(service) <= {"read", "write"}
                 and all(map(are_texts, service.values())) and any(service.values()),
                 f"The service {name} takes lists of prefixes in `read` and `write`.")
-    plan["limits"] = limits_plan(plan["limits"])
+    plan["limits"] = limits_plan(plan.get("limits", {}))
     return plan
 
 
