@@ -10,6 +10,7 @@
 
 #include <fmt/format.h>
 
+#include "absl/time/clock.h"
 #include "base/jwt.h"
 #include "base/password.h"
 #include "client/accounts/account_snapshot.h"
@@ -85,6 +86,18 @@ class Accounts::Impl {
     return named;
   }
 
+  // Asking the kernel whether its clock is synchronized takes a third of a check, and a lock that
+  // all processes share. So the answer is used for a while.
+  internal::WallReading ReadWall(int64_t boot_ns) {
+    constexpr int64_t kSynchronizedReuseNs = 100'000'000;
+    if (has_real_clock && boot_ns < synchronized_until_ns)
+      return {.now = absl::Now(), .synchronized = is_synchronized};
+    const internal::WallReading wall = machine.wall();
+    is_synchronized = wall.synchronized;
+    synchronized_until_ns = boot_ns + kSynchronizedReuseNs;
+    return wall;
+  }
+
   absl::StatusOr<View> CurrentView() {
     Result<MirrorSnapshot> read = mirror->Snapshot();
     std::optional<internal::RejectedRecords> rejected;
@@ -95,7 +108,8 @@ class Accounts::Impl {
       if (!rejected.has_value()) read = mirror->Snapshot();  // It was just accepted.
     }
     if (!read.ok()) return MentionRejectedUpdate(read.status());
-    const internal::WallReading wall = machine.wall();
+    const int64_t boot_ns = machine.clock->Sample().boot_ns;
+    const internal::WallReading wall = ReadWall(boot_ns);
     return View{{mirror->prefix(),
                  std::move(read->value),
                  read->fresh,
@@ -105,7 +119,7 @@ class Accounts::Impl {
                  std::move(withdrawn)},
                 std::move(rejected),
                 wall.synchronized,
-                machine.clock->Sample().boot_ns};
+                boot_ns};
   }
 
   // Turns a verified credential into an Identity. Every Identity is created here.
@@ -140,6 +154,10 @@ class Accounts::Impl {
   const MirrorImpl* const mirror;
   const absl::StatusOr<MirrorImpl*> signing;
   const internal::Surroundings machine = internal::SurroundingsOf(mirror->clock());
+  const bool has_real_clock =
+      dynamic_cast<const internal::MachineClock*>(machine.clock.get()) == nullptr;
+  std::atomic<bool> is_synchronized = false;
+  std::atomic<int64_t> synchronized_until_ns = 0;
   const uint64_t id = ++accounts_opened;
   // These are separate caches, so that many login sessions cannot evict a password, which is 500
   // times as expensive to check.

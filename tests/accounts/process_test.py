@@ -124,6 +124,15 @@ class Commands(Store):
         self.assertEqual(self.run_accounts("remove ann")["keys"], 150)
         self.assertEqual(self.run_accounts("check"), {"users": 0, "keys": 0, "signers": 1, "bad": []})
 
+    def test_an_api_key_has_all_its_scopes_however_many(self) -> None:
+        self.add_signer_and_user()
+        self.open()
+        for count in (0, 64):  # The second list does not fit into the reply of the check.
+            scopes = [f"scope-{number:040}" for number in range(count)]
+            self.run_accounts(f"add u{count} --no-password --scopes '{','.join(scopes)}'")
+            who = self.accounts.check_api_key(self.run_accounts(f"key u{count}")["key"])
+            self.assertEqual((who.name, who.scopes, who.withheld_scopes), (f"u{count}", scopes, []))
+
     def test_a_rejected_command_writes_nothing(self) -> None:
         self.add_signer_and_user()
         before = self.ctl("get / --prefix")

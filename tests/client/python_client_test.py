@@ -245,6 +245,19 @@ class Values(Base):
             with self.assertRaisesRegex(ValueError, "the value of '/c/k' is not"):
                 getattr(read(value), typed)(1)
 
+    def test_a_mirror_returns_a_value_of_any_size_and_keeps_it(self):
+        # A value of up to 2,032 bytes comes with the read, and a larger one is fetched later.
+        values = [bytes(size) + b"end"[:size] for size in (2030, 2029, 1, 0)]
+        reads = []
+        for value in values:
+            self.write(Op.put(b"/c/\0k", value))
+            reads.append(self.client.mirror("/c/any key").get(bytearray(b"/c/\0k")))
+        self.client.close()
+        self.assertEqual([read.value for read in reads], values)
+        self.assertEqual([(one.key, one.value) for read in reads for one in read.entries],
+                         [(b"/c/\0k", value) for value in values])
+        self.assertEqual((reads[0].trial, reads[0].freshness().source), (False, "mirror"))
+
     def test_in_an_outage_the_error_names_the_read_that_works(self):
         self.write(Op.put("/c/a", "1"))
         self.member.kill()

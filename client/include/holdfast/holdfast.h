@@ -676,6 +676,25 @@ HF_API hf_freshness hf_identity_freshness(const hf_identity* who);
 HF_API int hf_identity_clock_synchronized(const hf_identity* who);
 HF_API void hf_identity_free(hf_identity* who);
 
+/* --- for bindings in which every call is costly --- */
+
+#define HF_REPLY_BYTES 2032
+#define HF_NO_REPLY SIZE_MAX
+
+/* What a caller needs most often from a result. The result itself has the rest. */
+typedef struct hf_reply {
+  hf_error* error; /* Set only if the call returns NULL. The caller frees it. */
+  size_t size;     /* `bytes` is set only if this is at most HF_REPLY_BYTES. */
+  char bytes[HF_REPLY_BYTES];
+} hf_reply;
+
+/* As hf_mirror_get. The reply is the value, or has the size HF_NO_REPLY if there is no such key. */
+HF_API hf_read* hf_mirror_get_reply(const hf_mirror* mirror, const char* key, size_t key_size,
+                                    hf_reply* reply);
+/* As hf_accounts_check_api_key. The reply is the name, and then each scope after a zero byte. */
+HF_API hf_identity* hf_accounts_check_api_key_reply(const hf_accounts* accounts, const char* key,
+                                                    size_t key_size, hf_reply* reply);
+
 #ifdef __cplusplus
 } /* extern "C" */
 #endif
