@@ -91,6 +91,14 @@ void EndpointMonitor::OnWaiting(size_t endpoint, absl::Duration waited) {
   if (record_.NextDue() < timer_at_) Update();
 }
 
+void EndpointMonitor::OnNotConnected(size_t endpoint) {
+  addresses_.Check(endpoint);
+  if (!sends_probes()) return;
+  const absl::MutexLock lock(&mutex_);
+  record_.OnNotConnected(endpoint, base::SteadyNow());
+  if (record_.NextDue() < timer_at_) Update();
+}
+
 bool EndpointMonitor::ShouldAvoid(size_t endpoint) const {
   const EndpointFlags unresponsive(unresponsive_.load());
   return unresponsive[endpoint] && unresponsive.count() < options_.endpoints.size();

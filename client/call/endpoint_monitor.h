@@ -85,7 +85,7 @@ class EndpointMonitor final : public EndpointAdvice {
   // has sent nothing recently.
   void OnWaiting(size_t endpoint, absl::Duration waited) override;
   // Reports a failed or slow connection, so that the endpoint's name and address are checked.
-  void OnNotConnected(size_t endpoint) override { addresses_.Check(endpoint); }
+  void OnNotConnected(size_t endpoint) override;
   // Returns true if the endpoint is unresponsive and some other endpoint is not.
   bool ShouldAvoid(size_t endpoint) const override;
   // Returns the nearest other endpoint that is not unresponsive, or `endpoint` if there is none.

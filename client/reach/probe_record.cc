@@ -65,6 +65,12 @@ void ProbeRecord::OnRequestWaiting(size_t endpoint, absl::Duration since, absl::
   entry.due = std::min(entry.due, std::max(now, entry.probe_ended + kProbeIntervalMin));
 }
 
+void ProbeRecord::OnNotConnected(size_t endpoint, absl::Duration now) {
+  Entry& entry = entries_[endpoint];
+  if (entry.probe_began.has_value() || entry.state != State::kResponds) return;
+  entry.due = std::min(entry.due, std::max(now, entry.probe_ended + kRefusedIntervalMin));
+}
+
 void ProbeRecord::OnTraffic(size_t endpoint, absl::Duration at) {
   Entry& entry = entries_[endpoint];
   if (at <= entry.last_response) return;

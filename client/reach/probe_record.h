@@ -51,6 +51,8 @@ class ProbeRecord {
 
   // Reports that a request has been waiting for the endpoint since `since`.
   void OnRequestWaiting(size_t endpoint, absl::Duration since, absl::Duration now);
+  // Reports that a connection to the endpoint has failed. One that counts as responding is probed.
+  void OnNotConnected(size_t endpoint, absl::Duration now);
   // Reports that the endpoint responded to something other than a probe at `at`. Reporting the same
   // time twice is harmless.
   void OnTraffic(size_t endpoint, absl::Duration at);

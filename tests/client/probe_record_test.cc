@@ -78,6 +78,19 @@ class ProbedNetwork {
   ProbeRecord record;
 };
 
+TEST(ProbeRecord, AFailedConnectionEndsTheBeliefThatAnEndpointResponds) {
+  ProbedNetwork network({1, 1});
+  network.Run(Seconds(5));
+  network.endpoints[1].refuses = true;
+  network.endpoints[1].probes = 0;
+  for (int i = 0; i < 50; ++i) {
+    network.record.OnNotConnected(1, network.now);
+    network.Run(Milliseconds(10));
+  }
+  EXPECT_EQ(network.record.state(1), ProbeRecord::State::kRefuses);
+  EXPECT_EQ(network.endpoints[1].probes, 1);
+}
+
 TEST(ProbeRecord, BeginsWithTheEndpointThatRespondsMuchSooner) {
   ProbedNetwork net({70, 80, 1});
   EXPECT_EQ(net.record.FirstChoice(net.now), std::nullopt);

@@ -12,6 +12,8 @@ constexpr char kSiteName[] = "/site/name";
 constexpr char kOrders[] = "/orders/";
 // How long the other cluster can be reached.
 constexpr absl::Duration kExposureTime = absl::Seconds(25);
+// The manual lets a mirror take 50 seconds to follow a restore on one machine.
+constexpr absl::Duration kFollowingTime = absl::Seconds(60);
 
 // A process with a library client, which reads kSiteName from its mirror and writes an order, once
 // a second for as long as this object exists.
@@ -167,7 +169,7 @@ void RestoreOnOneMachine(World& world, Dice dice, const StepOptions& options) {
     const Moment stopped = Now();
     if (intent != "drill") restored.Start();
     restored.Run({"put", kSiteName, "restored"});
-    Sleep(kRecoveryTime);
+    Sleep(intent == "recovery" ? kFollowingTime : kRecoveryTime);
     const bool has_read = shop.HasRead("restored");
     const bool has_written = shop.wrote_at() > stopped;
     if (intent == "recovery") {
