@@ -73,16 +73,30 @@ class Backups(Base):
         self.rounds("2", "3 4 5", options="--full")
         self.assertEqual((self.said, self.generations(), self.restored("--revision 4")), ("", [1, 2], "4"))
 
-    def test_large_increments_end_a_generation_unless_generations_are_counted(self):
+    def test_large_increments_end_a_generation_that_counts_only_by_its_length(self):
         self.serve()
         self.rounds("2")
         for _ in range(17):
             self.ctl("put large", given=bytes(1 << 20))
-        self.rounds("", "3", options="--keep 2")
-        self.assertEqual(self.generations(), [1])
-        self.rounds("4 5", options="--keep-days 1")
+        self.rounds("", "3 4", options="--keep 2")
         self.assertIn("outgrown", self.said)
-        self.assertEqual((self.generations(), self.restored("--revision 21")), ([1, 2], "4"))
+        self.assertEqual((self.generations(), self.restored("--revision 20")), ([1, 2], "3"))
+        self.rounds("5", options="--keep 2 --full")
+        self.assertEqual(self.generations(), [2, 3])
+        for _ in range(20):
+            self.ctl("put large", given=bytes(1 << 20))
+        self.rounds("", "6", options="--keep 2")
+        self.assertEqual(self.generations(), [2, 3, 4])
+        self.rounds("7", options="--keep 1")
+        self.assertEqual(self.generations(), [4])
+
+    def test_the_first_limit_of_each_kind_says_that_it_prevents_a_downgrade(self):
+        self.serve()
+        for option, release in ("--max-keys 5", "0.15.0"), ("--max-byte-rate 1M", "0.16.0"):
+            self.ctl(f"rule limit /a/ {option}")
+            self.assertIn(f"no longer go back to a release before {release}", self.said)
+            self.ctl(f"rule limit /b/ {option}")
+            self.assertNotIn("go back", self.said)
 
     def test_the_listed_files_give_the_same_restore(self):
         self.serve()

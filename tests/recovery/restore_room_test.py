@@ -34,8 +34,7 @@ class Room(OperatorTest):
             key, value = b"/data/%04d" % number, self.random.randbytes(MIB)
             self.store.ask("Put", key=key, value=value)
             self.sums[key] = hashlib.sha256(value).digest()
-        # With --keep, all increments stay in one generation.
-        self.ctl("--timeout=60s", "backup", self.folder / "backups", "--keep=2")
+        self.ctl("--timeout=60s", "backup", self.folder / "backups", "--keep=1")
         self.ctl("compact", "--all")
 
     def restore_command(self) -> list[str | Path]:
@@ -48,6 +47,7 @@ class Room(OperatorTest):
         mebibytes = DISK_MIB * 6 // 10
         for _ in range(1 + 10):
             self.write_and_back_up(mebibytes)
+        self.write_and_back_up(8)  # The last generation has an increment to merge.
         self.kill_store()
         command = self.restore_command()
         with subprocess.Popen(command, env=ENVIRONMENT) as restore:

@@ -36,6 +36,24 @@ constexpr absl::Duration kStoreIdPause = absl::Milliseconds(50);
 // Smaller increments end no generation, or a small store would get a new one in every round.
 constexpr uint64_t kOutgrownBytesMin = uint64_t{16} << 20;
 
+bool IsOutgrown(const Generation& generation) {
+  uint64_t full_bytes = 0;
+  uint64_t increment_bytes = 0;
+  for (const BackupFile& file : generation.files) {
+    std::error_code error;
+    const uint64_t bytes = fs::file_size(file.path, error);
+    if (!error && !file.users_alone()) (file.after == 0 ? full_bytes : increment_bytes) += bytes;
+  }
+  return increment_bytes > std::max(full_bytes, kOutgrownBytesMin);
+}
+
+// Returns how much a generation counts for --keep, in increments. One that has ended early because
+// of its size counts only in part, so that this does not shorten how far back the backups reach.
+int64_t WeightOf(const Generation& generation, bool is_newest, const BackupArgs& args) {
+  if (is_newest || !IsOutgrown(generation)) return args.increments_max;
+  return std::min<int64_t>(generation.increments(), args.increments_max);
+}
+
 absl::Status RemoveBackup(const BackupFile& file) {
   std::error_code error;
   fs::remove(file.path, error);
@@ -68,20 +86,21 @@ std::vector<const Generation*> ExpiredGenerations(const std::vector<Generation>&
   std::vector<const Generation*> expired;
   const Generation* next = nullptr;
   absl::Time now = absl::Now();
-  int count = 0;
+  int64_t newer_weight = 0;
   for (size_t i = all.size(); i-- > 0;) {
     const Generation& one = all[i];
     if (protocol::Compare(one.store(), own) == protocol::Lineage::kUnrelated) continue;
     // A full backup has a member's time, so one clock that is ahead removes nothing.
     now = next == nullptr ? std::min(now, absl::FromUnixMillis(one.files.front().unix_ms())) : now;
     const bool is_last_of_store = next == nullptr || next->store() != one.store();
-    if (++count > args.keep && !is_last_of_store &&
+    if (newer_weight >= int64_t{args.keep} * args.increments_max && !is_last_of_store &&
         (args.keep_days == 0 ||
          now - absl::FromUnixMillis(
                    std::max(one.files.back().unix_ms(), next->files.front().unix_ms())) >
              absl::Hours(24) * args.keep_days)) {
       expired.insert(expired.begin(), &one);
     }
+    newer_weight += WeightOf(one, /*is_newest=*/next == nullptr, args);
     next = &one;
   }
   return expired;
@@ -173,8 +192,6 @@ class BackupRound {
   std::vector<StrayBackup> strays_;
   StoreState now_;
   absl::Time began_;
-  uint64_t full_bytes_ = 0;       // Of the newest generation.
-  uint64_t increment_bytes_ = 0;  // The same. Files of users alone do not count.
   bool is_intact_ = false;  // The newest generation is verified, and is of the store's history.
   bool has_users_ = false;
   bool has_added_full_ = false;
@@ -238,8 +255,6 @@ absl::Status BackupRound::CheckNewestGeneration() {
       return absl::FailedPreconditionError(
           fmt::format("the newest backup cannot be continued ({})", base::Message(info.status())));
     }
-    if (!all_.back().files[i].users_alone())
-      (i == 0 ? full_bytes_ : increment_bytes_) += info->file_bytes;
   }
   return remote_.CheckContinues({StoreOf(Tail()), Tail().revision(), Tail().epoch()}, now_);
 }
@@ -257,8 +272,7 @@ absl::Status BackupRound::Continue() {
     return absl::FailedPreconditionError(
         fmt::format("the generation has {} increments", newest.increments()));
   }
-  // With --keep, the length of the generations decides how far back the backups reach.
-  if (args_.keep == 0 && increment_bytes_ > std::max(full_bytes_, kOutgrownBytesMin))
+  if (IsOutgrown(newest))
     return absl::FailedPreconditionError("the increments have outgrown the full backup");
   const bool same_keys = now_.revision == Tail().revision();
   const auto saved = same_keys ? AuthOf(newest) : std::optional<AuthSummary>();
