@@ -49,6 +49,9 @@ struct EndpointStatus {
 // fails says so in its status. REQUIRES: endpoints that ParseEndpoint accepts.
 std::vector<EndpointStatus> AskStatus(const Common& common);
 
+// Returns the cluster version at the first endpoint that responds, or nullopt if it tells none.
+std::optional<uint32_t> AskClusterVersion(const Common& common);
+
 struct EndpointHealth {
   std::string endpoint;
   absl::Status status;  // OK: no alarm, and it answered a linearizable read, if only with a denial

@@ -3,6 +3,7 @@
 #include <algorithm>
 #include <chrono>
 #include <map>
+#include <optional>
 #include <string>
 #include <thread>
 
@@ -15,6 +16,7 @@
 #include "client/ctl/changes/changes_remote.h"
 #include "client/ctl/changes/changes_text.h"
 #include "client/ctl/changes/moment.h"
+#include "client/ctl/remote/admin.h"
 #include "client/ctl/rollouts/rollout_commands.h"
 #include "client/ctl/rollouts/rollout_text.h"
 #include "holdfast/overview.grpc.pb.h"
@@ -150,6 +152,18 @@ absl::StatusOr<int64_t> ShareOfByteRate(ChangesRemote& remote, double percent) {
                              protocol::kBytesPerSecondMax);
 }
 
+// Says so if these limits have raised the cluster version from `before` (docs/run/upgrade.md).
+void WarnOfRaisedVersion(std::optional<uint32_t> before, const v1::PrefixLimits& limits, Io io) {
+  constexpr uint32_t kVersionOfLimits = 9;
+  constexpr uint32_t kVersionOfByteRates = 10;
+  const bool has_rate = limits.has_max_bytes_per_second();
+  if (!before.has_value() || *before >= (has_rate ? kVersionOfByteRates : kVersionOfLimits)) return;
+  io.err << fmt::format(
+      "holdfastctl: this was the cluster's first {}, so its members can no longer go back to a "
+      "release before {}\n",
+      has_rate ? "rate in bytes" : "limit", has_rate ? "0.16.0" : "0.15.0");
+}
+
 }  // namespace
 
 ExitCode SetLimits(const Common& common, const RolloutArgs& args, Io io) {
@@ -165,6 +179,7 @@ ExitCode SetLimits(const Common& common, const RolloutArgs& args, Io io) {
   }
   request.set_remove(args.removes_limits);
   request.set_why(common.why);
+  const std::optional<uint32_t> version = AskClusterVersion(common);
   const auto response = remote->Write(&v1::Rollouts::Stub::SetLimits, request);
   if (absl::IsUnimplemented(response.status())) {
     io.err << "holdfastctl: limits need Holdfast 0.15.0 on every member; nothing was changed\n";
@@ -193,6 +208,7 @@ ExitCode SetLimits(const Common& common, const RolloutArgs& args, Io io) {
          << "\n"
          << std::flush;
   if (has_limits) WarnOfOpenPrefix(args.prefix, io);
+  if (has_limits) WarnOfRaisedVersion(version, limited->limits(), io);
   if (limited->limits().has_max_delete_percent() != limited->limits().has_max_growth())
     io.err << "holdfastctl: mirrors keep their own guards until the prefix has both --max-delete "
               "and --max-growth, either of which may be off\n";
