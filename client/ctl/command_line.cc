@@ -273,6 +273,11 @@ void AddRestorePoint(CLI::App& command, RestorePoint& point) {
       ->transform(IntegerInRange(1, INT32_MAX));
 }
 
+void AddSkipRoomCheck(CLI::App& command, RestoreArgs& args) {
+  command.add_flag("--skip-room-check", args.skip_room_check,
+                   "Try even if the disk reports too little room, as one that compresses may");
+}
+
 void AddDrillCommand(CLI::App& snapshot, CommandLine& line) {
   CLI::App* drill = snapshot.add_subcommand(
       "drill", "Restore a temporary copy on this machine, verify it, and report the time");
@@ -288,6 +293,7 @@ void AddDrillCommand(CLI::App& snapshot, CommandLine& line) {
       ->capture_default_str();
   AddTextOption(*drill, "--holdfastd", "FILE", line.drill.server,
                 "The server to run; by default the one beside holdfastctl, or in PATH");
+  AddSkipRoomCheck(*drill, line.restore);
   drill->footer(kFooter);
 }
 
@@ -350,6 +356,7 @@ void AddSnapshotCommands(CLI::App& app, CommandLine& line) {
       "this is presumed");
   restore->add_flag("--copy", args.copy,
                     "The new cluster is an independent copy, even if it reuses a peer URL");
+  AddSkipRoomCheck(*restore, args);
   restore->footer(kFooter);
   AddDrillCommand(*snapshot, line);
 }

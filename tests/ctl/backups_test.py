@@ -118,19 +118,6 @@ class Backups(Base):
         self.ctl("backup list dir --revision 3", USAGE)
         self.ctl("backup list dir --files --revision 99", REFUSED)
 
-    def test_a_merge_keeps_the_cluster_version_and_the_format_of_keys_that_are_gone(self):
-        self.serve()
-        self.ctl("put gone v --ttl 1h")
-        self.rounds("old")
-        for line in "rule limit /a/ --max-keys 5", "del gone", "rule remove /a/ --limits":
-            self.ctl(line)
-        self.rounds("new")
-        self.assertEqual(self.generations(), [1])
-        self.members[0].kill()
-        self.serve(prepare=lambda flags: self.ctl(f"snapshot restore dir --copy {flags}"))
-        [status] = self.json("status")
-        self.assertEqual((status["level"], status["store_format"]), (9, 4))
-
     def test_a_restore_does_not_remove_its_own_source(self):
         self.serve()
         (self.folder / "new/restore").mkdir(parents=True)

@@ -2,6 +2,7 @@
 """Restores a store on a small disk, which exists only in the test's mount namespace."""
 
 import hashlib
+import json
 import os
 import shutil
 import subprocess
@@ -73,6 +74,24 @@ class Room(OperatorTest):
         self.assertEqual({key: hashlib.sha256(store.ask("Range", key=key).body.kvs[0].value).digest()
                           for key in self.sums}, self.sums)
 
+    def test_a_merge_gives_the_same_member_as_the_original_files(self):
+        self.ctl("put", "gone", "v", "--ttl=1h")
+        self.write_and_back_up(1)
+        for words in "rule limit /a/ --max-keys 5", "del gone", "rule remove /a/ --limits":
+            self.ctl(*words.split())
+        self.write_and_back_up(1)
+        self.kill_store()
+        self.members = [self.new_member(name) for name in "xy"]
+        self.members[0].data = self.disk / "data"
+        output("mount", "-o", "remount,size=129m", self.disk)
+        self.restore(self.folder / "backups", self.members, "--copy")
+        output("mount", "-o", f"remount,size={DISK_MIB}m", self.disk)
+        # Members of 0.15.0 derive the cluster id from the files, so they need the original ones.
+        self.assertEqual([len(list(one.data.glob("restore/backup-*"))) for one in self.members], [1, 2])
+        self.start_members()
+        statuses = json.loads(self.ctl("status", "-w", "json"))
+        self.assertEqual([(one["level"], one["store_format"]) for one in statuses], [(9, 4)] * 2)
+
     def test_a_disk_that_is_too_small_is_left_as_it_was(self):
         for _ in range(3):
             self.write_and_back_up(8)
@@ -80,6 +99,9 @@ class Room(OperatorTest):
         done = run(*self.restore_command())
         self.assertEqual((done.returncode, list(self.disk.iterdir())), (REFUSED, []))
         self.assertRegex(done.stderr, "takes 9 MiB.* has 7 MiB free")
+        done = run(*self.restore_command(), "--skip-room-check")
+        self.assertIn("No space left", done.stderr)
+        self.assertEqual(list(self.disk.iterdir()), [])
         output("mount", "-o", "remount,size=12m", self.disk)
         done = run(*self.restore_command())
         self.assertEqual(done.returncode, 0)

@@ -49,22 +49,6 @@ absl::Status ReadAgain(
   return hash.Finish() == source.info.sha256 ? absl::OkStatus() : ChangedError(source);
 }
 
-absl::StatusOr<FramesSummary> CopyFrames(const BackupSource& source,
-                                         const base::FrameWriter::Sink& sink) {
-  ProgressLine progress("copying the backup", source.info.frame_bytes);
-  const absl::Status status = ReadAgain(source, [&](const base::FrameReader::Source& from) {
-    std::string chunk(kCopiedChunkBytes, '\0');
-    while (true) {
-      const absl::StatusOr<size_t> got = from(chunk.data(), chunk.size());
-      if (!got.ok() || *got == 0) return got.status();
-      progress.Add(*got);
-      if (absl::Status written = sink({chunk.data(), *got}); !written.ok()) return written;
-    }
-  });
-  if (!status.ok()) return status;
-  return FramesSummary{source.info.frame_bytes, source.info.sha256};
-}
-
 // One field of a serialized message. Unlike a parsed message, it shows where its bytes are.
 struct EncodedField {
   int number = 0;
@@ -311,6 +295,22 @@ absl::Status WriteMergedRecords(const VerifiedChain& chain, size_t index_bytes_m
 }
 
 }  // namespace
+
+absl::StatusOr<FramesSummary> CopyFrames(const BackupSource& source,
+                                         const base::FrameWriter::Sink& sink) {
+  ProgressLine progress("copying the backup", source.info.frame_bytes);
+  const absl::Status status = ReadAgain(source, [&](const base::FrameReader::Source& from) {
+    std::string chunk(kCopiedChunkBytes, '\0');
+    while (true) {
+      const absl::StatusOr<size_t> got = from(chunk.data(), chunk.size());
+      if (!got.ok() || *got == 0) return got.status();
+      progress.Add(*got);
+      if (absl::Status written = sink({chunk.data(), *got}); !written.ok()) return written;
+    }
+  });
+  if (!status.ok()) return status;
+  return FramesSummary{source.info.frame_bytes, source.info.sha256};
+}
 
 absl::StatusOr<FramesSummary> MergeBackups(const VerifiedChain& chain,
                                            const base::FrameWriter::Sink& sink,

@@ -5,8 +5,8 @@
 // that outgrows its limit, it covers one range of keys at a time, and the increments are read once
 // for each range.
 //
-// The members of a new cluster derive its id from the result. So its bytes depend only on the files
-// and the revision, and changing them keeps different releases from restoring a cluster together.
+// Members of 0.15.0 or earlier derive the id of a new cluster from the result. So its bytes depend
+// only on the files and the revision.
 #pragma once
 
 #include <cstddef>
@@ -27,6 +27,11 @@ struct FramesSummary {
   uint64_t bytes = 0;
   std::string sha256;
 };
+
+// Gives `sink` the frames of one file. Returns DataLoss if it has changed since it was verified.
+// REQUIRES: it is no pipe.
+absl::StatusOr<FramesSummary> CopyFrames(const BackupSource& source,
+                                         const base::FrameWriter::Sink& sink);
 
 // Gives `sink` the frames of the full backup, without a hash at the end. Those of a chain of one
 // file are copied unchanged. Returns DataLoss if a file has changed since it was verified.

@@ -58,7 +58,15 @@ bool IsEmpty(const std::string& dir) {
                      });
 }
 
+uint64_t FrameBytesOf(const VerifiedChain& chain) {
+  uint64_t bytes = 0;
+  for (const BackupSource& source : chain.sources) bytes += source.info.frame_bytes;
+  return bytes;
+}
+
 }  // namespace
+
+std::string RestoreDirectory::NameOf(size_t index) { return fmt::format("backup-{:05}", index); }
 
 absl::StatusOr<std::unique_ptr<RestoreDirectory>> RestoreDirectory::Make(
     const std::string& data_dir) {
@@ -99,8 +107,7 @@ RestoreDirectory::~RestoreDirectory() {
 
 absl::Status RestoreDirectory::CheckRoom(const VerifiedChain& chain) const {
   const uint64_t available = AvailableBytes(dir_);
-  uint64_t bytes = 0;
-  for (const BackupSource& source : chain.sources) bytes += source.info.frame_bytes;
+  uint64_t bytes = FrameBytesOf(chain);
   // Only a merge shows the exact size, which does not matter if all the files would fit.
   if (bytes > available && chain.sources.size() > 1) {
     const auto merged = MergeBackups(chain, [](std::string_view) { return absl::OkStatus(); });
@@ -110,25 +117,34 @@ absl::Status RestoreDirectory::CheckRoom(const VerifiedChain& chain) const {
   if (bytes <= available) return absl::OkStatus();
   return absl::ResourceExhaustedError(fmt::format(
       "the data of revision {} takes {} MiB, and the member needs {} MiB more, but the disk of {} "
-      "has {} MiB free. Nothing was restored: make room, or give a --data-dir on another disk",
+      "has {} MiB free. Nothing was restored: make room, or give a --data-dir on another disk. "
+      "If the file system compresses, you can pass --skip-room-check",
       chain.revision, MebibytesUp(bytes), kMemberRoomBytes >> 20, data_dir_, available >> 20));
 }
 
-absl::StatusOr<FramesSummary> RestoreDirectory::WriteBackup(const VerifiedChain& chain) const {
+absl::StatusOr<std::vector<FramesSummary>> RestoreDirectory::WriteBackup(const VerifiedChain& chain,
+                                                                         bool checks_room) const {
   if (const BackupSource& piped = chain.sources.front(); piped.copy != nullptr) {
     absl::Status status = piped.copy->Truncate(piped.info.frame_bytes);
     if (status.ok()) status = piped.copy->Commit(backup_path());
     if (!status.ok()) return status;
-    return FramesSummary{piped.info.frame_bytes, piped.info.sha256};
+    return std::vector<FramesSummary>{{piped.info.frame_bytes, piped.info.sha256}};
   }
-  if (absl::Status status = CheckRoom(chain); !status.ok()) return status;
-  const auto file = DurableFile::Create(backup_path());
-  if (!file.ok()) return file.status();
-  auto written =
-      MergeBackups(chain, [&file](std::string_view bytes) { return (*file)->Write(bytes); });
-  if (!written.ok()) return written;
-  if (absl::Status status = (*file)->Commit(); !status.ok()) return status;
-  return written;
+  if (absl::Status status = checks_room ? CheckRoom(chain) : absl::OkStatus(); !status.ok())
+    return status;
+  // A member frees no part of several files before it has imported them all.
+  const bool merges = 2 * FrameBytesOf(chain) + kMemberRoomBytes > AvailableBytes(dir_);
+  std::vector<FramesSummary> files;
+  for (size_t i = 0; i < (merges ? 1 : chain.sources.size()); ++i) {
+    const auto file = DurableFile::Create(backup_path(i));
+    if (!file.ok()) return file.status();
+    const auto write = [&file](std::string_view bytes) { return (*file)->Write(bytes); };
+    auto written = merges ? MergeBackups(chain, write) : CopyFrames(chain.sources[i], write);
+    if (!written.ok()) return written.status();
+    if (absl::Status status = (*file)->Commit(); !status.ok()) return status;
+    files.push_back(*std::move(written));
+  }
+  return files;
 }
 
 absl::Status RestoreDirectory::WritePlan(const std::string& text) {

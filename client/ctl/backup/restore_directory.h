@@ -1,5 +1,5 @@
-// DATA_DIR/restore, in which `snapshot restore` leaves one full backup and the plan by which the
-// member imports it (server/start/restore_import.h).
+// DATA_DIR/restore, in which `snapshot restore` leaves the backup and the plan by which the member
+// imports it (server/start/restore_import.h).
 #pragma once
 
 #include <filesystem>
@@ -18,7 +18,8 @@ namespace holdfast::ctl {
 // The destructor removes everything that was created, unless WritePlan has succeeded.
 class RestoreDirectory {
  public:
-  static constexpr const char* kBackupName = "backup-00000";
+  // Returns the name of a backup file in the directory. The full backup has the index 0.
+  static std::string NameOf(size_t index);
 
   // Creates and locks the directory, and removes what an interrupted restore has left in it.
   // Returns FailedPrecondition if `data_dir` contains anything else, or another restore is using
@@ -28,14 +29,16 @@ class RestoreDirectory {
   RestoreDirectory(const RestoreDirectory&) = delete;
   RestoreDirectory& operator=(const RestoreDirectory&) = delete;
 
-  // Returns ResourceExhausted before it writes anything if the disk is too small.
-  absl::StatusOr<FramesSummary> WriteBackup(const VerifiedChain& chain) const;
+  // Copies the files if there is ample room, and otherwise merges them into one (decision 036).
+  // If `checks_room`, it returns ResourceExhausted before it writes to a disk that is too small.
+  absl::StatusOr<std::vector<FramesSummary>> WriteBackup(const VerifiedChain& chain,
+                                                         bool checks_room) const;
   // The plan makes the restore take effect, so everything else is durable before it.
   absl::Status WritePlan(const std::string& text);
   // Prints a warning if the member may lack the room to import the backup.
   void WarnOfSmallDisk(std::ostream& err) const;
 
-  std::string backup_path() const { return dir_ + "/" + kBackupName; }
+  std::string backup_path(size_t index = 0) const { return dir_ + "/" + NameOf(index); }
 
  private:
   explicit RestoreDirectory(std::string data_dir) : data_dir_(std::move(data_dir)) {}

@@ -35,6 +35,7 @@ struct RestoreArgs {
   // With neither, it is presumed to replace its source if it takes one of the source's peer URLs.
   bool replace_source = false;
   bool copy = false;
+  bool skip_room_check = false;
   bool is_drill = false;  // No service will use it, so revocations need no warning.
 };
 

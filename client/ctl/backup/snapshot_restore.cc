@@ -218,12 +218,23 @@ ordered_json MergedFrom(const VerifiedChain& chain) {
   return from;
 }
 
+// An earlier holdfastd ignores MergedFrom, and derives another cluster id from the merged file.
+void WarnOfMerge(const RestoreArgs& args, Io io) {
+  const std::vector<std::string_view> members = base::SplitCommaList(args.initial_cluster);
+  if (std::ranges::all_of(members, [&](auto item) { return item.starts_with(args.name + "="); }))
+    return;
+  io.err << "holdfastctl: the increments were merged to save room. Start this member with a "
+            "holdfastd that is newer than 0.15.0, or the other members may reject it\n";
+}
+
 std::string PlanText(const RestoreArgs& args, const VerifiedChain& chain,
-                     const FramesSummary& written, const std::string& root_hash) {
+                     const std::vector<FramesSummary>& written, const std::string& root_hash) {
   ordered_json files = ordered_json::array();
-  files.push_back({{"name", RestoreDirectory::kBackupName},
-                   {"bytes", written.bytes},
-                   {"sha256", Hex(written.sha256)}});
+  for (const FramesSummary& file : written) {
+    files.push_back({{"name", RestoreDirectory::NameOf(files.size())},
+                     {"bytes", file.bytes},
+                     {"sha256", Hex(file.sha256)}});
+  }
   ordered_json plan = {{"format", 1},
                        {"name", args.name},
                        {"initial_cluster", args.initial_cluster},
@@ -232,7 +243,7 @@ std::string PlanText(const RestoreArgs& args, const VerifiedChain& chain,
                        {"revision", chain.revision},
                        {"bump_revision", args.bump_revision},
                        {"files", files}};
-  if (chain.sources.size() > 1) plan["merged_from"] = MergedFrom(chain);
+  if (written.size() < chain.sources.size()) plan["merged_from"] = MergedFrom(chain);
   if (args.revision_from_clock) plan["revision_from_clock"] = true;
   if (const backup::v1::Header& header = chain.sources.back().info.header;
       !args.copy && StoreOf(header).known()) {
@@ -298,7 +309,7 @@ ExitCode SnapshotRestore(const Common& common, const RestoreArgs& given, Io io,
   if (args.revision_from_clock) args.bump_revision = DefaultBump(revision, header);
   const auto root_hash = RootHash(*password, args, sources);
   if (!root_hash.ok()) return Complain(root_hash.status(), io.err);
-  const auto written = (*directory)->WriteBackup(*chain);
+  const auto written = (*directory)->WriteBackup(*chain, !args.skip_room_check);
   if (!written.ok()) return Complain(written.status(), io.err);
   if (absl::Status status = (*directory)->WritePlan(PlanText(args, *chain, *written, *root_hash));
       !status.ok()) {
@@ -307,6 +318,7 @@ ExitCode SnapshotRestore(const Common& common, const RestoreArgs& given, Io io,
   if (files != nullptr)
     *files = sources.size() > 1 ? chosen->paths : std::vector{(*directory)->backup_path()};
   if (!args.is_drill) (*directory)->WarnOfSmallDisk(io.err);
+  if (written->size() < sources.size()) WarnOfMerge(args, io);
   if (!args.without_users) WarnOfLaterUsers(revision, sources, io);
   const int64_t begins = revision + args.bump_revision;
   const AuthSummary auth = RestoredAuth(args, sources);
