@@ -344,8 +344,7 @@ void ServerImpl::ObserveCertificates() {
 void ServerImpl::MakeComponents(const absl::StatusOr<std::string>& root_hash) {
   const auto own_store = [this] { return replica_->store(); };
   auto* const board = Add<RolloutCache>();
-  const auto resolve_revision =
-      std::bind_front(&FirstRevision::Resolve, Add<FirstRevision>(config_.data_dir));
+  const auto resolve_revision = std::bind_front(ResolveFirstRevision, member_.machine);
   const ClientTable::Options clients;
   WatchLimits watches;
   for (size_t* const bytes : {&watches.pending_bytes, &watches.recent_bytes, &watches.total_bytes})

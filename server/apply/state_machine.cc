@@ -356,9 +356,7 @@ absl::Status KvStateMachineImpl::ApplyOneCommit(absl::Span<const raft::EntryRef>
   const auto milestones_before = milestones();
   Index last = applied();
   size_t i = 0;
-  // A raise of the revision ends the commit, so that listeners see the revision that it has set.
-  for (; i < entries.size() && effects.lease_keys < kLeaseKeysPerCommit && !effects.raises_revision;
-       ++i) {
+  for (; i < entries.size() && effects.lease_keys < kLeaseKeysPerCommit; ++i) {
     if (i % kPrefetchedEntries == 0) Prefetch(entries.subspan(i, kPrefetchedEntries));
     const raft::EntryRef& entry = entries[i];
     // Nothing is applied twice, and nothing is left out.

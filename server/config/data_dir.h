@@ -114,6 +114,7 @@ class DataDir {
   std::string log_dir() const { return path_ + "/log"; }
   std::string db_dir() const { return path_ + "/db"; }
   std::string snapshot_dir() const { return path_ + "/snap"; }
+  const std::string& path() const { return path_; }
   std::string freshness_record_path() const { return path_ + "/freshness"; }
   std::string peer_disks_path() const { return path_ + "/peer_disks"; }
   // Drawn when the directory was made, and never changed: tells a member that comes back from one

@@ -177,6 +177,7 @@ void ExchangeStream::ProposeNow(const BatchPtr& batch, const Slots& asked, const
   for (const uint32_t slot : asked) {
     const bool attributed = gate != nullptr && IsAttributed(batch->request(slot));
     command::v1::Command* const command = ToCommand(batch->mutable_request(slot), &batch->arena);
+    if (command->has_txn()) host_->reads->ResolveRevisions(command->mutable_txn());
     absl::Status status = host_->admission->CheckRevocations(*command);
     if (status.ok() && attributed) status = gate->Resolve(command);
     if (!status.ok()) {

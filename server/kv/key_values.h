@@ -36,7 +36,7 @@ class KeyValues : public Component {
     // Raft's election timeout. The clock by which sessions expire advances only while a quorum has
     // confirmed the leader within this time.
     absl::Duration election_timeout = absl::Seconds(1);
-    // As FirstRevision::Resolve. Null: every revision means itself.
+    // As ResolveFirstRevision. Null: every revision means itself.
     std::function<int64_t(int64_t revision)> resolve_revision = nullptr;
   };
   KeyValues(const MemberContext& member, const Options& options);

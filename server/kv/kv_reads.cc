@@ -60,11 +60,11 @@ bool ReadAnOlderOne(const TxnRequest& request, const TxnResponse& response, int6
 }
 
 // Returns whether that has changed the revision of any range.
-bool ResolveRevisions(const std::function<int64_t(int64_t)>& resolve, TxnRequest* txn) {
+bool ResolveRanges(const std::function<int64_t(int64_t)>& resolve, TxnRequest* txn) {
   bool is_changed = false;
   for (auto* const ops : {txn->mutable_success(), txn->mutable_failure()}) {
     for (etcdserverpb::RequestOp& op : *ops) {
-      if (op.has_request_txn()) is_changed |= ResolveRevisions(resolve, op.mutable_request_txn());
+      if (op.has_request_txn()) is_changed |= ResolveRanges(resolve, op.mutable_request_txn());
       const int64_t revision = resolve(op.request_range().revision());
       if (revision == op.request_range().revision()) continue;
       op.mutable_request_range()->set_revision(revision);
@@ -217,9 +217,13 @@ absl::Status KvReads::ReadOn(const storage::MvccStore::View& view, const TxnRequ
   absl::Status status = evaluate(request);
   if (!absl::IsOutOfRange(status) || !options_.resolve_revision) return status;
   TxnRequest resolved = request;
-  if (!ResolveRevisions(options_.resolve_revision, &resolved)) return status;
+  if (!ResolveRanges(options_.resolve_revision, &resolved)) return status;
   response->Clear();
   return evaluate(resolved);
+}
+
+void KvReads::ResolveRevisions(TxnRequest* txn) const {
+  if (options_.resolve_revision) ResolveRanges(options_.resolve_revision, txn);
 }
 
 void KvReads::FillHeader(etcdserverpb::ResponseHeader* header) const {

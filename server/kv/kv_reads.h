@@ -54,7 +54,7 @@ class KvReads {
     size_t short_read_work = kShortReadWork;
     int scan_threads = 8;
     size_t max_waiting_scans = 4096;
-    // As FirstRevision::Resolve. Null: every revision means itself.
+    // As ResolveFirstRevision. Null: every revision means itself.
     std::function<int64_t(int64_t revision)> resolve_revision = nullptr;
   };
   KvReads(const MemberContext& member, const Options& options);
@@ -84,6 +84,9 @@ class KvReads {
   using Answer = absl::FunctionRef<bool(size_t index, const absl::Status& status,
                                         const storage::KeyValueView* kv, int64_t revision)>;
   void GetMany(const Caller& caller, absl::Span<const Get> gets, Answer answer);
+
+  // Applies Options::resolve_revision to the ranges of a transaction that is to be proposed.
+  void ResolveRevisions(etcdserverpb::TxnRequest* txn) const;
 
   // Everything but the revision.
   void FillHeader(etcdserverpb::ResponseHeader* header) const;

@@ -430,6 +430,7 @@ template <class W>
 void KvServiceImpl::Propose(W write, WriteQueue::Ticket ticket) {
   Command command;
   SetOperation(*write.request, &command);
+  if (command.has_txn()) reads_.ResolveRevisions(command.mutable_txn());
   absl::Status status = member_.admission->CheckRevocations(command);
   if (status.ok() && write.gate != nullptr) status = write.gate->Resolve(&command);
   if (!status.ok()) return write.reactor->Finish(ToGrpc(status));

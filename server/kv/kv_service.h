@@ -68,7 +68,7 @@ class KvService {
     size_t short_read_work = KvReads::kShortReadWork;
     int scan_threads = 8;
     size_t max_waiting_scans = 4096;
-    // As FirstRevision::Resolve. Null: every revision means itself.
+    // As ResolveFirstRevision. Null: every revision means itself.
     std::function<int64_t(int64_t revision)> resolve_revision = nullptr;
   };
   // How long a bounded read waits at most for a younger claim (its own deadline may be earlier).

@@ -2,52 +2,55 @@
 
 #include <fstream>
 #include <string_view>
-#include <utility>
 
 #include <fmt/format.h>
 
-#include "base/log.h"
-#include "base/strings.h"
-#include "server/apply/state_machine.h"
 #include "server/config/data_dir.h"
 
 namespace holdfast::server {
 namespace {
 
-// Has one line with the announced and the raised revision.
 constexpr std::string_view kFirstRevisionFile = "first_revision";
+// The record's name is the announced revision in decimal, and its disk id is the raised one.
+constexpr uint64_t kFirstRevisionRecordId = 0x6669'7273'7472'6576;  // "firstrev"
 
-absl::Status SaveFirstRevision(const std::string& data_dir, int64_t announced, int64_t raised) {
-  return DataDir::WriteFile(data_dir, kFirstRevisionFile,
-                            fmt::format("{} {}\n", announced, raised));
+// Returns the record once the store has reached its revision.
+std::optional<MemberAttributes> RecordInEffect(const KvStateMachine& machine) {
+  std::optional<MemberAttributes> record = machine.member(kFirstRevisionRecordId);
+  if (record.has_value() &&
+      machine.applied_state().revision < static_cast<int64_t>(record->disk_id))
+    return std::nullopt;
+  return record;
 }
 
 }  // namespace
 
-absl::Status FirstRevision::Announce(const std::string& data_dir, int64_t revision) {
-  return SaveFirstRevision(data_dir, revision, revision);
+absl::Status AnnounceFirstRevision(const std::string& data_dir, int64_t revision) {
+  return DataDir::WriteFile(data_dir, kFirstRevisionFile, fmt::format("{}\n", revision));
 }
 
-FirstRevision::FirstRevision(const MemberContext& member, std::string data_dir)
-    : data_dir_(std::move(data_dir)) {
-  std::ifstream in(fmt::format("{}/{}", data_dir_, kFirstRevisionFile));
+std::optional<command::v1::Command> FirstRevisionCommand(const std::string& data_dir,
+                                                         int64_t raised) {
+  std::ifstream in(fmt::format("{}/{}", data_dir, kFirstRevisionFile));
   int64_t announced = 0;
-  int64_t raised = 0;
-  if (!(in >> announced >> raised) || announced < 1 || raised < announced) return;
-  announced_ = announced;
-  raised_ = raised;
-  is_unchanged_ = member.machine->applied_state().revision == raised;
-  if (is_unchanged_) member.machine->AddListener(this);
+  if (!(in >> announced) || announced < 1) return std::nullopt;
+  command::v1::Command command;
+  command::v1::MemberAttributes& record = *command.mutable_member_attributes();
+  record.set_id(kFirstRevisionRecordId);
+  record.set_name(std::to_string(announced));
+  record.set_disk_id(static_cast<uint64_t>(raised));
+  return command;
 }
 
-void FirstRevision::OnApplied(const storage::AppliedState& state, const ApplyEffects& effects,
-                              bool /*events*/) {
-  if (!is_unchanged_ || !effects.raises_revision) return;
-  raised_ = state.revision;
-  // Without the file, the announced revision is only compacted after a restart.
-  if (const absl::Status saved = SaveFirstRevision(data_dir_, announced_, state.revision);
-      !saved.ok())
-    LOG_WARN("{}", base::Message(saved));
+bool IsFirstRevisionRaised(const KvStateMachine& machine) {
+  return RecordInEffect(machine).has_value();
+}
+
+int64_t ResolveFirstRevision(const KvStateMachine* machine, int64_t revision) {
+  if (revision <= 0) return revision;
+  const std::optional<MemberAttributes> record = RecordInEffect(*machine);
+  if (!record.has_value() || record->name != std::to_string(revision)) return revision;
+  return static_cast<int64_t>(record->disk_id);
 }
 
 }  // namespace holdfast::server

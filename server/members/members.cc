@@ -53,7 +53,7 @@ void Members::OnServing(const std::vector<Url>& bound,
       member_,
       MemberAttributes{
           .name = options_.name, .client_urls = ToStrings(advertised), .disk_id = options_.disk_id},
-      std::move(birth));
+      std::move(birth), options_.data_dir != nullptr ? options_.data_dir->path() : "");
   if (options_.use_segments && !member_.machine->has_segments()) {
     // A member that rebuilds itself starts with an empty store, whatever the cluster's format is.
     if (options_.data_dir != nullptr && !options_.data_dir->created() &&

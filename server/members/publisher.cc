@@ -10,12 +10,16 @@
 #include "base/strings.h"
 #include "protocol/store_order.h"
 #include "server/features/features.h"
+#include "server/members/first_revision.h"
 
 namespace holdfast::server {
 
 Publisher::Publisher(const MemberContext& member, MemberAttributes attributes,
-                     std::vector<command::v1::Command> birth)
-    : member_(member), attributes_(std::move(attributes)), birth_(std::move(birth)) {
+                     std::vector<command::v1::Command> birth, std::string data_dir)
+    : member_(member),
+      attributes_(std::move(attributes)),
+      birth_(std::move(birth)),
+      data_dir_(std::move(data_dir)) {
   errand_.Start(member_.runtime, [this] { Run(); });
 }
 
@@ -34,7 +38,8 @@ absl::Status Publisher::RaiseRevision() {
   absl::Status status = errand_.Await([this](Features::Done done) {
     member_.features->Require(kRaiseByMajority, std::move(done));
   });
-  if (member_.machine->incarnation() != 0) return absl::OkStatus();
+  if (member_.machine->incarnation() != 0 || IsFirstRevisionRaised(*member_.machine))
+    return absl::OkStatus();
   const int64_t revision =
       protocol::RevisionOfTime(absl::ToUnixMillis(member_.runtime->WallTime()));
   if (status.ok() && revision <= member_.machine->applied_state().revision)
@@ -44,6 +49,8 @@ absl::Status Publisher::RaiseRevision() {
              base::Message(status));
     return absl::OkStatus();
   }
+  if (auto record = FirstRevisionCommand(data_dir_, revision); status.ok() && record.has_value())
+    status = errand_.Propose(*member_.pipeline, *std::move(record));
   if (!status.ok()) return status;
   LOG_INFO("raising the revision of the restored store to {}", revision);
   command::v1::Command command;

@@ -5,6 +5,7 @@
 // member that starts without a quorum has something to say as soon as there is one.
 #pragma once
 
+#include <string>
 #include <vector>
 
 #include "absl/time/time.h"
@@ -23,9 +24,10 @@ class Publisher {
   static constexpr absl::Duration kBackoffMax = absl::Seconds(5);
 
   // `birth`: what this member proposes if it leads a cluster without an incarnation. It is empty if
-  // the member knows that there is one. A RaiseRevision in it gets its revision from the clock.
+  // the member knows that there is one. A RaiseRevision in it gets its revision from the clock, and
+  // follows the record of the first revision that `data_dir` announces (first_revision.h).
   Publisher(const MemberContext& member, MemberAttributes attributes,
-            std::vector<command::v1::Command> birth);
+            std::vector<command::v1::Command> birth, std::string data_dir = "");
   ~Publisher() { Stop(); }
   // Ends the thread. Idempotent. The member's pipeline may still call back afterwards.
   void Stop() { errand_.Stop(); }
@@ -38,6 +40,7 @@ class Publisher {
   const MemberContext member_;
   const MemberAttributes attributes_;
   const std::vector<command::v1::Command> birth_;
+  const std::string data_dir_;
   BackgroundTask errand_;
 };
 

@@ -541,7 +541,7 @@ absl::Status ImportRestore(const RestorePlan& plan, const std::string& data_dir,
   at("log");
   // After a small bump, the source may have used the announced revision for other data.
   if (plan.revision_from_clock && plan.bump_revision >= protocol::kRevisionsPerSecond) {
-    absl::Status status = FirstRevision::Announce(data_dir, plan.revision + plan.bump_revision);
+    absl::Status status = AnnounceFirstRevision(data_dir, plan.revision + plan.bump_revision);
     if (!status.ok()) return status;
   }
   const std::string path = PlanPath(data_dir);

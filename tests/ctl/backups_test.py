@@ -176,6 +176,8 @@ class Backups(Base):
         self.serve(prepare=lambda flags: plans.append(self.json(f"snapshot restore dir --copy {flags}")))
         first, member = plans[0]["first_revision"], self.members[-1]
         self.ctl("put k new")
+        self.post("kv/txn", success=[{"request_range": {"key": "aw==", "revision": first}},
+                                     {"request_put": {"key": "bA=="}}])
         for _ in range(2):
             self.assertEqual(self.ctl(f"get k --raw --rev {first}"), "old")
             self.post("kv/txn", success=[{"request_range": {"key": "aw==", "revision": first}}])
