@@ -183,6 +183,12 @@ absl::Status Replica::OpenLog() {
   if (!own.ok()) return storage::Annotate(own.status(), "cannot read the Raft log");
   own_store_ = *own;
   waits_for_source_ = identity_.predecessor.presumed && !own->Get().known();
+  // A sole voter has its quorum at once.
+  if (!own->Get().known() && IsLogOfRestore(log_->recovered()) &&
+      identity_.bootstrap.voters.size() > 1) {
+    machine_->SetProvisionalStore(
+        ProvisionalStoreId(identity_.predecessor.store, identity_.cluster_id));
+  }
   history_.emplace(log_.get(), machine_.get());
   known_commit_ = log_->recovered().hard_state.commit;
   const storage::AppliedState applied = machine_->applied_state();

@@ -386,10 +386,16 @@ void ServerImpl::MakeComponents(const absl::StatusOr<std::string>& root_hash) {
                                 .use_segments = config_.use_segments,
                                 .store = own_store,
                                 .predecessor = replica_->predecessor()});
+  const auto served_store = [this] {
+    const protocol::StoreId own = replica_->store();
+    if (own.known()) return own;
+    return member_.machine->incarnation() == 0 ? member_.machine->served_store()
+                                               : replica_->store();
+  };
   auth_ = Add(std::make_unique<Auth>(
       AuthHost{member_, [this] { return replica_->awaits_permissions(); }, audit_.get(),
                /*bootstraps_auth=*/!config_.root_password_file.empty(),
-               config_.auth_open_member_list, own_store},
+               config_.auth_open_member_list, served_store},
       Auth::Options{.data_dir = config_.data_dir,
                     .identities = {.auth_token = config_.auth_token,
                                    .token_ttl = config_.auth_token_ttl,

@@ -144,6 +144,10 @@ ReconnectSchedule::EndReason MirrorSet::HowItEnded(const absl::Status& why,
     return IsFailedHandshake(base::Message(why)) ? ReconnectSchedule::EndReason::kFailed
                                                  : ReconnectSchedule::EndReason::kRefused;
   }
+  // Such a member is idle, and can serve the mirrors as soon as it has a quorum.
+  if (Classify({static_cast<grpc::StatusCode>(why.code()), std::string(why.message())}, {}) ==
+      Outcome::kNoLeader)
+    return ReconnectSchedule::EndReason::kRefused;
   if (absl::IsFailedPrecondition(why)) return ReconnectSchedule::EndReason::kBehind;
   if (WordOf(why) == AuthWord::kOldRights) return ReconnectSchedule::EndReason::kBehind;
   const bool live =

@@ -246,6 +246,17 @@ class KvStateMachineImpl : public KvStateMachine {
     return {options_.cluster_id, records_.incarnation, records_.since_ms};
   }
 
+  protocol::StoreId served_store() const override {
+    absl::MutexLock lock(&mutex_);
+    if (records_.incarnation == 0 && provisional_store_.known()) return provisional_store_;
+    return {options_.cluster_id, records_.incarnation, records_.since_ms};
+  }
+
+  void SetProvisionalStore(const protocol::StoreId& store) override {
+    absl::MutexLock lock(&mutex_);
+    provisional_store_ = store;
+  }
+
   absl::StatusOr<uint64_t> EpochOf(int64_t revision) const override {
     if (const uint64_t recent = RecentEpochOf(revision); recent != 0) return recent;
     const std::shared_ptr<MvccStore> open = store();
@@ -332,6 +343,7 @@ class KvStateMachineImpl : public KvStateMachine {
   mutable absl::Mutex mutex_;
   std::shared_ptr<OpenStore> store_ ABSL_GUARDED_BY(mutex_);
   ClusterRecords records_ ABSL_GUARDED_BY(mutex_);
+  protocol::StoreId provisional_store_ ABSL_GUARDED_BY(mutex_);
   EpochRun recent_ ABSL_GUARDED_BY(mutex_);
   LimitRules::Shared limits_ ABSL_GUARDED_BY(mutex_);
   std::optional<storage::LogMark> installed_ ABSL_GUARDED_BY(mutex_);

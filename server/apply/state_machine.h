@@ -66,6 +66,10 @@ class KvStateMachine : public raft::StateMachine {
   // Of the data as it has been applied so far (see OwnStore). The time is the `disk_id` in the
   // attributes whose member id is the incarnation (decision 029).
   virtual protocol::StoreId store_id() const { return {.incarnation = incarnation()}; }
+  // The store that responses name: store_id(), or the provisional one while that is not known.
+  virtual protocol::StoreId served_store() const { return store_id(); }
+  // For a restored member before its first quorum (server/members/own_store.h).
+  virtual void SetProvisionalStore(const protocol::StoreId& /*store*/) {}
   // As server::EpochAt. It reads from the store only if the revision is not of the newest epoch.
   virtual absl::StatusOr<uint64_t> EpochOf(int64_t /*revision*/) const { return 0; }
   // Never reads from the store: 0 also for a revision that is not known to be of the newest epoch.

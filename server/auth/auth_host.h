@@ -57,7 +57,7 @@ struct AuthHost : MemberContext {
     // An unknown incarnation is sent as 0, so that an agent can distinguish a member without data
     // from a member that runs an earlier release.
     // A login must not bind a client to a contested store.
-    const protocol::StoreId applied = machine->store_id();
+    const protocol::StoreId applied = machine->served_store();
     applied.known() && admission->CheckStore().ok()
         ? AddStore(context, applied)
         : context->AddTrailingMetadata(kIncarnationKey, "0");

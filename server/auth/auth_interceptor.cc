@@ -28,7 +28,10 @@ class MethodAuthorizer final : public CallInterceptor {
   void CheckAsync(CallContext* context, const Message* request, DoneCallback done) const override {
     if (const absl::Status replaced = CheckCallersStore(*context, host_.store); !replaced.ok()) {
       RecordDecision(context, request, Caller(), replaced);
-      return done(ToGrpc(replaced));
+      // A provisional store may yet become the caller's, so it says only that it has to wait.
+      const bool is_provisional = host_.machine->served_store() != host_.machine->store_id();
+      return done(
+          ToGrpc(is_provisional && absl::IsUnavailable(replaced) ? ErrNoLeader() : replaced));
     }
     const bool needs_read_index = NeedsReadIndex();
     auto decide = [=, this, done = std::move(done)](const absl::Status& caught_up) {

@@ -192,9 +192,9 @@ void ExchangeStream::SendNext() {
   } else if (!large_.empty()) {
     envelope.set_incarnation(large_.front().incarnation);
   } else {
-    envelope.set_incarnation(host_->machine->incarnation());
+    envelope.set_incarnation(host_->machine->served_store().incarnation);
   }
-  if (const protocol::StoreId store = host_->machine->store_id();
+  if (const protocol::StoreId store = host_->machine->served_store();
       store.incarnation == envelope.incarnation()) {
     envelope.set_since_ms(store.since_ms);
   }
@@ -379,7 +379,7 @@ absl::Status ExchangeStream::CheckTerms(const ExchangeRequest& request) const {
 
 void ExchangeStream::OnResults(const BatchPtr& batch, const Slots& slots,
                                absl::Span<RequestPipeline::SlotResult> results) {
-  const uint64_t incarnation = host_->machine->incarnation();
+  const uint64_t incarnation = host_->machine->served_store().incarnation;
   absl::MutexLock lock(&mutex_);
   size_t settled = 0;
   for (RequestPipeline::SlotResult& one : results) {
@@ -604,7 +604,7 @@ void ExchangeStream::ReadSomeGets(const BatchPtr& batch, Slots* slots, const Age
 
   const std::optional<absl::Duration> now = age();
   const ReplyFreshness fresh = FreshnessOf(now);
-  const uint64_t incarnation = host_->machine->incarnation();
+  const uint64_t incarnation = host_->machine->served_store().incarnation;
   Slots refused;
   {
     absl::MutexLock lock(&mutex_);
@@ -753,7 +753,7 @@ void ExchangeStream::AnswerError(const BatchPtr& batch, size_t slot, const absl:
 
 void ExchangeStream::Answer(const BatchPtr& batch, size_t slot, const ExchangeReply& reply,
                             std::shared_ptr<AnswerBudget::Reservation> reservation) {
-  const uint64_t incarnation = host_->machine->incarnation();
+  const uint64_t incarnation = host_->machine->served_store().incarnation;
   absl::MutexLock lock(&mutex_);
   if (!Claim(*batch, slot)) return;
   if (!end_.has_value()) Queue(reply, incarnation, std::move(reservation));

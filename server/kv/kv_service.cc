@@ -350,7 +350,7 @@ void KvServiceImpl::Answer(R read) {
     status = TooStale(age, *read.terms.max_age);
   }
   AddFreshness(read.context, age, member_.node->status().role == raft::Role::kLeader);
-  AddStore(read.context, member_.machine->store_id());
+  AddStore(read.context, member_.machine->served_store());
   read.reactor->Finish(ToGrpc(*status));
 }
 

@@ -88,7 +88,7 @@ class RangeStream : public WriteReactor<RangeStreamResponse> {
 
   void End(const absl::Status& status) {
     AddFreshness(context_, Age(), member_.node->status().role == raft::Role::kLeader);
-    AddStore(context_, member_.machine->store_id());
+    AddStore(context_, member_.machine->served_store());
     Finish(ToGrpc(status));
   }
 

@@ -7,6 +7,7 @@
 #include <optional>
 
 #include "absl/time/time.h"
+#include "protocol/store_order.h"
 #include "server/members/store_record.h"
 
 namespace holdfast::server {
@@ -90,6 +91,14 @@ protocol::StoreId NewStoreId(base::Runtime* runtime, const protocol::StoreId& pr
   const int64_t now_ms = std::max<int64_t>(absl::ToUnixMillis(runtime->WallTime()), 0);
   return protocol::SuccessorOf(predecessor, cluster_id, static_cast<uint64_t>(now_ms),
                                runtime->Random());
+}
+
+protocol::StoreId ProvisionalStoreId(const protocol::StoreId& predecessor, uint64_t cluster_id) {
+  if (!predecessor.known()) return {.cluster_id = cluster_id, .incarnation = cluster_id | 1};
+  // It keeps the predecessor's generation, so the final id is newer even if the times are equal.
+  return protocol::AsPresumed({.cluster_id = cluster_id,
+                               .incarnation = predecessor.incarnation,
+                               .since_ms = predecessor.since_ms + 1});
 }
 
 std::vector<command::v1::Command> NewStoreCommands(const protocol::StoreId& store, uint64_t current,

@@ -59,6 +59,11 @@ absl::StatusOr<protocol::StoreId> StoreAt(Index limit, const storage::LogStore& 
 protocol::StoreId NewStoreId(base::Runtime* runtime, const protocol::StoreId& predecessor,
                              uint64_t cluster_id);
 
+// Returns the id under which a restored member serves the backup until its first leader has given
+// the store an id. It is the same on all members of the cluster, and binds no client. `predecessor`
+// is the store that the cluster replaces, and is unknown for a copy.
+protocol::StoreId ProvisionalStoreId(const protocol::StoreId& predecessor, uint64_t cluster_id);
+
 // Returns the commands, in order, that replace the current store with `store`. `current` is the
 // current store's StoreId::incarnation, or 0 if it has no id yet. `abandoned_urls` has the peer
 // URLs at which members of the replaced stores may come back. Only the first 64 distinct ones are

@@ -57,7 +57,10 @@ void LoadHost::Stop() {
 }
 
 LoadStream::LoadStream(CallContext* context, const v1::LoadRequest* request, LoadHost* host)
-    : context_(context), request_(request), host_(host) {
+    : context_(context),
+      request_(request),
+      host_(host),
+      store_at_start_(host->machine->served_store()) {
   Begin();
 }
 
@@ -84,9 +87,14 @@ absl::Status LoadStream::Check() const {
                     request_->digest().size(), kDigestBytes));
   }
   // Its data is nobody's yet: a copy of it would look like a store that was emptied.
-  if (host_->machine->incarnation() == 0) {
+  if (!store_at_start_.known()) {
     return absl::UnavailableError(
         "holdfast: this member has no data of the cluster yet: ask another member");
+  }
+  // A backup is usually behind what a mirror has. Only a quorum decides that it replaces that.
+  if (host_->machine->incarnation() == 0 && request_->revision() != 0 &&
+      request_->incarnation() != store_at_start_.incarnation) {
+    return ErrNoLeader();
   }
   return absl::OkStatus();
 }
@@ -99,7 +107,8 @@ bool LoadStream::MayReach(uint64_t revision, const storage::AppliedState& state)
 }
 
 void LoadStream::JudgeCopy(bool caught_up) {
-  if (request_->revision() == 0 || request_->incarnation() != host_->machine->incarnation()) {
+  if (request_->revision() == 0 ||
+      request_->incarnation() != host_->machine->served_store().incarnation) {
     return AskForSummary(0);
   }
   const storage::AppliedState state = host_->machine->applied_state();
@@ -353,10 +362,9 @@ void LoadStream::FillHead(v1::LoadHead::Kind kind, int64_t revision, uint64_t in
   v1::LoadHead* head = response_.mutable_head();
   head->set_kind(kind);
   head->set_revision(static_cast<uint64_t>(revision));
-  head->set_incarnation(incarnation);
-  if (const protocol::StoreId store = host_->machine->store_id();
-      store.incarnation == incarnation) {
-    head->set_since_ms(store.since_ms);
+  head->set_incarnation(incarnation != 0 ? incarnation : store_at_start_.incarnation);
+  for (const protocol::StoreId& store : {store_at_start_, host_->machine->store_id()}) {
+    if (store.incarnation == head->incarnation()) head->set_since_ms(store.since_ms);
   }
   head->set_epoch(epoch);
   head->set_forked(forked_);
@@ -370,7 +378,7 @@ void LoadStream::AnswerHead() {
 }
 
 void LoadStream::Fail(const absl::Status& status) {
-  AddStore(context_, host_->machine->store_id());
+  AddStore(context_, host_->machine->served_store());
   Finish(ToGrpc(status));
 }
 

@@ -110,6 +110,7 @@ class LoadStream : public WriteReactor<v1::LoadResponse> {
   CallContext* const context_;
   const v1::LoadRequest* const request_;
   LoadHost* const host_;
+  const protocol::StoreId store_at_start_;  // It may be a provisional one.
   LoadClass class_ = LoadClass::kConfig;
   PrefixSummary summary_;
   bool forked_ = false;         // as LoadHead.forked

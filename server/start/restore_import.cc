@@ -510,6 +510,10 @@ absl::StatusOr<Identity> RestoredIdentity(const Config& config, const RestorePla
   return identity;
 }
 
+bool IsLogOfRestore(const storage::RecoveredLog& log) {
+  return log.mark.index == kFirstIndex && log.mark.term == kFirstTerm;
+}
+
 absl::Status ImportRestore(const RestorePlan& plan, const std::string& data_dir, const DataDir& dir,
                            const Identity& identity, storage::MvccStore::Options store,
                            const RestoreStep& step, uint32_t agreed_level) {

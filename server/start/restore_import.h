@@ -1,8 +1,8 @@
 // The first start of a member from a backup that `holdfastctl snapshot restore` has laid down.
 //
 //   DIR/restore/plan.json   what is to become of it; written last, by rename
-//   DIR/restore/NAME        the backup files it names: a full one. Releases up to 0.15.0 add
-//                           its increments, in order
+//   DIR/restore/NAME        the backup files it names: a full one, and its increments in order,
+//                           unless holdfastctl has merged them into it
 //   DIR/restore/imported    the part of a single backup that is in the store (shrinking_backup.h)
 //   plan.json: {format: 1, name, initial_cluster, initial_cluster_token,
 //               initial_advertise_peer_urls, revision, bump_revision,
@@ -10,6 +10,7 @@
 //   format 2 adds {without_users, root_password_hash}, and is written only if one of them is asked
 //   in either, if it is to replace its source: replaces: {store, peer_urls, given_up, required}
 //   in either, if it is not, and --copy was not given: restored_from, with the same fields
+//   in either, after a merge: merged_from: {sha256, rules, attributes}
 //   in either, unless --bump-revision was given: revision_from_clock: true
 //
 // While plan.json is there, nothing else in DIR counts: a start wipes what an earlier one left of
@@ -46,6 +47,7 @@
 #include "server/config/config.h"
 #include "server/config/data_dir.h"
 #include "server/start/identity.h"
+#include "storage/log_store.h"
 #include "storage/mvcc/mvcc_store.h"
 
 namespace holdfast::server {
@@ -100,6 +102,9 @@ void RemoveRestoreLeftovers(const std::string& data_dir);
 
 // REQUIRES: config is of ConfigFor.
 absl::StatusOr<Identity> RestoredIdentity(const Config& config, const RestorePlan& plan);
+
+// Returns whether the log begins where ImportRestore lets it begin.
+bool IsLogOfRestore(const storage::RecoveredLog& log);
 
 // After each of its steps, with its name: where tests cut it short.
 using RestoreStep = std::function<void(const char* step)>;

@@ -21,7 +21,7 @@ Version VersionOf(const mvccpb::KeyValue& record) {
           .seen_at = Now()};
 }
 
-// Returns whether the store is a restored one whose first leader may still raise its revision.
+// Returns false if the member did not serve that revision.
 bool LoadRevision(EtcdClient& client, int64_t revision, Timeline* timeline) {
   auto request = RequestFor<etcdserverpb::RangeRequest>("");
   request.set_serializable(true);
@@ -31,8 +31,7 @@ bool LoadRevision(EtcdClient& client, int64_t revision, Timeline* timeline) {
   Versions all;
   for (const mvccpb::KeyValue& record : result->kvs()) all[record.key()] = VersionOf(record);
   timeline->Load(revision, all, Now());
-  const std::string& incarnation = result.trailers["holdfast-incarnation"];
-  return incarnation.empty() || incarnation == "0";
+  return true;
 }
 
 void LogRevision(const Versions& events) {
@@ -62,13 +61,15 @@ void AddEvents(const etcdserverpb::WatchResponse& response, const Process* membe
 
 void RecordHistory(const Process* member, const std::string& user, Timeline* timeline) {
   EtcdClient client(AddressFor(ThisProcess(), member->host, kClientPort), user);
-  bool may_be_raised = false;
+  // Until a write follows the revision that was loaded, the store may be a restored one whose first
+  // leader has yet to raise it.
+  int64_t loaded = -1;
   for (Sleep(kWatchAgainAfter); member->alive(); Sleep(kWatchAgainAfter)) {
     auto request = RequestFor<etcdserverpb::WatchCreateRequest>("");
     request.set_start_revision(timeline->last() + 1);
     // Only a new watch shows that the revision was raised, unless a write follows.
-    const auto watch =
-        client.Watch(request, may_be_raised ? kLookForRaiseEvery : absl::InfiniteDuration());
+    const auto watch = client.Watch(
+        request, loaded == timeline->last() ? kLookForRaiseEvery : absl::InfiniteDuration());
     etcdserverpb::WatchResponse response;
     // After a lost connection, the response may come from the next process on that machine.
     while (watch->Read(&response) && !response.canceled() &&
@@ -77,10 +78,8 @@ void RecordHistory(const Process* member, const std::string& user, Timeline* tim
     }
     if (response.compact_revision() == 0) {
       client.ForgetToken();
-      if (may_be_raised && member->alive())
-        may_be_raised = LoadRevision(client, timeline->last(), timeline);
-    } else if (member->alive()) {
-      may_be_raised = LoadRevision(client, response.compact_revision(), timeline);
+    } else if (member->alive() && LoadRevision(client, response.compact_revision(), timeline)) {
+      loaded = response.compact_revision();
     }
   }
 }

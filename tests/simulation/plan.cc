@@ -142,6 +142,7 @@ class Planner {
   // These steps have their own clients. Others would repeat each violation under more names.
   void AddSecondCluster() {
     if (dice_.OneIn(2)) return Start(dice_.Pick({"ReuseAddress", "ShareCacheWithStaging"}));
+    if (dice_.OneIn(6)) return AddAt(dice_.Seconds(0, 5), "RestoreOneMemberFirst", {});
     if (dice_.OneIn(3)) {
       settings_.has_spare_host = true;
       return AddAt(dice_.Seconds(0, 5), "RestoreOnOneMachine",

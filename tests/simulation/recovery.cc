@@ -12,6 +12,7 @@
 #include "base/file.h"
 #include "client/ctl/backup/backup_file.h"
 #include "tests/simulation/data_clients.h"
+#include "tests/simulation/first_quorum.h"
 #include "tests/simulation/history_recorder.h"
 #include "tests/simulation/lone_member.h"
 #include "tests/simulation/steps.h"
@@ -421,8 +422,8 @@ void CheckOldWatchEnds(const World& world, const Member* member, int64_t revisio
               "a watch after revision {} got no error", revision);
 }
 
-// Replaces the store on all present members. `incarnation` is that of the old one.
-void RestoreMembers(World& world, const std::string& backup, const std::string& incarnation) {
+// Stops all present members, and replaces their data with the backup.
+void PrepareRestore(World& world, const std::string& backup) {
   LogStory("stops all members");
   Store* const store = world.cluster.AbandonStore(/*replaces=*/true);
   world.guest.allowed_since = world.guest.revoked_since = kNever;
@@ -439,8 +440,17 @@ void RestoreMembers(World& world, const std::string& backup, const std::string& 
                    "--initial-cluster=" + member->initial_cluster, "--replace-source"});
     Judge<"G15/backup-is-unsound">().Expect(result.ok(), "{} cannot be restored", backup);
   }
+}
+
+// `incarnation` is that of the old store.
+void StartRestoredMembers(World& world, const std::string& incarnation) {
   for (Member* member : world.cluster.Members()) world.cluster.Enable(member);
   AwaitNewStore(world, world.cluster.Members().front(), incarnation);
+}
+
+void RestoreMembers(World& world, const std::string& backup, const std::string& incarnation) {
+  PrepareRestore(world, backup);
+  StartRestoredMembers(world, incarnation);
 }
 
 // Where a backup is restored: on some or all of the members, on the spare machine alone, or on a
@@ -654,6 +664,23 @@ void RestoreTwice(World& world, Dice dice) {
     CheckOldWatchEnds(world, first, replaced.last());
     AwaitAllVoters(world);
   }
+}
+
+void RestoreOneMemberFirst(World& world, Dice dice) {
+  const Recovery recovery(world);
+  const std::string backup = "operator/" + world.NewValue("backup");
+  if (world.cluster.Members().size() < 2 ||
+      !world.Run({"put", RestoreWitness::kKey, RestoreWitness::kSaved}).ok() ||
+      !world.Run({"put", RestoreWitness::kUnmirroredKey, RestoreWitness::kSaved}).ok() ||
+      !world.Run({"backup", backup}).ok() ||
+      !world.Run({"put", RestoreWitness::kKey, RestoreWitness::kLost}).ok())
+    return;
+  const RestoreWitness running(world, world.AddClientHost("witness", dice));
+  const std::string incarnation = CurrentIncarnation(world);
+  PrepareRestore(world, backup);
+  world.cluster.Enable(dice.Pick(world.cluster.Members()));
+  JudgeFirstQuorum(world, dice, running, [&] { StartRestoredMembers(world, incarnation); });
+  AwaitAllVoters(world);
 }
 
 void RevertDisks(World& world, Dice dice) {

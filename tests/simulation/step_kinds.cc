@@ -121,6 +121,7 @@ const std::map<std::string_view, StepKind> kStepKinds = {
     {"RestoreElsewhere", {.plain = RestoreElsewhere, .needs = "has_spare_host"}},
     {"RestoreOnOneMachine",
      {.with_options = RestoreOnOneMachine, .options = "intent=recovery|copy|drill"}},
+    {"RestoreOneMemberFirst", {.plain = RestoreOneMemberFirst}},
     {"RestoreTwice", {.plain = RestoreTwice}},
     {"ReturnAfterGrowth",
      {.with_options = ReturnAfterGrowth, .options = "service=web length=0s", .needs = "fleet"}},

@@ -51,6 +51,8 @@ void RestoreBackup(World& world, Dice dice);
 void RestoreElsewhere(World& world, Dice dice);
 // Forces a member, and then restores an earlier backup on its machine.
 void RestoreAfterForce(World& world, Dice dice);
+// Restores all members, and lets one of them run alone for a while.
+void RestoreOneMemberFirst(World& world, Dice dice);
 void RestoreTwice(World& world, Dice dice);
 // Reverts the members' disks to earlier snapshots, sometimes except for one member.
 void RevertDisks(World& world, Dice dice);
