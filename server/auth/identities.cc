@@ -24,7 +24,8 @@ std::string_view TokenOf(const CallContext& context) {
 Identities::Identities(const MemberContext& member, Options options)
     : options_(std::move(options)),
       member_(member),
-      tokens_(options_.token_ttl + absl::Milliseconds(kSessionAdvanceMsMax)) {}
+      tokens_(options_.token_ttl + absl::Milliseconds(kSessionAdvanceMsMax), member.ids.cluster_id,
+              member.ids.self.value) {}
 
 TokenCheckResult Identities::Identify(const CallContext& context, const AuthTables& tables) {
   const Caller& relayed = context.caller();  // Already set for an internal call (Auth I3).
@@ -52,6 +53,10 @@ TokenCheckResult Identities::ByJwt(std::string_view token, const AuthTables& tab
   const std::shared_ptr<const JwtTokens> jwt = Jwt();
   const auto claims = jwt != nullptr ? jwt->Verify(token, UnixSeconds()) : std::nullopt;
   if (!claims.has_value()) return {};
+  // The stores that come from one backup have the same auth revisions, and often the same key.
+  if (claims->incarnation.has_value() &&
+      claims->incarnation != member_.machine->served_store().incarnation)
+    return {};
   TokenCheckResult verdict = {.newer_than_tables = claims->revision > tables.state.revision()};
   const UserRecord* const user = tables.FindUser(claims->username);
   if (user != nullptr && claims->revision >= tables.PasswordId(*user)) {
@@ -70,7 +75,8 @@ absl::StatusOr<std::string> Identities::Issue(const AuthTables& tables, const Us
   // The JWT carries the lowest valid auth revision, so that a member that has missed changes to
   // other users accepts it too.
   if (const std::shared_ptr<const JwtTokens> jwt = Jwt(); jwt != nullptr && jwt->can_sign()) {
-    return jwt->Sign(user.name(), tables.PasswordId(user), UnixSeconds());
+    return jwt->Sign(user.name(), tables.PasswordId(user), UnixSeconds(),
+                     member_.machine->served_store().incarnation);
   }
   return tokens_.Issue(tables, user, password, member_.machine->logged_time_ms());
 }

@@ -12,6 +12,7 @@
 #include <nlohmann/json.hpp>
 #include <system_error>
 
+#include "absl/strings/numbers.h"
 #include "absl/time/time.h"
 #include "base/check.h"
 #include "base/log.h"
@@ -25,6 +26,7 @@ namespace {
 constexpr absl::Duration kJwtTtlMax = absl::Hours(24 * 365 * 100);
 // Every JSON parser represents integers up to this value exactly.
 constexpr double kExactNumberMax = 0x1p53;
+constexpr const char* kIncarnationClaim = "holdfast_incarnation";  // In hexadecimal.
 
 absl::Status BadFlag(std::string_view why) {
   return absl::InvalidArgumentError(fmt::format("--auth-token: {}", why));
@@ -149,9 +151,11 @@ Fingerprint JwtTokens::FingerprintOfKeys(std::string_view auth_token_flag) {
 }
 
 absl::StatusOr<std::string> JwtTokens::Sign(std::string_view username, uint64_t revision,
-                                            int64_t now_unix_s) const {
-  const nlohmann::json claims = {
+                                            int64_t now_unix_s,
+                                            std::optional<uint64_t> incarnation) const {
+  nlohmann::json claims = {
       {"username", username}, {"revision", revision}, {"exp", now_unix_s + ttl_s_}};
+  if (incarnation.has_value()) claims[kIncarnationClaim] = fmt::format("{:x}", *incarnation);
   try {
     return key_.Sign(claims.dump());
     // Replacing the invalid bytes could produce another user's name.
@@ -171,9 +175,16 @@ std::optional<JwtTokens::Verified> JwtTokens::Parse(std::string_view token) cons
   const std::optional<double> expires = NumberIn(claims, "exp");
   const std::optional<double> begins = claims.contains("nbf") ? NumberIn(claims, "nbf") : 0.0;
   if (!revision.has_value() || !expires.has_value() || !begins.has_value()) return std::nullopt;
+  std::optional<uint64_t> incarnation;
+  if (const auto claim = claims.find(kIncarnationClaim); claim != claims.end()) {
+    if (!claim->is_string() ||
+        !absl::SimpleHexAtoi(claim->get<std::string>(), &incarnation.emplace()))
+      return std::nullopt;
+  }
   return Verified{.claims = {.username = std::move(username),
                              .revision = static_cast<uint64_t>(*revision),
-                             .expires_unix_s = static_cast<int64_t>(*expires)},
+                             .expires_unix_s = static_cast<int64_t>(*expires),
+                             .incarnation = incarnation},
                   .not_before_unix_s = static_cast<int64_t>(*begins)};
 }
 

@@ -31,6 +31,9 @@ class JwtTokens {
     // An auth revision, as in etcd. The token is rejected if the user's password has changed since.
     uint64_t revision = 0;
     int64_t expires_unix_s = 0;
+    // The incarnation of the store that has issued it. Other issuers and earlier releases name
+    // none.
+    std::optional<uint64_t> incarnation = std::nullopt;
   };
 
   // Parses the flag and reads its key files. Returns null if the flag is "simple" or empty. An
@@ -49,8 +52,8 @@ class JwtTokens {
   // unless can_sign(), and with InvalidArgument for a name that JSON cannot represent. `revision`
   // becomes Claims::revision. Pass the lowest one that is valid, AuthTables::PasswordId of the
   // user, so that a member that has missed changes to other users accepts the token too.
-  absl::StatusOr<std::string> Sign(std::string_view username, uint64_t revision,
-                                   int64_t now_unix_s) const;
+  absl::StatusOr<std::string> Sign(std::string_view username, uint64_t revision, int64_t now_unix_s,
+                                   std::optional<uint64_t> incarnation = std::nullopt) const;
   // Returns nullopt if the token is not signed by this key, lacks one of the three claims, or is
   // not valid at `now_unix_s`. A valid signature is verified once and cached, so later uses of the
   // token cost one SHA-256.

@@ -20,6 +20,8 @@ constexpr size_t kTokenKeyBytes = 32;
 // The byte offsets of the fields in a decoded token.
 constexpr size_t kUserAt = 4, kPasswordAt = 12, kIssuedAt = 20, kRandomAt = 28,
                  kPasswordProofAt = 36, kMacAt = 44, kTokenBytes = 60;
+// The sizes of Tokens::issuer_ and of its first part.
+constexpr size_t kIssuerBytes = 4, kIssuersClusterBytes = 2;
 // The position of a character of the encoded token that holds bits of the HMAC.
 constexpr size_t kShardCharIndex = 70;
 
@@ -75,6 +77,10 @@ struct DecodedToken {
   bool IsSignedBy(std::string_view key) const {
     return !key.empty() && Has(kMacAt, MacFor(key, bytes));
   }
+  // Returns whether it claims to be from another member of the cluster in `issuer`.
+  bool IsFromPeerOf(const std::string& issuer) const {
+    return Has(kRandomAt, issuer.substr(0, kIssuersClusterBytes)) && !Has(kRandomAt, issuer);
+  }
   // Whatever a token claims, it cannot have been issued after its key was replaced (Auth T7).
   uint64_t IssuedMs(const auth::v1::State& state) const {
     if (key_number() == state.token_key_number()) return Number(kIssuedAt);
@@ -85,6 +91,11 @@ struct DecodedToken {
 };
 
 }  // namespace
+
+Tokens::Tokens(absl::Duration ttl, uint64_t cluster_id, uint64_t member_id)
+    : ttl_ms_(absl::ToInt64Milliseconds(ttl)) {
+  base::AppendBigEndian32(issuer_, static_cast<uint32_t>(cluster_id << 16 | (member_id & 0xffff)));
+}
 
 std::string Tokens::NewKey() { return SecureRandomBytes(kTokenKeyBytes); }
 
@@ -115,6 +126,7 @@ std::string Tokens::Issue(const AuthTables& tables, const UserRecord& user,
     base::AppendBigEndian64(bytes, number);
   }
   bytes += SecureRandomBytes(kPasswordProofAt - kRandomAt);
+  if (tables.lacks_token_key()) bytes.replace(kRandomAt, kIssuerBytes, issuer_);
   bytes += PasswordProofFor(key, bytes, password);
   bytes += MacFor(key, bytes);
   return std::string(kTokenPrefix) + absl::WebSafeBase64Escape(bytes);
@@ -139,10 +151,13 @@ TokenCheckResult Tokens::Check(std::string_view token, const AuthTables& tables,
   if (entry == nullptr) {
     const std::optional<DecodedToken> decoded = DecodedToken::Of(token);
     if (!decoded.has_value()) return {};
-    if (decoded->key_number() > tables.state.token_key_number()) return {.newer_than_tables = true};
-    // While there is no shared key, another member may have signed it with its own.
-    if (!decoded->IsSignedBy(KeyFor(tables, decoded->key_number())))
-      return {.newer_than_tables = tables.lacks_token_key()};
+    if (!decoded->IsSignedBy(KeyFor(tables, decoded->key_number()))) {
+      // Without a shared key, only the issuer can verify a token. If that is no other member of
+      // this cluster, the client has to log in again.
+      return {.newer_than_tables = tables.lacks_token_key()
+                                       ? decoded->IsFromPeerOf(issuer_)
+                                       : decoded->key_number() > tables.state.token_key_number()};
+    }
     const Caller caller = {Caller::Kind::kUser, decoded->Number(kUserAt),
                            decoded->Number(kPasswordAt)};
     entry = shard.Add(text, {caller, decoded->key_number(), decoded->IssuedMs(tables.state)});

@@ -46,8 +46,8 @@ class Tokens {
   // many.
   static constexpr size_t kCacheSize = 100'000;
 
-  // A token expires `ttl` after it was issued or last used on this member.
-  explicit Tokens(absl::Duration ttl) : ttl_ms_(absl::ToInt64Milliseconds(ttl)) {}
+  // A token expires `ttl` after it was issued or last used on this member, which has these ids.
+  explicit Tokens(absl::Duration ttl, uint64_t cluster_id = 0, uint64_t member_id = 0);
 
   // Returns a new random signing key.
   static std::string NewKey();
@@ -99,6 +99,9 @@ class Tokens {
   std::string_view KeyFor(const AuthTables& tables, uint32_t number) const;
 
   const uint64_t ttl_ms_;
+  // Two bytes of the cluster id and two of the member id. The serial numbers of the tokens that are
+  // signed with `own_key_` begin with them.
+  std::string issuer_;
   const std::string own_key_ = NewKey();  // It never leaves this process.
   std::array<Shard, kShards> shards_;
 };

@@ -23,7 +23,7 @@ class TokensTest : public ::testing::Test {
   const base::Secret password_{"secret"};
   AuthTables tables_;
   UserRecord user_;
-  Tokens tokens_{absl::Seconds(10)};
+  Tokens tokens_{absl::Seconds(10), /*cluster_id=*/1, /*member_id=*/1};
   std::string token_;
 };
 
@@ -65,7 +65,8 @@ TEST_F(TokensTest, AnUnknownKeyOrRevisionIsReportedAsNewerThanTheTables) {
 
 TEST_F(TokensTest, WithoutASharedKeyAnotherMembersTokenIsNotCalledInvalid) {
   tables_.state.clear_token_key();
-  const std::string foreign = Tokens(absl::Seconds(10)).Issue(tables_, user_, password_, 1000);
+  const std::string foreign =
+      Tokens(absl::Seconds(10), 1, 2).Issue(tables_, user_, password_, 1000);
   EXPECT_TRUE(IsValid(tokens_.Issue(tables_, user_, password_, 1000)));
   EXPECT_FALSE(IsValid(foreign));
   EXPECT_TRUE(tokens_.Check(foreign, tables_, 1000).newer_than_tables);
@@ -73,6 +74,20 @@ TEST_F(TokensTest, WithoutASharedKeyAnotherMembersTokenIsNotCalledInvalid) {
   tables_.state.set_token_key(Tokens::NewKey());
   EXPECT_FALSE(IsValid(foreign));
   EXPECT_FALSE(tokens_.Check(foreign, tables_, 1000).newer_than_tables);
+}
+
+TEST_F(TokensTest, WithoutASharedKeyATokenThatNoMemberCanVerifyIsInvalid) {
+  tables_.state.set_enabled(true);
+  tables_.state.clear_token_key();
+  tables_.state.set_token_key_number(0);
+  const std::string of_earlier_process =
+      Tokens(absl::Seconds(10), 1, 1).Issue(tables_, user_, password_, 1000);
+  const std::string of_other_restore =
+      Tokens(absl::Seconds(10), 2, 2).Issue(tables_, user_, password_, 1000);
+  for (const std::string& token : {token_, of_earlier_process, of_other_restore}) {
+    EXPECT_FALSE(IsValid(token));
+    EXPECT_FALSE(tokens_.Check(token, tables_, 1000).newer_than_tables);
+  }
 }
 
 TEST_F(TokensTest, TheTtlCountsFromTheLastUseOnThisMember) {
