@@ -85,7 +85,7 @@ TEST_F(Jwt, EveryMethodWorksBothWaysWithPyJwt) {
   for (const std::string method : kAllMethods) {
     const auto tokens = Signer(method);
     EXPECT_THAT(tokens->Verify(PyJwtToken(method), kSignedAt),
-                testing::Optional(testing::FieldsAre(kOddName, 7, 1300)))
+                testing::Optional(testing::FieldsAre(kOddName, 7, 1300, std::nullopt)))
         << method;
     Files().Write(method + ".ours", tokens->Sign(kOddName, 7, kSignedAt).value());
   }
@@ -138,7 +138,8 @@ TEST_F(Jwt, ACachedTokenIsStillCheckedForItsValidityPeriod) {
   EXPECT_FALSE(tokens->Verify(token, 160));
   const std::string later = *WithPayload(R"({"username":"a","revision":1e6,"nbf":50,"exp":99.5})");
   EXPECT_FALSE(tokens->Verify(later, 49));
-  EXPECT_THAT(tokens->Verify(later, 50), testing::Optional(testing::FieldsAre("a", 1'000'000, 99)));
+  EXPECT_THAT(tokens->Verify(later, 50),
+              testing::Optional(testing::FieldsAre("a", 1'000'000, 99, std::nullopt)));
 }
 
 TEST_F(Jwt, InvalidClaimsAreRejectedDespiteAValidSignature) {
@@ -154,9 +155,9 @@ TEST_F(Jwt, InvalidClaimsAreRejectedDespiteAValidSignature) {
   EXPECT_TRUE(tokens->Verify(with(R"("x":"[[[[[[[[[[[[[[[[[[[[","exp":1e300)"), 0));
   EXPECT_FALSE(tokens->Verify(with(nested(base::kJwtDepthMax)), 0));
   EXPECT_FALSE(tokens->Verify(with(fmt::format(R"("username":"{:a<1025}")", "")), 0));
-  for (const char* claim :
-       {R"("username":"")", R"("username":1)", R"("revision":-1)", R"("revision":"1")",
-        R"("exp":null)", R"("exp":1e999)", R"("nbf":"x")"}) {
+  for (const char* claim : {R"("username":"")", R"("username":1)", R"("revision":-1)",
+                            R"("revision":"1")", R"("exp":null)", R"("exp":1e999)", R"("nbf":"x")",
+                            R"("holdfast_incarnation":1)", R"("holdfast_incarnation":"x")"}) {
     EXPECT_FALSE(tokens->Verify(with(claim), 0)) << claim;
   }
   for (const char* payload : {"", "[]", "7", "{", R"({"revision":1,"exp":9})",
