@@ -54,8 +54,7 @@ TokenCheckResult Identities::ByJwt(std::string_view token, const AuthTables& tab
   const auto claims = jwt != nullptr ? jwt->Verify(token, UnixSeconds()) : std::nullopt;
   if (!claims.has_value()) return {};
   // The stores that come from one backup have the same auth revisions, and often the same key.
-  if (claims->incarnation.has_value() &&
-      claims->incarnation != member_.machine->served_store().incarnation)
+  if (claims->incarnation.has_value() && claims->incarnation != member_.machine->incarnation())
     return {};
   TokenCheckResult verdict = {.newer_than_tables = claims->revision > tables.state.revision()};
   const UserRecord* const user = tables.FindUser(claims->username);
@@ -74,9 +73,11 @@ absl::StatusOr<std::string> Identities::Issue(const AuthTables& tables, const Us
                                               const base::Secret& password) {
   // The JWT carries the lowest valid auth revision, so that a member that has missed changes to
   // other users accepts it too.
-  if (const std::shared_ptr<const JwtTokens> jwt = Jwt(); jwt != nullptr && jwt->can_sign()) {
-    return jwt->Sign(user.name(), tables.PasswordId(user), UnixSeconds(),
-                     member_.machine->served_store().incarnation);
+  // A provisional store issues none, because another restore may have the same provisional id.
+  const uint64_t store = member_.machine->served_store().incarnation;
+  if (const std::shared_ptr<const JwtTokens> jwt = Jwt();
+      jwt != nullptr && jwt->can_sign() && store == member_.machine->incarnation()) {
+    return jwt->Sign(user.name(), tables.PasswordId(user), UnixSeconds(), store);
   }
   return tokens_.Issue(tables, user, password, member_.machine->logged_time_ms());
 }

@@ -74,12 +74,18 @@ class FirstQuorum(OperatorTest):
         tokens = [self.login()]
         for _ in range(2):
             self.prepare_restore("--replace-source")
-            self.start_members()
-            own = self.login()
-            self.assertEqual(self.stale_read(own), "saved")
+            self.member.start()
+            early = self.login()
             for token in tokens:
                 self.assert_invalid(token)
-            tokens.append(own)
+            for member in self.members[1:]:
+                member.start()
+            self.settle()
+            own = self.login()
+            self.assertEqual([self.stale_read(token) for token in (early, own)], ["saved"] * 2)
+            for token in tokens:
+                self.assert_invalid(token)
+            tokens += [early, own]
 
     def test_a_token_of_another_restore_is_invalid(self):
         self.check_tokens_of_two_restores()
