@@ -25,4 +25,11 @@ constexpr bool IsRestoredFrom(uint64_t incarnation, uint64_t source) {
   return AreUnrelated(incarnation, source) && AsRestoredFrom(incarnation, source) == incarnation;
 }
 
+// Marks the id under which a copy serves its backup before its first quorum. The final id will be
+// in another family, so its clients follow any store as they follow a restore of their own.
+constexpr uint64_t AsProvisional(uint64_t incarnation) { return AsRestoredFrom(incarnation, 0); }
+constexpr bool IsProvisional(uint64_t incarnation) {
+  return incarnation != 0 && AsProvisional(incarnation) == incarnation;
+}
+
 }  // namespace holdfast::protocol

@@ -56,7 +56,8 @@ void SeenStores::CountVote(size_t endpoint, uint64_t incarnation) {
     return vote.incarnation != 0 && !protocol::AreUnrelated(vote.incarnation, incarnation) &&
            now - vote.at <= kVoteLifetime;
   };
-  bool is_only_store_left = protocol::IsRestoredFrom(incarnation, own_);
+  bool is_only_store_left =
+      protocol::IsRestoredFrom(incarnation, own_) || protocol::IsProvisional(own_);
   for (size_t i = 0; i < votes_.size(); ++i) {
     const Reachability& other = reachability_[i];
     const bool is_down = other.is_unreachable && now - other.reached_at >= kDownAfter;

@@ -43,11 +43,9 @@ void Members::OnServing(const std::vector<Url>& bound,
       if (store.since_ms == source.store.since_ms + 1) store.since_ms += store.incarnation % 1000;
       store = protocol::AsPresumed(store);
     }
-    // A copy begins a new family, to which the clients of its provisional store must follow it.
-    const protocol::StoreId origin =
-        source.restored_from.known() ? source.restored_from : member_.machine->served_store();
-    if (!source.store.known() && origin.known())
-      store.incarnation = protocol::AsRestoredFrom(store.incarnation, origin.incarnation);
+    if (source.restored_from.known())
+      store.incarnation =
+          protocol::AsRestoredFrom(store.incarnation, source.restored_from.incarnation);
     birth = NewStoreCommands(store, /*current=*/0, source.given_up);
     if (source.revision_from_clock) birth.emplace(birth.begin())->mutable_raise_revision();
   }

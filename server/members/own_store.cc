@@ -8,6 +8,7 @@
 
 #include "absl/time/time.h"
 #include "protocol/store_order.h"
+#include "protocol/store_origin.h"
 #include "server/members/store_record.h"
 
 namespace holdfast::server {
@@ -94,7 +95,8 @@ protocol::StoreId NewStoreId(base::Runtime* runtime, const protocol::StoreId& pr
 }
 
 protocol::StoreId ProvisionalStoreId(const protocol::StoreId& predecessor, uint64_t cluster_id) {
-  if (!predecessor.known()) return {.cluster_id = cluster_id, .incarnation = cluster_id | 1};
+  if (!predecessor.known())
+    return {.cluster_id = cluster_id, .incarnation = protocol::AsProvisional(cluster_id)};
   // It keeps the predecessor's generation, so the final id is newer even if the times are equal.
   return protocol::AsPresumed({.cluster_id = cluster_id,
                                .incarnation = predecessor.incarnation,

@@ -165,7 +165,7 @@ class WatchHub : public ApplyListener {
     // For WatchBookmark.rollouts. It does not block. Null: there are none.
     std::function<int64_t(const storage::KeySpan& keys)> rollouts = nullptr;
     std::shared_ptr<MirrorWatches> mirrors = nullptr;  // Null: they are not tracked.
-    // As FirstRevision::Resolve. Null: every revision means itself.
+    // As ResolveFirstRevision. Null: every revision means itself.
     std::function<int64_t(int64_t revision)> resolve_revision = nullptr;
   };
   // etcd's least; smaller values are raised to it.

@@ -78,6 +78,17 @@ TEST_F(SeenStoresTest, FollowsARestoreOfItsOwnStoreOnlyWhileAllOtherEndpointsAre
   EXPECT_TRUE(seen.Admit(forced_, 2).ok()) << "the restore binds no client";
 }
 
+TEST_F(SeenStoresTest, LeavesAProvisionalStoreWhileTheOtherEndpointsAreDown) {
+  static absl::Duration now;
+  SeenStores seen(dir_, 2, [] { return now; });
+  seen.Adopt({9, protocol::AsProvisional(first_.incarnation)});
+  seen.NoteReachable(1, false);
+  EXPECT_FALSE(seen.Admit(unrelated_, 0).ok()) << "the other member may only be restarting";
+  now += SeenStores::kDownAfter;
+  EXPECT_TRUE(seen.Admit(unrelated_, 0).ok());
+  EXPECT_FALSE(seen.Admit(first_, 0).ok()) << "the final store is the client's own";
+}
+
 TEST_F(SeenStoresTest, RejectsAnOlderStoreAlsoAfterAnUnrelatedOneAndARestart) {
   SeenStores seen(dir_);
   for (const protocol::StoreId& store : {first_, forced_, restored_, unrelated_}) {
