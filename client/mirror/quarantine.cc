@@ -64,8 +64,9 @@ struct Quarantine::Candidate {
 
   bool IsBlamedAsAWhole(const Trial& blame) const {
     if (file == nullptr) return blame.set == VersionStore::ContentDigest(version->records);
-    return blame.set == file->content ||
-           (!file->good && blame.generation == TrialGeneration{file->generation, file->digest});
+    // The file's number does not matter, because the same records may have been written twice.
+    return blame.set == file->content || (!file->good && blame.generation.has_value() &&
+                                          blame.generation->digest == file->digest);
   }
 
   unsigned Match(const Trial& blame, std::string* key) const {
