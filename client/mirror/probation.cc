@@ -46,20 +46,21 @@ Trial ChangesSince(const MirrorSnapshot& base, const Version& served) {
 
 void Probation::Begin(const Loaded& copy, const Version& version, absl::Duration now) {
   changed_at_ = now;
-  good_ = version.records;
+  RenewBest(version);
   // An unproven cache file has its own probation. Later changes get a separate one.
   good_is_unproven_ = has_record_ = !copy.good;
   if (!copy.good) checkpoints_.push_back({version.records, version.revision, now});
   checkpoint_build_ = version.build;
 }
 
-std::optional<MirrorSnapshot> Probation::GoBack(const Version& served, absl::Duration now,
-                                                Trial* blame) {
+std::optional<Probation::Fallback> Probation::GoBack(const Version& served, absl::Duration now,
+                                                     Trial* blame) {
   if (!good_.has_value() || now < distrusted_until_ || served.last_decision != seen_decision_)
     return std::nullopt;
-  MirrorSnapshot target = decided_.value_or(*good_);
-  if (SameContent(target, served.records)) return std::nullopt;
-  *blame = ChangesSince(target, served);
+  Fallback target = decided_.has_value() ? Fallback{*decided_, decided_->revision()}
+                                         : Fallback{*good_, good_revision_};
+  if (target.revision == 0 || SameContent(target.records, served.records)) return std::nullopt;
+  *blame = ChangesSince(target.records, served);
   DropCheckpoints();
   return target;
 }
@@ -121,10 +122,12 @@ bool Probation::NoteHang(const Version& served, bool hangs, absl::Duration last_
   return true;
 }
 
-void Probation::SetGood(MirrorSnapshot good) {
-  if (decided_.has_value() && decided_->revision() <= good.revision()) decided_.reset();
-  good_ = std::move(good);
+void Probation::SetGood(MirrorSnapshot good, uint64_t revision) {
+  if (decided_.has_value() && decided_->revision() <= revision) decided_.reset();
   good_is_unproven_ = false;
+  if (IsBest(good) && revision < good_revision_) return;  // RenewBest has seen it since.
+  good_ = std::move(good);
+  good_revision_ = revision;
 }
 
 std::optional<uint64_t> Probation::Advance(const Version& served, absl::Duration now) {
@@ -145,7 +148,7 @@ std::optional<uint64_t> Probation::Advance(const Version& served, absl::Duration
       distrusted_until_ = marked_at_ + kErrorsLingerFor;
       distrusted_replaced_at_ = now;
     }
-    SetGood(std::move(checkpoints_.front().records));
+    SetGood(std::move(checkpoints_.front().records), checkpoints_.front().revision);
     passed = checkpoints_.front().revision;
     checkpoints_.pop_front();
   }
@@ -156,7 +159,7 @@ void Probation::PassNow(const Version& served) {
   distrusted_until_ = -absl::InfiniteDuration();
   checkpoints_.clear();
   checkpoint_build_ = served.build;
-  SetGood(served.records);
+  SetGood(served.records, served.revision);
 }
 
 void Probation::DropCheckpoints() {
@@ -164,8 +167,13 @@ void Probation::DropCheckpoints() {
   checkpoint_build_ = 0;
 }
 
-void Probation::Clear() {
+void Probation::LeaveHistory() {
   DropCheckpoints();
+  good_revision_ = 0;
+}
+
+void Probation::Clear() {
+  LeaveHistory();
   good_.reset();
   decided_.reset();
   good_is_unproven_ = has_record_ = false;
@@ -175,8 +183,14 @@ bool Probation::IsBest(const MirrorSnapshot& set) const {
   return good_.has_value() && SameContent(*good_, set);
 }
 
-void Probation::ReplaceBest(const MirrorSnapshot& copy) {
-  good_ = copy;
+void Probation::RenewBest(const Version& served) {
+  good_ = served.records;
+  // With an override or a trial, the store has other content at this revision.
+  if (served.layer == nullptr && served.trial == nullptr) good_revision_ = served.revision;
+}
+
+void Probation::ReplaceBest(const Version& copy) {
+  RenewBest(copy);
   decided_.reset();
   DropCheckpoints();
 }

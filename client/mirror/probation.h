@@ -32,6 +32,13 @@ inline constexpr size_t kBlamedKeysMax = 64;
 
 class Probation {
  public:
+  // A snapshot to go back to, and a revision at which the served history had its content. The
+  // snapshot's own revision may be from a store that a restore has replaced.
+  struct Fallback {
+    MirrorSnapshot records;
+    uint64_t revision = 0;
+  };
+
   // `length` is the duration of a probation. All times in this class are from one monotonic clock.
   explicit Probation(absl::Duration length) : length_(length) {}
 
@@ -41,8 +48,8 @@ class Probation {
 
   // Handles MarkBad: gives up `served`, and returns the last good snapshot, or that of the last
   // decision if it is newer. `blame` receives the changes since that snapshot. Returns nullopt if
-  // there is nothing better than `served`.
-  std::optional<MirrorSnapshot> GoBack(const Version& served, absl::Duration now, Trial* blame);
+  // there is nothing better than `served` in its history.
+  std::optional<Fallback> GoBack(const Version& served, absl::Duration now, Trial* blame);
   // Records that the mirror has gone back to older data, or has stopped serving the proposed change
   // of a staged rollout. Both are called a withdrawal.
   void NoteWithdrawal(absl::Duration now);
@@ -88,6 +95,9 @@ class Probation {
   // Discards the snapshots that are in probation. The time of the served data still counts from its
   // last change.
   void DropCheckpoints();
+  // Call this when the served version has moved to another history. The good snapshot remains the
+  // baseline for blame, but GoBack returns it only once the new history has had its content.
+  void LeaveHistory();
   // Releases every snapshot, including the good one.
   void Clear();
 
@@ -96,9 +106,12 @@ class Probation {
   // Returns true if there is nothing better than `set` to go back to: it is good, or it is a cache
   // file in probation with nothing before it.
   bool IsBest(const MirrorSnapshot& set) const;
-  // Replaces the best snapshot with `copy`, which has the same content, so that no older version
-  // stays in memory.
-  void ReplaceBest(const MirrorSnapshot& copy);
+  // Makes `served` the best snapshot, so that GoBack returns its records and its revision.
+  // REQUIRES: it has the content of the best snapshot.
+  void RenewBest(const Version& served);
+  // Like RenewBest, but also releases all other snapshots, so that no older version stays in
+  // memory.
+  void ReplaceBest(const Version& copy);
 
  private:
   struct Checkpoint {
@@ -107,7 +120,7 @@ class Probation {
     absl::Duration at;
   };
 
-  void SetGood(MirrorSnapshot good);
+  void SetGood(MirrorSnapshot good, uint64_t revision);
 
   const absl::Duration length_;
   absl::Duration withdrawn_at_ = -absl::InfiniteDuration();
@@ -117,6 +130,8 @@ class Probation {
   absl::Duration distrusted_replaced_at_ = -absl::InfiniteDuration();
 
   std::optional<MirrorSnapshot> good_;  // The newest snapshot that has passed its probation.
+  // A revision at which the served history had the content of `good_`, or 0 if none is known.
+  uint64_t good_revision_ = 0;
   // The snapshot of the last decision, while it is newer than `good_`.
   std::optional<MirrorSnapshot> decided_;
   uint64_t seen_decision_ = 0;

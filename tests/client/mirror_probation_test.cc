@@ -95,7 +95,7 @@ TEST_F(ProbationRecordTest, AValueThatIsWrittenAgainIsNotBlamed) {
 TEST_F(ProbationRecordTest, ACacheFileStaysInProbationWhenItsVersionIsReplaced) {
   const Version copy = Put("k", "1");
   probation_.Begin(Loaded(), copy, {});
-  probation_.ReplaceBest(copy.records);
+  probation_.ReplaceBest(copy);
   EXPECT_EQ(probation_.Advance(copy, kLength / 2), std::nullopt);
   EXPECT_FALSE(probation_.IsGood(copy.records));
   EXPECT_EQ(probation_.Advance(copy, kLength), copy.revision);

@@ -29,10 +29,10 @@ class QuarantineTest : public AcceptTest {
     scheduler_->Advance(time);
     WriteCopies();
   }
-  void WriteCopies() {
+  void WriteCopies(bool at_served_revision = false) {
     done_ = false;
-    std::thread writer([this] {
-      set_->WriteCopies();
+    std::thread writer([this, at_served_revision] {
+      set_->WriteCopies(at_served_revision);
       done_ = true;
     });
     while (!done_) scheduler_->Drain();
@@ -157,6 +157,21 @@ TEST_F(QuarantineTest, TheDefaultsStandInForTheOnlyFileOnlyDuringItsQuarantine) 
   AdvanceAndSave(absl::Seconds(45));
   EXPECT_EQ(mirror().fresh().source(), Source::kDefault);
   AdvanceAndSave(absl::Seconds(6));
+  EXPECT_TRUE(ServesNewest());
+}
+
+TEST_F(QuarantineTest, ACrashAlsoHoldsAnEarlierFileWithTheSameRecords) {
+  Start();
+  Commit({{"/a/k", "new"}});
+  ++revision_;
+  AdvanceAndSave(absl::Seconds(2));
+  WriteCopies(/*at_served_revision=*/true);
+  RefuseAll();
+  Restart();
+  ASSERT_TRUE(ServesNewest());
+  Crash();
+  EXPECT_EQ(Value("/a/k"), "good");
+  AdvanceAndSave(absl::Seconds(50));
   EXPECT_TRUE(ServesNewest());
 }
 
@@ -371,6 +386,47 @@ TEST_F(QuarantineTest, MarkBadDoesNotGoBackToDataThatOnlyAReplacedStoreHad) {
   Commit({{"/a/k", "bad"}});
   MarkBadFor(absl::Seconds(1));
   EXPECT_EQ(Value("/a/k"), "restored") << "data that is good in the new store is a fallback again";
+}
+
+TEST_F(QuarantineTest, MarkBadGoesBackToTheRevisionAtWhichANewStoreHadTheGoodData) {
+  Start();
+  ++incarnation_;
+  store_["/a/k"] = "restored";
+  Reload();
+  ASSERT_TRUE(ServesNewest());
+  Commit({{"/a/k", "good"}});
+  const uint64_t good_revision = revision_;
+  Commit({{"/a/k", "bad"}});
+  MarkBadFor(absl::Seconds(1));
+  ASSERT_EQ(Value("/a/k"), "good");
+  EXPECT_EQ(mirror().fresh().revision(), good_revision);
+  EXPECT_EQ(mirror().Get("/a/k")->value->mod_revision, good_revision);
+}
+
+TEST_F(QuarantineTest, MarkBadReportsARevisionOfANewStoreWhoseRevisionsAreLower) {
+  Start();
+  ++incarnation_;
+  revision_ = 5;
+  uplinks_->on_load = [this](Line& to, const Line::Load& load) {
+    RespondToLoad(to, load, v1::LoadHead::UNCHANGED, Records());
+  };
+  FailWatch(line(), absl::UnavailableError("replaced"));
+  scheduler_->Advance(absl::Seconds(3));
+  Commit({{"/a/k", "bad"}});
+  ASSERT_TRUE(ServesNewest());
+  MarkBadFor(absl::Seconds(1));
+  ASSERT_EQ(Value("/a/k"), "good");
+  EXPECT_EQ(mirror().fresh().revision(), 5U);
+}
+
+TEST_F(QuarantineTest, MarkBadDoesNotGiveOlderDataTheAgeOfALaterVersion) {
+  Start();
+  Commit({{"/a/k", "reverted"}}, absl::Seconds(40));
+  Commit({{"/a/k", "good"}}, absl::Seconds(10));
+  Commit({{"/a/k", "bad"}}, absl::Seconds(15));
+  MarkBadFor(absl::Seconds(1));
+  ASSERT_EQ(Value("/a/k"), "reverted") << "it is the newest data whose probation is over";
+  EXPECT_GE(mirror().fresh().MaxAge(), absl::Seconds(26));
 }
 
 TEST_F(QuarantineTest, MarkBadGoesBackToADecisionAndNoFurther) {

@@ -82,7 +82,7 @@ void MirrorCore::ReturnToCache(std::string_view key) {
   startup_.cached.reset();
   startup_.abandoned = newer;
   proofs_.SetFromDisk(startup_.cached_claim);
-  if (served().layer == nullptr) probation_.ReplaceBest(served().records);
+  if (served().layer == nullptr) probation_.ReplaceBest(served());
   PublishOlder(newer.records);
 }
 

@@ -308,7 +308,7 @@ void MirrorCore::GoBackToGood(std::string_view why) {
   // revoked permission, and an operator has reviewed an override.
   if (options_.serves_other_programs || KeepsRevocations() || HasOverride()) return;
   Trial blame;
-  const std::optional<MirrorSnapshot> good =
+  const std::optional<Probation::Fallback> good =
       proofs_.CanGoBack() ? probation_.GoBack(served(), env_.now, &blame) : std::nullopt;
   if (!good.has_value()) {
     if (probation_.DistrustBest(env_.now) && quarantine_.NarrowMarks()) ExamineAgain();
@@ -319,7 +319,9 @@ void MirrorCore::GoBackToGood(std::string_view why) {
   RemoveTrialFromHead(absl::OkStatus());
   Build();
   proofs_.GoBack();
-  versions_.GoBackTo(*good);
+  // The proof may be that of a later version, with which the store had returned to good content.
+  if (proofs_.served().revision > good->revision) proofs_.ForgetServed();
+  versions_.GoBackTo(good->records, good->revision);
   PublishOlder(before);
   cache_.RequestWrite();
 }

@@ -103,7 +103,7 @@ void MirrorCore::OnUnchanged(const v1::LoadHead& load) {
 // become the one that MarkBad returns to.
 void MirrorCore::LeaveServedHistory() {
   proofs_.ForgetServed();
-  probation_.DropCheckpoints();
+  probation_.LeaveHistory();
 }
 
 // The served records equal the head's, so they take over its revision and history.
@@ -318,7 +318,11 @@ void MirrorCore::Accept(const Version& version) {
 void MirrorCore::RememberReplaced(const Version& next) {
   if (!has_records() || served().layer != nullptr || served().trial != nullptr) return;
   const MirrorSnapshot& records = served().records;
-  if (next.SameHistory(served()) && probation_.IsBest(records)) proofs_.KeepForGood();
+  if (next.SameHistory(served()) && probation_.IsBest(records)) {
+    // The records, the revision and the proof that MarkBad returns to are those of one version.
+    probation_.RenewBest(served());
+    proofs_.KeepForGood();
+  }
   const bool is_trusted = probation_.IsGood(records) || guards_.IsWaived(records.revision());
   guards_.snapshot_history().Remember(env_.now, records, is_trusted);
 }
@@ -479,7 +483,7 @@ void MirrorCore::FreeOldVersions() {
   proofs_.RenumberHead(head_build, head().build);
   cache_.Renumber(served_build, served().build);
   if (was_examined) validation_.NoteExamined(head());
-  probation_.ReplaceBest(served().records);
+  probation_.ReplaceBest(served());
   Publish();
 }
 

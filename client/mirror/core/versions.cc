@@ -172,9 +172,8 @@ void Versions::ServeHeadAsTrial() {
   ++head_.build;
 }
 
-void Versions::GoBackTo(const MirrorSnapshot& older) {
-  // If a restore has left the records unchanged, their own revision belongs to the old store.
-  served_.revision = std::min(served_.revision, std::max(older.revision(), history_served_from_));
+void Versions::GoBackTo(const MirrorSnapshot& older, uint64_t revision) {
+  served_.revision = revision;
   served_.epoch = 0;
   ServeInstead({older});
 }

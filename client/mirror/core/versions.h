@@ -87,10 +87,7 @@ class Versions {
   // The following methods change the served version.
 
   // Serve takes the head, or an earlier head that has passed its validation.
-  void Serve(const Version& version) {
-    if (!version.SameHistory(served_)) history_served_from_ = version.revision;
-    served_ = version;
-  }
+  void Serve(const Version& version) { served_ = version; }
   // Records that the served records are still current at this later revision.
   void ExtendServed(uint64_t revision);
   // Serves the head's content as a trial that lies over the served version, and includes every key
@@ -98,8 +95,8 @@ class Versions {
   void ServeHeadAsTrial();
   // Serves the cluster's records without the trial. REQUIRES: the head is built.
   void WithdrawTrial() { ServeInstead(served_.store_records()); }
-  // Serves an older version of the same history. REQUIRES: the head is built.
-  void GoBackTo(const MirrorSnapshot& older);
+  // Serves `older`, which the served history had at `revision`. REQUIRES: the head is built.
+  void GoBackTo(const MirrorSnapshot& older, uint64_t revision);
   // Serves an earlier served version that has no trial. REQUIRES: the head is built.
   void ServeAgain(const Version& earlier);
   // Copies both versions, which frees all versions between them. REQUIRES: the head is built.
@@ -114,7 +111,6 @@ class Versions {
   Version head_;
   Version served_;
   bool has_unbuilt_changes_ = false;
-  uint64_t history_served_from_ = 0;  // The first revision that was served of this history.
   // How often the cluster was found rolled back. BeginWith resets the head's count, but not this.
   uint64_t forks_ = 0;
 };
