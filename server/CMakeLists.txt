@@ -78,7 +78,9 @@ add_library(holdfast_server STATIC
   changes/history_list.cc changes/revision_lookup.cc
   apply/apply_proposal.cc apply/apply_staging.cc apply/marker_writes.cc apply/revision_metadata.cc
   apply/credential_prefixes.cc rollouts/failed_changes.cc rollouts/fleet_status.cc rollouts/steering.cc
-  rollouts/saved_reports.cc rollouts/trial_decision.cc rollouts/verdicts.cc
+  rollouts/chosen_mirrors.cc rollouts/trial_decision.cc rollouts/verdicts.cc
+  rollouts/required_checks.cc rollouts/service_observer.cc rollouts/verdict_table.cc
+  rollouts/proposals.cc
   apply/staging_records.cc
   apply/limit_check.cc apply/limit_rules.cc apply/prefix_counts.cc request/rule_approvals.cc
   ui/history_checkup.cc

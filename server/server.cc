@@ -404,7 +404,7 @@ void ServerImpl::MakeComponents(const absl::StatusOr<std::string>& root_hash) {
                     .password_min_length = config_.password_min_length,
                     .root_hash = root_hash}));
   Add<ChangesService>();
-  Add<Rollouts>(config_.site,
+  Add<Rollouts>(config_.site, config_.max_request_bytes,
                 std::bind_front(&ClientTable::FindRevocations, mirrors->client_table()), board);
   Add<LimitedPrefixes>();
   Add<Leases>(Leases::Options{

@@ -1,5 +1,5 @@
-// Tells the cluster that a job has failed (Rollout D9). A program usually closes its client before
-// its exit code is known, so this needs no client. It is thread-safe.
+// Tells the cluster that a process has failed (Rollout D3). A program usually closes its client
+// before its exit code is known, so this needs no client. It is thread-safe.
 #pragma once
 
 #include "absl/time/time.h"

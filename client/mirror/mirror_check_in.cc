@@ -19,8 +19,9 @@ namespace {
 constexpr absl::Duration kCheckInPauseMax = absl::Seconds(5);
 constexpr absl::Duration kCheckInPauseMin = absl::Milliseconds(100);
 constexpr absl::Duration kCheckInRetryPause = absl::Seconds(1);
-// Later, an exit code may also come from a signal handler, as in a deployment.
-constexpr absl::Duration kJobTimeMax = absl::Seconds(10);
+// An exit code is reported for this long after the end of a trial, or else after the client's
+// start.
+constexpr absl::Duration kExitCodeWithin = absl::Seconds(10);
 constexpr absl::Duration kStartDelayMax = absl::Seconds(2);
 // A farewell that is lost counts as a crash, so it is worth a round trip to a distant member.
 constexpr absl::Duration kFarewellWaitMax = absl::Seconds(1);
@@ -119,9 +120,11 @@ void MirrorSet::AwaitTrialAtStart(std::function<void()> done) {
 void MirrorSet::FinishOpen() {
   if (finish_open_ == nullptr) return;
   next_check_in_ = -absl::InfiniteDuration();
-  started_on_trial_ = std::ranges::any_of(feeds_, &Feed::IsOnTrial);
+  started_on_trial_ = IsOnTrial();
   std::exchange(finish_open_, nullptr)();
 }
+
+bool MirrorSet::IsOnTrial() const { return std::ranges::any_of(feeds_, &Feed::IsOnTrial); }
 
 void MirrorSet::SayFarewell(const std::function<void()>& heard, bool has_failed) {
   if (left_rollouts_ || has_failed || !ShouldReportExit())
@@ -141,8 +144,10 @@ void MirrorSet::SendLastCheckIn(const std::function<void()>& heard, bool has_fai
   // To an older member, a failed process goes silent.
   farewell.set_leaving(!has_failed);
   farewell.set_has_failed(has_failed);
-  if (tries_at_start_ && !has_failed)
-    ReportIfExitFails(options_.endpoints[endpoint_], token, farewell, TimeLeftOf(kJobTimeMax));
+  if (ReportsExitCode() && !has_failed) {
+    ReportIfExitFails(options_.endpoints[endpoint_], token, farewell,
+                      IsOnTrial() ? kExitCodeWithin : TimeLeftOf(kExitCodeWithin));
+  }
   uplink_->CheckIn(farewell, [heard](const auto& /*response*/) { heard(); });
 }
 
@@ -165,7 +170,7 @@ void MirrorSet::WatchForTermination() {
       [weak = weak_from_this()] {
         if (const auto self = weak.lock()) self->termination_delay_.reset();
       },
-      /*has_failed=*/started_on_trial_ && std::ranges::any_of(feeds_, &Feed::IsOnTrial));
+      /*has_failed=*/started_on_trial_ && IsOnTrial());
 }
 
 // The wait is limited, because the scheduler's thread may be blocked in a callback, or may be the
@@ -175,7 +180,7 @@ void MirrorSet::LeaveAtExit(bool is_orderly) {
   const std::future<void> farewell_done = heard->get_future();
   const auto leave = [self = shared_from_this(), heard, is_orderly] {
     if (self->closed_) return heard->set_value();
-    self->left_rollouts_ |= !is_orderly && !self->tries_at_start_;
+    self->left_rollouts_ |= !is_orderly && !self->ReportsExitCode();
     // The wait ends in a later task, when the cache has been written.
     const auto end_wait = [heard] { heard->set_value(); };
     self->SayFarewell([scheduler = self->scheduler_, end_wait] { scheduler->Post(end_wait); },
@@ -198,7 +203,7 @@ void MirrorSet::LeaveRollouts() {
   const std::future<void> farewell_done = heard->get_future();
   const bool failed = ClosingAfterError::OnThisThread();
   scheduler_->Post([self = shared_from_this(), ended, heard, failed] {
-    self->left_rollouts_ |= failed && !self->tries_at_start_;
+    self->left_rollouts_ |= failed && !self->ReportsExitCode();
     self->SayFarewell([heard] { heard->set_value(); }, failed);
     for (Feed& feed : self->feeds_) {
       if (feed.mirror->tap() != nullptr) feed.mirror->EndTrialsForGood();

@@ -275,6 +275,9 @@ class MirrorSet : public UplinkSink, public std::enable_shared_from_this<MirrorS
   // --- rollouts: mirror_check_in.cc ---
   void NoteRollouts(Feed& feed, int64_t announced);
   v1::CheckInRequest MakeCheckIn(bool leaving);
+  bool IsOnTrial() const;
+  // Whether the cluster is told if the process ends with an error (Rollout D3).
+  bool ReportsExitCode() const { return tries_at_start_ || IsOnTrial(); }
   void CheckInIfDue();
   void OnCheckedIn(uint64_t connection, absl::Duration sent_at, bool was_starting,
                    const absl::StatusOr<v1::CheckInResponse>& response);

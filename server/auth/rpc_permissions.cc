@@ -90,6 +90,7 @@ constexpr RpcPermission kRpcPermissions[] = {
     {"/holdfast.v1.Rollouts/RemoveRule", kServiceChecksKeys},
     {"/holdfast.v1.Rollouts/SetLimits", kServiceChecksKeys},
     {"/holdfast.v1.Rollouts/Propose", kServiceChecksKeys},
+    {"/holdfast.v1.Rollouts/Preview", kServiceChecksKeys},
     {"/holdfast.v1.Rollouts/Steer", kServiceChecksKeys},
     {"/holdfast.v1.Rollouts/Status", kServiceChecksKeys},
     {"/holdfast.v1.Rollouts/CheckIn", kServiceChecksKeys},

@@ -32,6 +32,16 @@ bool HasKeysOf(const v1::MirrorCheckIn& mirror, const ChangeSet& changes) {
   return first != changes.end() && first->first.starts_with(mirror.prefix());
 }
 
+uint32_t CountKeysOf(const v1::MirrorCheckIn& mirror, const v1::Rollout& rollout,
+                     const ChangeSet& changes) {
+  if (rollout.scope().starts_with(mirror.prefix())) return static_cast<uint32_t>(changes.size());
+  uint32_t keys = 0;
+  for (auto entry = changes.lower_bound(mirror.prefix());
+       entry != changes.end() && entry->first.starts_with(mirror.prefix()); ++entry)
+    ++keys;
+  return keys;
+}
+
 bool IsCurrentTrial(const Trial& trial) { return trial.state() <= Trial::SERVING; }
 
 // Returns the mirror's trial of `rollout`, or null. It skips a crash of the previous process after
@@ -52,6 +62,37 @@ std::string ServiceOf(const v1::CheckInRequest& request, const v1::Rule& rule) {
   if (label != request.labels().end()) return label->second;
   const std::string& name = request.name();
   return rule.services().empty() ? name.substr(0, name.find_first_of("0123456789")) : name;
+}
+
+// Sets the `kind` of the report, and returns the name of its service. A mirror that the rule does
+// not name is never chosen, but it may still object to a commit.
+std::string AssignService(const v1::CheckInRequest& request, const v1::MirrorCheckIn& mirror,
+                          const v1::Rule& rule, CensusReport* report) {
+  std::string service = ServiceOf(request, rule);
+  if (!rule.services().empty() && !report->canary() &&
+      std::ranges::count(rule.services(), service) == 0) {
+    // Numbered instances are listed once.
+    if (const size_t digit = service.find_first_of("0123456789"); digit != std::string::npos)
+      service.replace(digit, std::string::npos, "*");
+    report->set_is_unnamed(true);
+    report->set_opts_out(true);
+    if (report->state() < CensusReport::LEFT) {
+      report->set_state(CensusReport::UNABLE);
+      report->set_why("its name or its label `kind` must be one of the rule's services");
+    }
+  }
+  report->set_kind(static_cast<uint32_t>(protocol::DigestOfContent(service, mirror.prefix()).low) |
+                   1);
+  return service;
+}
+
+bool KnowsOnlyTheChange(const v1::Rollout& rollout, const v1::MirrorCheckIn& mirror) {
+  const int64_t committed = rollout.committed_revision();
+  if (rollout.state() != v1::Rollout::WATCHING || mirror.first_revision() < committed) return false;
+  if (mirror.revision() == 0) return true;
+  return mirror.has_cached_revision() &&
+         (mirror.cached_revision() == 0 || mirror.cached_revision() >= committed) &&
+         mirror.revision() >= committed;
 }
 
 bool MirrorsCredentials(const v1::MirrorCheckIn& mirror) {
@@ -132,9 +173,12 @@ void FillState(const StagedPrefix& staged, const v1::Rollout& rollout,
     report->set_state(trial->state() == Trial::SERVING ? CensusReport::SERVING
                                                        : CensusReport::READY);
     report->set_served_ms(Clamped(trial->served_ms()));
+    report->set_keys(CountKeysOf(mirror, rollout, *staged.changes));
     report->set_unused_keys(trial->unused_keys());
     if (trial->has_used_ms()) report->set_used_ms(Clamped(trial->used_ms()));
-  } else if (std::ranges::any_of(mirror.trials(), IsCurrentTrial)) {
+  } else if (report->tries_other_change() &&
+             std::ranges::find_if(mirror.trials(), IsCurrentTrial)->rollout() < rollout.id()) {
+    // The older rollout goes first, so that two rollouts never wait for each other.
     SetState(CensusReport::UNABLE, "it is trying the change of another prefix", report);
   } else if (!mirror.unable().empty() && !mirror.is_broken()) {
     SetState(CensusReport::UNABLE, mirror.unable(), report);
@@ -174,6 +218,10 @@ CensusReport DescribeCheckIn(const StagedPrefix& staged, const v1::Rollout& roll
       report.set_steps(report.steps() | (uint32_t{1} << i));
     }
   }
+  report.set_knows_only_the_change(KnowsOnlyTheChange(rollout, mirror));
+  report.set_tries_other_change(std::ranges::any_of(mirror.trials(), [&](const Trial& trial) {
+    return IsCurrentTrial(trial) && trial.rollout() != rollout.id();
+  }));
   FillState(staged, rollout, mirror, &report);
   report.set_is_unconfirmed(report.state() == CensusReport::BAD && mirror.is_unconfirmed());
   report.set_had_no_offer(rollout.state() == v1::Rollout::TRYING &&
@@ -195,6 +243,15 @@ CensusReport SplitOffCrash(bool is_leaving, CensusReport* report) {
   report->clear_crash();
   report->set_state(is_leaving ? CensusReport::LEFT : CensusReport::UNABLE);
   return crash;
+}
+
+// Returns whether a mirror that is starting should wait for the change (Rollout D9, D11).
+bool IsAboutToTry(const StagedPrefix& staged, const CensusReport& report) {
+  const v1::Rollout& rollout = *staged.in_progress();
+  return report.is_starting() && report.state() == CensusReport::READY &&
+         (staged.chosen.contains(report.id()) ||
+          std::ranges::count(rollout.awaited_jobs(), report.kind()) > 0 ||
+          (report.steps() & TestStepsBegun(staged.steps, rollout)) != 0);
 }
 
 absl::Status ValidateCheckIn(const v1::CheckInRequest& request) {
@@ -232,7 +289,7 @@ absl::Status CheckIns::HandleCheckIn(const StagingState& state, const v1::CheckI
                                    base::Message(verdict)));
       continue;
     }
-    bool offered = !may_offer;
+    const StagedPrefix* oldest_trial = nullptr;
     for (const auto& [prefix, staged] : state.prefixes) {
       const v1::Rollout* const rollout = staged.in_progress();
       if (rollout == nullptr || rollout->incarnation() != call.incarnation ||
@@ -248,25 +305,19 @@ absl::Status CheckIns::HandleCheckIn(const StagingState& state, const v1::CheckI
       report.set_hangs(hangs);
       if (hangs) SetState(CensusReport::UNABLE, "its service has missed a heartbeat", &report);
       if (MirrorsCredentials(mirror)) RecordCredentials(*rollout, mirror.prefix(), report.who());
-      const auto& named = rollout->rule().services();
-      const std::string service = ServiceOf(request, rollout->rule());
-      if (!named.empty() && !report.canary() &&
-          std::count(named.begin(), named.end(), service) == 0)
-        continue;
-      report.set_kind(
-          static_cast<uint32_t>(protocol::DigestOfContent(service, mirror.prefix()).low) | 1);
+      const std::string service = AssignService(request, mirror, rollout->rule(), &report);
       if (rollout->state() == v1::Rollout::TRYING) {
         RecordCrashes(staged, service, mirror, report, call.now);
-        if (chosen && report.state() <= CensusReport::SERVING && !std::exchange(offered, true))
-          Offer(staged, mirror, call.now, response);
-        if (may_offer && mirror.is_starting() && report.state() == CensusReport::READY &&
-            (chosen || std::ranges::count(rollout->awaited_jobs(), report.kind()) > 0))
-          response->set_delays_start(true);
+        if (chosen && report.state() <= CensusReport::SERVING &&
+            (oldest_trial == nullptr || rollout->id() < oldest_trial->in_progress()->id()))
+          oldest_trial = &staged;
+        if (may_offer && IsAboutToTry(staged, report)) response->set_delays_start(true);
       }
       if (report.crash() != 0 && report.crash() != report.id())
         Record(staged, service, SplitOffCrash(request.leaving(), &report), call.now);
       Record(staged, service, report, call.now);
     }
+    if (may_offer && oldest_trial != nullptr) Offer(*oldest_trial, mirror, call.now, response);
   }
   response->set_next_ms(absl::ToInt64Milliseconds(every));
   return absl::OkStatus();
@@ -281,7 +332,11 @@ void CheckIns::RecordCrashes(const StagedPrefix& staged, const std::string& serv
       continue;
     CensusReport predecessor = report;
     predecessor.set_id(trial.predecessor());
+    // It is unknown when the predecessor crashed, so it shares no accident with another mirror.
     predecessor.clear_client();
+    predecessor.clear_cache();
+    predecessor.clear_machine();
+    predecessor.clear_connection();
     SetState(CensusReport::CRASHED, "", &predecessor);
     Record(staged, service, predecessor, now);
   }

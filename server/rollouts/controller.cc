@@ -3,8 +3,8 @@
 #include <algorithm>
 #include <utility>
 
+#include "server/rollouts/chosen_mirrors.h"
 #include "server/rollouts/fleet_status.h"
-#include "server/rollouts/saved_reports.h"
 #include "server/rollouts/timing.h"
 #include "server/rollouts/trial_decision.h"
 #include "server/rollouts/verdicts.h"
@@ -59,8 +59,11 @@ void UpdateMemory(const v1::Rollout& rollout, const ControllerRound& round,
     memory->state = rollout.state();
     memory->step = rollout.step();
     memory->phase_since = round.now;
+    memory->step_chosen_at = absl::InfiniteDuration();
     memory->job_awaited_since.clear();
   }
+  if (rollout.has_step_first())
+    memory->step_chosen_at = std::min(memory->step_chosen_at, round.now);
   for (const uint32_t job : rollout.awaited_jobs())
     memory->job_awaited_since.emplace(job, round.now);
   for (const auto& [member, census] : round.censuses) {
@@ -69,7 +72,6 @@ void UpdateMemory(const v1::Rollout& rollout, const ControllerRound& round,
         std::min(memory->phase_since, round.now - absl::Milliseconds(census.watched_ms()));
   }
   MergeCensuses(round, memory);
-  RestoreReports(rollout, round.now, memory);
 }
 
 RolloutDecision DecideFromMemory(const v1::Rollout& rollout, const ControllerRound& round,
@@ -83,6 +85,7 @@ RolloutDecision DecideFromMemory(const v1::Rollout& rollout, const ControllerRou
 RolloutDecision Decide(const v1::Rollout& rollout, const ControllerRound& round,
                        ControllerMemory* memory) {
   UpdateMemory(rollout, round, memory);
+  GiveUpOnUnheardMirrors(rollout, round.now, memory);
   return DecideFromMemory(rollout, round, *memory);
 }
 
@@ -91,6 +94,7 @@ v1::RolloutProgress ProgressOf(const v1::Rollout& rollout, const ControllerRound
   UpdateMemory(rollout, round, &memory);
   memory.since = -absl::InfiniteDuration();
   for (auto& [id, member] : memory.members) member.since = memory.since;
+  GiveUpOnUnheardMirrors(rollout, round.now, &memory);
   return DecideFromMemory(rollout, round, memory).progress;
 }
 

@@ -21,7 +21,7 @@
 
 namespace holdfast::server {
 
-// What one leader has learned about one rollout. A new leader begins with the saved reports.
+// What one leader has learned about one rollout. A new leader begins with nothing.
 struct ControllerMemory {
   struct Mirror {
     v1::Census::Mirror report;
@@ -47,6 +47,8 @@ struct ControllerMemory {
   v1::Rollout::State state = v1::Rollout::WAITING;
   int32_t step = 0;
   absl::Duration phase_since = absl::ZeroDuration();
+  // The first round in which this step had chosen its mirrors.
+  absl::Duration step_chosen_at = absl::InfiniteDuration();
   // When this step first waited for a run of each job, by service.
   std::map<uint32_t, absl::Duration> job_awaited_since = {};
 };
@@ -75,6 +77,7 @@ struct RolloutDecision {
   std::string why = {};                    // The reason for kHalt or kRevert, or else a caveat.
   ChangeFault fault = ChangeFault::kNone;  // For kHalt and kRevert.
   std::vector<uint32_t> working_services = {};  // For kCommit, as in v1::Rollout.
+  std::string evidence = {};                    // Likewise.
   v1::RolloutProgress progress = {};  // The counts of mirrors and the time left, for operators.
 };
 

@@ -230,7 +230,7 @@ absl::Status RolloutDriver::Execute(const StagedPrefix& staged, const RolloutDec
 absl::Status RolloutDriver::Commit(const StagedPrefix& staged, const RolloutDecision& decision) {
   const v1::Rollout& rollout = *staged.in_progress();
   const auto commit = [&decision](const RolloutPlanner& plan) {
-    return plan.Commit({}, decision.why, decision.working_services);
+    return plan.Commit({}, decision.why, decision.working_services, decision.evidence);
   };
   absl::Status status = Write(staged, commit, ProposerOf(rollout));
   if (IsLostPermission(status)) {

@@ -62,11 +62,6 @@ void RememberFailure(const ChangeSet& changes, v1::Rollout* record, ChangeFault 
   if (record->failures_size() >= kFailedChangesMax)
     record->mutable_failures()->erase(record->failures().begin());
   const std::set<uint64_t> digests = DigestsOf(changes);
-  for (v1::Rollout::Failure& earlier : *record->mutable_failures()) {
-    if (is_halt || earlier.is_halt() || (is_suspicion && !earlier.is_suspicion())) continue;
-    const std::vector<uint64_t> common = CommonTo(earlier, digests);
-    if (!common.empty()) earlier.mutable_digests()->Assign(common.begin(), common.end());
-  }
   v1::Rollout::Failure* const failure = record->add_failures();
   failure->set_rollout(record->id());
   failure->set_is_suspicion(is_suspicion);

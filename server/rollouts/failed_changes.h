@@ -30,8 +30,7 @@ enum class ChangeFault {
 };
 
 // Records `changes`, the change of `record` itself, as failed, and drops the oldest entry if there
-// are too many. If the change overlaps an earlier failure, the overlap alone counts as failed from
-// then on. Does nothing if `changes` is empty or `fault` is kNone.
+// are too many. Does nothing if `changes` is empty or `fault` is kNone.
 void RememberFailure(const ChangeSet& changes, v1::Rollout* record,
                      ChangeFault fault = ChangeFault::kFailed, int64_t now_ms = 0);
 

@@ -6,6 +6,7 @@
 #include <optional>
 #include <utility>
 
+#include "server/rollouts/rules.h"
 #include "server/rollouts/timing.h"
 
 namespace holdfast::server {
@@ -39,16 +40,20 @@ bool MergeReport(const CensusReport& report, bool is_newer, CensusReport* known)
   const std::optional<uint32_t> used_ms =
       known->has_used_ms() ? std::optional(known->used_ms()) : std::nullopt;
   if (wins && !is_from_successor) *known = report;
+  // Another member may have the predecessor's own report.
+  const bool adds_to_crash = known->state() == CensusReport::CRASHED && known->client() == 0 &&
+                             report.state() <= CensusReport::SERVING && report.client() != 0;
+  if (adds_to_crash) {
+    *known = report;
+    known->set_state(CensusReport::CRASHED);
+  }
   // That it has read the change remains known after its trial.
   if (used_ms.has_value() && !known->has_used_ms()) known->set_used_ms(*used_ms);
-  if (wins) {
-    known->set_state(report.state());
-    known->clear_may_have_left();
-  }
+  if (wins) known->set_state(report.state());
   if (known->who().empty()) known->set_who(report.who());
   known->set_was_broken(was_broken);
   known->set_started_with_change(started_with_change);
-  return wins && !is_from_successor;
+  return (wins && !is_from_successor) || adds_to_crash;
 }
 
 // A mirror may move between members, so the newest report at any member is used.
@@ -115,27 +120,45 @@ std::string FailureText(const FleetStatus::Group& mirrors) {
 
 FleetStatus::FleetStatus(const v1::Rollout& rollout, const ControllerMemory& memory,
                          absl::Duration now)
-    : rollout_(rollout), memory_(memory), now_(now) {
-  // A new process also rejects the data if something else in it was invalid before the commit.
-  std::set<uint32_t> broken_kinds;
+    : rollout_(rollout),
+      memory_(memory),
+      now_(now),
+      test_steps_(TestStepsBegun(
+          ParseSteps(rollout.rule().steps()).value_or(std::vector<RolloutStep>()), rollout)) {
   for (const auto& [id, mirror] : memory.mirrors) {
-    if (!mirror.report.canary()) services_[mirror.report.kind()].push_back(&mirror);
+    if (mirror.report.is_unnamed()) {
+      unnamed_services_.insert(mirror.report.kind());
+    } else if (!mirror.report.canary()) {
+      services_[mirror.report.kind()].push_back(&mirror);
+    }
     if (!mirror.report.is_idle() && mirror.report.state() != CensusReport::UNABLE &&
         TimeSinceReport(mirror) < 2 * kMirrorLostAfter)
       reading_services_.insert(mirror.report.kind());
     if (IsAlive(mirror)) working_.insert({mirror.report.machine(), mirror.report.connection()});
-    if (mirror.report.was_broken()) broken_kinds.insert(mirror.report.kind());
     if (mirror.report.state() == CensusReport::UNABLE && mirror.report.is_broken() &&
         mirror.report.has_used_ms())
       ++not_fixed_[mirror.report.kind()];
   }
-  for (const auto& [id, mirror] : memory.mirrors) {
+  FindObjectors();
+}
+
+void FleetStatus::FindObjectors() {
+  // A new process also rejects the data if something else in it was invalid before the commit.
+  std::set<uint32_t> broken_kinds;
+  std::set<uint32_t> had_earlier_data(rollout_.working_services().begin(),
+                                      rollout_.working_services().end());
+  for (const auto& [id, mirror] : memory_.mirrors) {
+    if (mirror.report.was_broken()) broken_kinds.insert(mirror.report.kind());
+    if (!mirror.report.knows_only_the_change()) had_earlier_data.insert(mirror.report.kind());
+  }
+  for (const auto& [id, mirror] : memory_.mirrors) {
     const CensusReport& report = mirror.report;
     const bool was_already_broken =
         report.rejects_at_start() && broken_kinds.contains(report.kind());
     if ((report.state() == CensusReport::BAD && !report.is_unconfirmed()) ||
         (report.state() == CensusReport::REJECTED && !was_already_broken))
-      objectors_.push_back(&mirror);
+      (had_earlier_data.contains(report.kind()) ? objectors_ : newcomers_that_fail_)
+          .push_back(&mirror);
   }
 }
 
@@ -169,6 +192,11 @@ bool FleetStatus::IsOverdue(const Mirror& mirror) const {
 }
 
 bool FleetStatus::IsLost(const Mirror& mirror) const {
+  if (rollout_.state() == v1::Rollout::TRYING) {
+    return IsRunning(mirror) &&
+           (mirror.report.has_failed() ||
+            now_ - std::max(mirror.last_seen_at, memory_.since) > kMirrorLostAfter);
+  }
   const absl::Duration reachable_since = memory_.members.at(mirror.member).since;
   return IsOverdue(mirror) &&
          (mirror.report.has_failed() ||
@@ -177,11 +205,35 @@ bool FleetStatus::IsLost(const Mirror& mirror) const {
 
 bool FleetStatus::IsOnTrial(uint64_t id) const {
   const Mirror* const mirror = Find(id);
-  if (mirror == nullptr) return now_ - memory_.since <= kMirrorLostAfter;
-  if (mirror->report.state() > CensusReport::SERVING || IsLost(*mirror)) return false;
-  // A mirror that became unreachable together with its member is replaced, but does not count
-  // against the change.
-  return IsOverdue(*mirror) || TimeSinceReport(*mirror) <= kMirrorLostAfter;
+  return mirror != nullptr && mirror->report.state() <= CensusReport::SERVING && !IsLost(*mirror);
+}
+
+bool FleetStatus::HadChangeOnTrial(const Mirror& mirror) const {
+  const CensusReport& report = mirror.report;
+  const bool has_left = report.state() == CensusReport::LEFT;
+  const bool has_used = report.has_used_ms() || report.started_with_change();
+  if (has_left && report.has_is_starting()) return has_used;
+  if (has_left || report.has_failed()) return has_used || report.served_ms() > 0;
+  if (report.state() >= CensusReport::REJECTED) return true;
+  // A member that does not respond may have made the offer since its last census.
+  const bool lacks_offer = report.had_no_offer() && (IsAlive(mirror) || IsOverdue(mirror));
+  return IsChosen(mirror) && !lacks_offer && report.state() != CensusReport::UNABLE;
+}
+
+bool FleetStatus::IsLossOnTrial(const Mirror& mirror) const {
+  const CensusReport& report = mirror.report;
+  return IsChosen(mirror) && HadChangeOnTrial(mirror) &&
+         (report.state() == CensusReport::CRASHED || report.is_unconfirmed() || IsLost(mirror));
+}
+
+bool FleetStatus::IsReleased(const Mirror& mirror) const {
+  return mirror.report.state() == CensusReport::LEFT ||
+         (IsLost(mirror) && !HadChangeOnTrial(mirror));
+}
+
+bool FleetStatus::IsTestInstance(const Mirror& mirror) const {
+  const CensusReport& report = mirror.report;
+  return (report.steps() & test_steps_) != 0 && !report.canary() && !report.opts_out();
 }
 
 bool FleetStatus::IsAtRisk(uint64_t id) const {
@@ -197,10 +249,8 @@ bool FleetStatus::IsBystander(const Mirror& mirror) const {
 }
 
 // Losses are one accident if they had the change at the same time, fell silent together, and share
-// a client, a disk cache, or a machine or connection that has gone silent as a whole. So are
-// those whose farewells may have been lost in a restart of the members (Rollout D10).
+// a client, a disk cache, or a machine or connection that has gone silent as a whole.
 int64_t FleetStatus::CountAccidents(Group losses) const {
-  constexpr uint64_t kRestartOfMembers = uint64_t{1} << 32;  // Differs from every id in a report.
   std::ranges::sort(losses, {}, &Mirror::last_seen_at);
   std::map<uint64_t, absl::Duration> last_accident_at;
   int64_t accidents = 0;
@@ -211,7 +261,6 @@ int64_t FleetStatus::CountAccidents(Group losses) const {
         : report.has_up_ms() && report.crash() == 0 ? absl::Milliseconds(report.up_ms())
                                                     : kAliveWithin;
     std::set<uint64_t> shared = {report.client(), report.cache()};
-    if (report.may_have_left()) shared.insert(kRestartOfMembers);
     if (!working_.contains(report.connection())) shared.insert(report.connection());
     if (!working_.empty() && !working_.contains(report.machine())) shared.insert(report.machine());
     shared.erase(0);
@@ -227,6 +276,12 @@ int64_t FleetStatus::CountAccidents(Group losses) const {
   return accidents;
 }
 
+// One loss may be an accident, and in a large fleet some process is always being killed.
+int64_t FleetStatus::AccidentsAllowed(int64_t exposed) const {
+  const bool has_had_one = rollout_.is_suspected() && rollout_.state() == v1::Rollout::TRYING;
+  return int64_t{rollout_.rule().tolerate()} + (has_had_one ? 0 : 1) + exposed / 100;
+}
+
 void FleetStatus::FillProgress(const std::vector<Group>& groups,
                                v1::RolloutProgress* progress) const {
   const auto add_note = [progress](const CensusReport& report) {
@@ -238,7 +293,7 @@ void FleetStatus::FillProgress(const std::vector<Group>& groups,
   }
   progress->set_chosen(rollout_.chosen_size());
   for (const auto& [id, mirror] : memory_.mirrors) {
-    if (!IsAlive(mirror)) continue;
+    if (!IsAlive(mirror) || mirror.report.is_unnamed()) continue;
     progress->set_mirrors(progress->mirrors() + 1);
     const CensusReport& report = mirror.report;
     if (report.state() == CensusReport::SERVING) {

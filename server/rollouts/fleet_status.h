@@ -43,15 +43,26 @@ class FleetStatus {
   const v1::Rollout& rollout() const { return rollout_; }
   const ControllerMemory& memory() const { return memory_; }
   bool IsChosen(const Mirror& mirror) const { return chosen_.contains(mirror.report.id()); }
-  // Returns true for a chosen mirror that has not dropped out, even if it has not checked in yet.
+  // Returns whether a chosen mirror is known, and has not dropped out.
   bool IsOnTrial(uint64_t id) const;
   // Returns true for a known mirror that is on trial, and has yet to serve the step time.
   bool IsAtRisk(uint64_t id) const;
+  // Returns whether the mirror may have had the change on trial when it last reported.
+  bool HadChangeOnTrial(const Mirror& mirror) const;
+  // Returns whether the mirror had the change on trial, and then failed or fell silent (Rollout
+  // D3).
+  bool IsLossOnTrial(const Mirror& mirror) const;
+  // Returns whether the mirror has ended without being such a loss.
+  bool IsReleased(const Mirror& mirror) const;
+  // Returns whether the mirror has to serve the change while a required check runs (Rollout D11).
+  bool IsTestInstance(const Mirror& mirror) const;
   // Returns true for a process that leaves the reading to others of its service, as the parent of
   // forked workers does. Its trial would prove nothing.
   bool IsBystander(const Mirror& mirror) const;
   // Returns how many separate accidents would explain these losses (Rollout D3).
   int64_t CountAccidents(Group losses) const;
+  // Returns how many accidents are no reason to stop a change that `exposed` mirrors have had.
+  int64_t AccidentsAllowed(int64_t exposed) const;
 
   // Returns null if no mirror with this id has reported.
   const Mirror* Find(uint64_t id) const;
@@ -69,15 +80,19 @@ class FleetStatus {
   // Returns whether the mirror is running but has not checked in within kAliveWithin, although its
   // member is responding.
   bool IsOverdue(const Mirror& mirror) const;
-  // Returns whether the mirror is overdue and has been silent for more than kMirrorLostAfter
-  // (15 s), so that it is assumed to have crashed or hung. Only the time in which both this leader
-  // and the mirror's member were responding is counted.
+  // Returns whether the mirror has reported an error, or has been silent for more than
+  // kMirrorLostAfter (15 s) under this leader. After the commit, only the time in which its member
+  // was responding is counted.
   bool IsLost(const Mirror& mirror) const;
 
   // Returns the mirrors of each service, without the canaries, which only run a check.
   const std::map<uint32_t, Group>& services() const { return services_; }
+  // Returns the services that have mirrors of the change, but that the rule does not name.
+  const std::set<uint32_t>& unnamed_services() const { return unnamed_services_; }
   // Returns the mirrors that have rejected the change, or whose application has marked it bad.
   const Group& objectors() const { return objectors_; }
+  // Returns those that have done the same, but whose service has never had the earlier data.
+  const Group& newcomers_that_fail() const { return newcomers_that_fail_; }
 
   // Counts the live mirrors in `progress`. Adds a note (see DescribeMirror) for each mirror in
   // `groups`, which are those that the caller found to have a problem, and then for those that
@@ -85,16 +100,21 @@ class FleetStatus {
   void FillProgress(const std::vector<Group>& groups, v1::RolloutProgress* progress) const;
 
  private:
+  void FindObjectors();
+
   const v1::Rollout& rollout_;
   const ControllerMemory& memory_;
   const absl::Duration now_;
   const std::set<uint64_t> chosen_{rollout_.chosen().begin(), rollout_.chosen().end()};
+  const uint32_t test_steps_;
   std::map<uint32_t, Group> services_;
+  std::set<uint32_t> unnamed_services_;
   std::set<uint32_t> reading_services_;
   // For each service, the broken mirrors that have read the change and have not recovered.
   std::map<uint32_t, uint32_t> not_fixed_;
   std::set<uint32_t> working_;  // The machines and connections that have a live mirror.
   Group objectors_;
+  Group newcomers_that_fail_;
 };
 
 // Returns the reason for stopping a rollout because these mirrors have failed or are lost.

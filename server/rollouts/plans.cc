@@ -28,6 +28,9 @@ using StoredRecord = std::optional<storage::KeyValue>;
 constexpr size_t kRevertKeyOverhead = 40;
 // A commit has to fit into a message between members. Only megabytes of keys can exceed this.
 constexpr size_t kCommitWithCopiesBytesMax = size_t{15} << 20;
+constexpr std::string_view kCommitIsTooLarge =
+    "its commit would exceed 15 MiB with the copies that a revert needs: propose it in several "
+    "parts";
 
 // Calls `visit(key, proposed value, record)` for each key of the change.
 template <class Visit>
@@ -83,11 +86,56 @@ absl::Status ReadReplaced(const MvccStore::View& view, const std::string& key, i
     record->set_value(copy->value.substr(line_end + 1));
     return absl::OkStatus();
   }
-  // The commit was too large for copies, or a leader of an earlier release has made it.
+  // A leader of an earlier release may have made the commit without copies.
   storage::RangeResult old;
   absl::Status status = view.Range({.key = key, .range_end = "", .revision = committed - 1}, &old);
   if (status.ok() && !old.kvs.empty()) FillKeyValue(std::move(old.kvs.front()), record);
   return status;
+}
+
+// Adds the writes of a commit to `txn`, and with `with_copies` a copy of each replaced record,
+// because any client may compact the history before a revert needs it.
+absl::Status AddCommitWrites(const MvccStore::View& view, const ChangeSet& changes,
+                             bool with_copies, etcdserverpb::TxnRequest* txn) {
+  etcdserverpb::TxnRequest copies;
+  const auto write = [&](const std::string& key, const auto& value, const StoredRecord& now) {
+    RequireUnchanged(key, ModRevisionOf(now), txn);
+    value.has_value() ? AddPut(key, *value, txn) : AddDelete(key, txn);
+    if (with_copies) AddPut(ReplacedRecordKey(key), EncodeReplaced(now), &copies);
+  };
+  absl::Status status = ForEachRecord(view, changes, write);
+  txn->MergeFrom(copies);
+  return status;
+}
+
+// Returns why these changes could not be reverted after their commit, or an empty string.
+absl::StatusOr<std::string> WhyNotRevertible(const MvccStore::View& view, const ChangeSet& changes,
+                                             bool is_watched) {
+  size_t revert_bytes = 0;
+  std::string large_key;
+  const auto measure = [&](const std::string& key, const auto&, const StoredRecord& now) {
+    if (!now.has_value()) return;
+    if (protocol::Upload::NamedBy(key, now->value)) large_key = key;
+    revert_bytes += kRevertKeyOverhead + now->value.size();
+  };
+  if (absl::Status status = ForEachRecord(view, changes, measure); !status.ok()) return status;
+  if (!large_key.empty()) {
+    return fmt::format(
+        "the value of '{}' is stored in parts, which a revert could not bring back: push this "
+        "change",
+        base::EscapeForMessage(large_key));
+  }
+  if (revert_bytes > kRevertBytesMax) {
+    return fmt::format(
+        "it replaces or deletes more than {} MiB, which could not be reverted in one revision: "
+        "propose it in several parts",
+        kRevertBytesMax >> 20);
+  }
+  if (!is_watched) return "";
+  etcdserverpb::TxnRequest commit;
+  absl::Status status = AddCommitWrites(view, changes, /*with_copies=*/true, &commit);
+  if (!status.ok()) return status;
+  return std::string(commit.ByteSizeLong() > kCommitWithCopiesBytesMax ? kCommitIsTooLarge : "");
 }
 
 std::string DescribeHaltedPart(const ChangeSet& changes, const v1::Rollout& record) {
@@ -96,6 +144,30 @@ std::string DescribeHaltedPart(const ChangeSet& changes, const v1::Rollout& reco
       return fmt::format("the change of '{}'", base::EscapeForMessage(change.first));
   }
   return "that";
+}
+
+// Returns why the failures that `record` remembers forbid a trial of `changes`, or an empty string.
+std::string WhyNotAgain(const ChangeSet& changes, const v1::Rollout& record, int64_t now_ms) {
+  if (const int64_t failed_in = FindFailure(changes, record); failed_in != 0) {
+    return fmt::format(
+        "the same change has failed in rollout {}: to try it again, propose it with `holdfastctl` "
+        "and --retry",
+        failed_in);
+  }
+  if (const int64_t halted_in = FindFailure(changes, record, ChangeFault::kHalted);
+      halted_in != 0) {
+    return fmt::format(
+        "it repeats a value that was stopped in rollout {}: remove {} from the source, or add "
+        "--retry",
+        halted_in, DescribeHaltedPart(changes, record));
+  }
+  const absl::Duration pause =
+      absl::Ceil(PauseAfterHarm(changes, record, now_ms), absl::Minutes(1));
+  if (pause <= absl::ZeroDuration()) return "";
+  return fmt::format(
+      "the last changes of these keys have all done harm: propose it again in {}, or with "
+      "`holdfastctl` and --retry",
+      absl::FormatDuration(pause));
 }
 
 // Truncates `text` to the size limit of a reason, at a UTF-8 character boundary.
@@ -128,6 +200,8 @@ RolloutPlan RolloutPlanner::Conclude(v1::Rollout record, v1::Rollout::State stat
   record.clear_step_first();
   record.clear_awaited_jobs();
   record.clear_saved_reports();
+  record.clear_chosen_services();
+  record.clear_released();
   record.clear_working_services();
   record.clear_credential_prefixes();
   if (state == v1::Rollout::HALTED || state == v1::Rollout::REVERTED) {
@@ -152,8 +226,6 @@ absl::StatusOr<RolloutPlan> RolloutPlanner::Start(bool even_if_failed) const {
   if (!changes.ok()) return changes.status();
   etcdserverpb::TxnRequest unchanged;
   ChangeSet effective;
-  size_t revert_bytes = 0;
-  std::string large_key;
   record.clear_keys();
   record.clear_bytes();
   const absl::StatusOr<std::string> conflict = DescribeChangeSince(*changes, record.id());
@@ -162,14 +234,12 @@ absl::StatusOr<RolloutPlan> RolloutPlanner::Start(bool even_if_failed) const {
     if (AlreadyHasValue(now, value))
       return AddDelete(ChangeSetPrefix(record.id()) + key, &unchanged);
     effective.emplace(key, value);
-    if (now.has_value() && protocol::Upload::NamedBy(key, now->value)) large_key = key;
     std::string& scope = *record.mutable_scope();
     if (record.keys() == 0) scope = key;
     scope.erase(std::ranges::mismatch(scope, key).in1, scope.end());
     record.set_keys(record.keys() + 1);
     record.set_bytes(record.bytes() + std::ssize(key) + (value ? std::ssize(*value) : 0));
     record.set_base_digest(record.base_digest() + BaseDigestOf(key, now));
-    if (now.has_value()) revert_bytes += kRevertKeyOverhead + now->value.size();
   };
   if (absl::Status status = ForEachRecord(view_, *changes, visit_key); !status.ok()) return status;
   *record.mutable_rule() = staged_.rule;
@@ -182,14 +252,13 @@ absl::StatusOr<RolloutPlan> RolloutPlanner::Start(bool even_if_failed) const {
     *record.mutable_failures() = staged_.current->failures();
   }
   if (even_if_failed && FindFailure(effective, record) != 0) ForgetFailuresOf(effective, &record);
-  const int64_t failed_in = FindFailure(effective, record);
   if (even_if_failed) {
     ForgetHaltsOf(effective, &record);
     ResetPauseAfterHarm(effective, &record);
   }
-  const int64_t halted_in = FindFailure(effective, record, ChangeFault::kHalted);
-  const absl::Duration pause =
-      absl::Ceil(PauseAfterHarm(effective, record, now_ms_), absl::Minutes(1));
+  // Only a push starts a change even if it has failed, and a push is not watched.
+  const absl::StatusOr<std::string> refusal = WhyNotTried(effective, record, even_if_failed);
+  if (!refusal.ok()) return refusal.status();
   record.set_is_suspected(FindFailure(effective, record, ChangeFault::kSuspected) != 0);
   RolloutPlan plan;
   if (record.incarnation() != incarnation_) {
@@ -199,32 +268,8 @@ absl::StatusOr<RolloutPlan> RolloutPlanner::Start(bool even_if_failed) const {
   } else if (!conflict->empty()) {
     // The rollout must not undo a push or a rollback that its proposer did not know about.
     plan = Conclude(record, v1::Rollout::HALTED, *conflict + ", after it was proposed");
-  } else if (failed_in != 0) {
-    plan =
-        Conclude(record, v1::Rollout::HALTED,
-                 fmt::format("the same change has failed in rollout {}: to try it again, propose "
-                             "it with `holdfastctl` and --retry",
-                             failed_in));
-  } else if (halted_in != 0) {
-    plan = Conclude(record, v1::Rollout::HALTED,
-                    fmt::format("it repeats a value that was stopped in rollout {}: remove "
-                                "{} from the source, or add --retry",
-                                halted_in, DescribeHaltedPart(effective, record)));
-  } else if (pause > absl::ZeroDuration()) {
-    plan = Conclude(record, v1::Rollout::HALTED,
-                    fmt::format("the last changes of these keys have all done harm: propose it "
-                                "again in {}, or with `holdfastctl` and --retry",
-                                absl::FormatDuration(pause)));
-  } else if (!large_key.empty()) {
-    plan = Conclude(record, v1::Rollout::HALTED,
-                    fmt::format("the value of '{}' is stored in parts, which a revert could not "
-                                "bring back: push this change",
-                                base::EscapeForMessage(large_key)));
-  } else if (revert_bytes > kRevertBytesMax) {
-    plan = Conclude(record, v1::Rollout::HALTED,
-                    fmt::format("it replaces or deletes more than {} MiB, which could not be "
-                                "reverted in one revision: propose it in several parts",
-                                kRevertBytesMax >> 20));
+  } else if (!refusal->empty()) {
+    plan = Conclude(record, v1::Rollout::HALTED, *refusal);
   } else {
     plan = Store(record);
     plan.txn.MergeFrom(unchanged);
@@ -236,15 +281,25 @@ absl::StatusOr<RolloutPlan> RolloutPlanner::Start(bool even_if_failed) const {
   return plan;
 }
 
+absl::StatusOr<std::string> RolloutPlanner::WhyNotTried(const ChangeSet& differences,
+                                                        const v1::Rollout& record,
+                                                        bool is_push) const {
+  if (std::string why = WhyNotAgain(differences, record, now_ms_); !why.empty()) return why;
+  return WhyNotRevertible(view_, differences, !is_push && staged_.rule.watch_ms() > 0);
+}
+
 absl::StatusOr<ChangeSet> RolloutPlanner::WaitingDifferences() const {
   const int64_t id = staged_.waiting.has_value() ? staged_.waiting->id() : 0;
   const absl::StatusOr<ChangeSet> changes = ReadChangeSet(RangesOf(view_), id);
-  if (!changes.ok()) return changes.status();
+  return changes.ok() ? DifferencesOf(*changes) : changes.status();
+}
+
+absl::StatusOr<ChangeSet> RolloutPlanner::DifferencesOf(const ChangeSet& changes) const {
   ChangeSet differences;
   const auto add = [&](const std::string& key, const auto& value, const StoredRecord& now) {
     if (!AlreadyHasValue(now, value)) differences.emplace(key, value);
   };
-  if (absl::Status status = ForEachRecord(view_, *changes, add); !status.ok()) return status;
+  if (absl::Status status = ForEachRecord(view_, changes, add); !status.ok()) return status;
   return differences;
 }
 
@@ -368,9 +423,10 @@ absl::Status RolloutPlanner::AddOwnApproval(RolloutPlan* plan) const {
   return status.ok() ? AddApproval(view_, key, approval, &plan->txn) : status;
 }
 
-absl::StatusOr<RolloutPlan> RolloutPlanner::Commit(
-    std::string_view push_reason, std::string_view caveat,
-    std::span<const uint32_t> working_services) const {
+absl::StatusOr<RolloutPlan> RolloutPlanner::Commit(std::string_view push_reason,
+                                                   std::string_view caveat,
+                                                   std::span<const uint32_t> working_services,
+                                                   std::string_view evidence) const {
   // A push is more recent than the waiting proposal, so that proposal cannot block it.
   StagedPrefix checked = staged_;
   if (!push_reason.empty()) checked.waiting.reset();
@@ -388,7 +444,10 @@ absl::StatusOr<RolloutPlan> RolloutPlanner::Commit(
   record.set_state(v1::Rollout::WATCHING);
   record.set_changed_ms(now_ms_);
   record.set_caveat(std::string(caveat));
+  record.set_evidence(std::string(evidence));
   record.clear_saved_reports();
+  record.clear_chosen_services();
+  record.clear_released();
   record.mutable_working_services()->Assign(working_services.begin(), working_services.end());
   const bool pushed = !push_reason.empty();
   RolloutPlan plan = !pushed && record.rule().watch_ms() > 0
@@ -400,17 +459,11 @@ absl::StatusOr<RolloutPlan> RolloutPlanner::Commit(
   plan.note.set_why(pushed ? std::string(push_reason) : record.why());
   plan.note.set_from(record.from());
   RequireUnchanged(WaitingKey(staged_.rule.prefix()), staged_.waiting_revision, &plan.txn);
-  etcdserverpb::TxnRequest copies;
-  const auto write = [&](const std::string& key, const auto& value, const StoredRecord& now) {
-    RequireUnchanged(key, ModRevisionOf(now), &plan.txn);
-    value.has_value() ? AddPut(key, *value, &plan.txn) : AddDelete(key, &plan.txn);
-    if (plan.record.state() != v1::Rollout::WATCHING) return;
-    // Any client may compact the history before a revert needs it.
-    AddPut(ReplacedRecordKey(key), EncodeReplaced(now), &copies);
-  };
-  absl::Status status = ForEachRecord(view_, *staged_.changes, write);
-  if (plan.txn.ByteSizeLong() + copies.ByteSizeLong() <= kCommitWithCopiesBytesMax)
-    plan.txn.MergeFrom(copies);
+  const bool is_watched = plan.record.state() == v1::Rollout::WATCHING;
+  absl::Status status = AddCommitWrites(view_, *staged_.changes, is_watched, &plan.txn);
+  // Start cannot know the size of the record, and an earlier release may have started the rollout.
+  if (is_watched && plan.txn.ByteSizeLong() > kCommitWithCopiesBytesMax)
+    return absl::AbortedError(std::string(kCommitIsTooLarge));
   if (status.ok() && record.accept()) status = AddOwnApproval(&plan);
   if (!status.ok()) return status;
   return plan;

@@ -61,6 +61,12 @@ class RolloutPlanner {
   // Returns the part of the waiting proposal that differs from the stored keys.
   // REQUIRES: a proposal is waiting.
   absl::StatusOr<ChangeSet> WaitingDifferences() const;
+  // The same for any changes.
+  absl::StatusOr<ChangeSet> DifferencesOf(const ChangeSet& changes) const;
+  // Returns why Start would halt a proposal with these differences, or an empty string. `record`
+  // has the prefix's failures, and the proposal's `accept`.
+  absl::StatusOr<std::string> WhyNotTried(const ChangeSet& differences, const v1::Rollout& record,
+                                          bool is_push = false) const;
 
   // This and all following methods require that a rollout is in progress.
   //
@@ -73,10 +79,12 @@ class RolloutPlanner {
                   ChangeFault fault = ChangeFault::kNone) const;
   // Writes the change for all readers. A non-empty `push_reason` makes this a push, an emergency
   // commit that is not watched afterwards. `caveat` records what the trial has not verified.
-  // `working_services` is stored for the watch time. Returns Aborted if CheckKeys fails.
+  // `evidence` records what it has shown, and `working_services` is stored for the watch time.
+  // Returns Aborted if CheckKeys fails, or if the transaction would be too large.
   absl::StatusOr<RolloutPlan> Commit(std::string_view push_reason = {},
                                      std::string_view caveat = {},
-                                     std::span<const uint32_t> working_services = {}) const;
+                                     std::span<const uint32_t> working_services = {},
+                                     std::string_view evidence = {}) const;
   // Restores the values from before the commit. It skips keys that are under `credential_prefixes`,
   // that the record lists as credentials, or that were changed after the commit. If the revert is
   // impossible, the rollout ends as COMMITTED. Credentials are keys that a client mirrors with a

@@ -18,12 +18,12 @@ class Rollouts : public Component {
   // prefixes that this member's clients mirror with a fail-closed policy or as user accounts, which
   // a rollout must not revert. `cache` holds the stored rules and rollouts, and must outlive this
   // object.
-  Rollouts(const MemberContext& member, std::string site,
+  Rollouts(const MemberContext& member, std::string site, size_t max_request_bytes,
            CensusRounds::FindCredentialPrefixes find_credentials, RolloutCache* cache)
       : censuses_(member, cache, &check_ins_, std::move(find_credentials)),
         writer_(member),
         parts_{member, cache, &check_ins_, &censuses_, &writer_, &credential_prefixes_},
-        service_(parts_, std::move(site)),
+        service_(parts_, std::move(site), max_request_bytes),
         driver_(parts_) {}
   ~Rollouts() override { Rollouts::Stop(); }
 

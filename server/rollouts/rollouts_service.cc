@@ -36,31 +36,6 @@ absl::Status MaySetRule(const CallerPermissions& permissions, const std::string&
                   base::EscapeForMessage(key)));
 }
 
-absl::StatusOr<etcdserverpb::TxnRequest> ProposedWrites(const v1::ProposeRequest& request) {
-  if (request.changes().empty()) {
-    return absl::InvalidArgumentError("holdfast: the proposal has no changes");
-  }
-  etcdserverpb::TxnRequest txn;
-  for (const v1::KeyChange& change : request.changes()) {
-    if (change.key().empty()) return ErrEmptyKey();
-    if (change.deleted() ? !change.value().empty() : !change.range_end().empty()) {
-      return absl::InvalidArgumentError(
-          "holdfast: a change has either a value, or `deleted` and perhaps a range_end");
-    }
-    if (change.deleted()) {
-      etcdserverpb::DeleteRangeRequest* const range =
-          txn.add_success()->mutable_request_delete_range();
-      range->set_key(change.key());
-      range->set_range_end(change.range_end());
-    } else {
-      etcdserverpb::PutRequest* const put = txn.add_success()->mutable_request_put();
-      put->set_key(change.key());
-      put->set_value(change.value());
-    }
-  }
-  return txn;
-}
-
 // Adds up to `count` keys of a rollout that has not ended, with their old and new values.
 absl::Status AddDifferences(const storage::MvccStore::View& view, int count, v1::Rollout* rollout) {
   const std::string set = ChangeSetPrefix(rollout->id());
@@ -115,6 +90,8 @@ v1::Rollout RolloutsService::WithoutInternalFields(v1::Rollout rollout) {
   rollout.clear_is_suspected();
   rollout.clear_awaited_jobs();
   rollout.clear_saved_reports();
+  rollout.clear_chosen_services();
+  rollout.clear_released();
   rollout.clear_working_services();
   rollout.clear_credential_prefixes();
   return rollout;
@@ -149,8 +126,12 @@ RolloutsService::Reactor* RolloutsService::Enqueue(CallContext* context, const R
   return reactor;
 }
 
-RolloutsService::RolloutsService(const RolloutParts& parts, std::string site)
-    : RpcService("holdfast.v1.Rollouts"), parts_(parts), site_(std::move(site)) {
+RolloutsService::RolloutsService(const RolloutParts& parts, std::string site,
+                                 size_t max_request_bytes)
+    : RpcService("holdfast.v1.Rollouts"),
+      parts_(parts),
+      site_(std::move(site)),
+      max_request_bytes_(max_request_bytes) {
   using Self = RolloutsService;
   Serve("SetRule",
         &Self::Enqueue<&Self::SetRule, &Self::proposals_, v1::SetRuleRequest, v1::SetRuleResponse>);
@@ -160,6 +141,8 @@ RolloutsService::RolloutsService(const RolloutParts& parts, std::string site)
                                     v1::SetLimitsResponse>);
   Serve("Propose",
         &Self::Enqueue<&Self::Propose, &Self::proposals_, v1::ProposeRequest, v1::ProposeResponse>);
+  Serve("Preview",
+        &Self::Enqueue<&Self::Preview, &Self::reads_, v1::ProposeRequest, v1::PreviewResponse>);
   Serve("Steer", &Self::Enqueue<&Self::Steer, &Self::steering_, Order, v1::SteerResponse>);
   Serve("Status", &Self::Enqueue<&Self::Status, &Self::reads_, v1::RolloutStatusRequest,
                                  v1::RolloutStatusResponse>);
@@ -302,68 +285,6 @@ absl::Status RolloutsService::RemoveRule(CallContext& context, const v1::RemoveR
   return Write(context, std::move(plan), response->mutable_header());
 }
 
-void RolloutsService::StartIfIdle(const std::string& key) const {
-  const absl::StatusOr<RolloutCache::State> state = parts_.cache->Current();
-  const StagedPrefix* const staged = state.ok() ? (*state)->Find(key) : nullptr;
-  if (staged == nullptr || staged->in_progress() != nullptr || !staged->waiting.has_value()) return;
-  // If this fails, the leader starts it.
-  parts_.writer->StartWaiting(*staged).IgnoreError();
-}
-
-absl::Status RolloutsService::Propose(CallContext& context, const v1::ProposeRequest& request,
-                                      v1::ProposeResponse* response) {
-  absl::StatusOr<etcdserverpb::TxnRequest> writes = ProposedWrites(request);
-  if (!writes.ok()) return writes.status();
-  const absl::StatusOr<RolloutCache::State> state = NewestState();
-  if (!state.ok()) return state.status();
-  if (absl::Status verdict = PermissionsOf(context).CheckRequest(*writes); !verdict.ok())
-    return verdict;
-  const std::string& key = request.changes(0).key();
-  // Without a rule the cluster version may be too low for proposals, and the writes would then be
-  // executed directly.
-  const StagedPrefix* const staged = (*state)->Find(key);
-  if (staged == nullptr) return NotStaged(key);
-  absl::Status rate = parts_.admission->CheckRate(context.caller(), *writes, *parts_.machine);
-  RateRejection::AddTrailers(rate, &context);
-  if (!rate.ok()) return rate;
-  command::v1::Command command;
-  command.mutable_txn()->Swap(&*writes);
-  command.set_staging(request.accept() ? command::v1::ACCEPTED_PROPOSAL : command::v1::PROPOSAL);
-  command.set_note(
-      EncodeWithTime(RevisionMetadataOf(context, request.why()), parts_.runtime->WallTime()));
-  if (absl::Status credentials_check =
-          CheckNoCredentialWrite(command, parts_.credential_prefixes->Get());
-      !credentials_check.ok())
-    return credentials_check;
-  if ((request.retry() || !request.keeps_halts()) && staged->current.has_value() &&
-      !staged->current->failures().empty()) {
-    ChangeSet retried;
-    for (const v1::KeyChange& one : request.changes())
-      retried[one.key()] = one.deleted() ? std::nullopt : std::optional(one.value());
-    v1::Rollout record = *staged->current;
-    (request.retry() ? ForgetFailuresOf : ForgetHaltsOf)(retried, &record);
-    if (record.failures_size() < staged->current->failures_size()) {
-      absl::Status forgot = PlanAndWrite(
-          context, *staged, [&](const RolloutPlanner& planner) { return planner.Update(record); },
-          response->mutable_header(), &record);
-      if (!forgot.ok()) return forgot;
-    }
-  }
-  auto header = parts_.writer->Propose(command, context.caller());
-  // If two proposals arrive at the same moment, the first may still occupy the slot for the waiting
-  // proposal.
-  if (absl::IsFailedPrecondition(header.status())) {
-    StartIfIdle(key);
-    header = parts_.writer->Propose(command, context.caller());
-  }
-  if (!header.ok()) return header.status();
-  StartIfIdle(key);
-  response->mutable_header()->set_revision(header->revision());
-  response->set_id(header->holdfast_rollout());
-  response->set_prefix(staged->rule.prefix());
-  return absl::OkStatus();
-}
-
 absl::Status RolloutsService::Status(CallContext& context, const v1::RolloutStatusRequest& request,
                                      v1::RolloutStatusResponse* response) {
   if (request.past() < 0 || request.past() > kPastMax || request.id() < 0) {
@@ -406,7 +327,9 @@ absl::Status RolloutsService::Status(CallContext& context, const v1::RolloutStat
       absl::Status read = AddDifferences(*reading.view, request.differences(), listed);
       if (!read.ok()) return read;
     }
-    if (shown.rollouts().empty() && !reading.rights.CheckReadPrefix(prefix).ok()) continue;
+    // A caller that may read only the part that it asks for has to learn that this part is staged.
+    const std::string& asked = request.prefix().starts_with(prefix) ? request.prefix() : prefix;
+    if (shown.rollouts().empty() && !reading.rights.CheckReadPrefix(asked).ok()) continue;
     *shown.mutable_rule() = staged.rule;
     *response->add_prefixes() = std::move(shown);
   }

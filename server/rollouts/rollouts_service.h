@@ -42,7 +42,7 @@ class RolloutsService : public RpcService {
   // `parts` (driver.h) has the member's context and the shared rollout objects, such as the cache
   // and the writer, which must outlive this service. `site` is this member's site (data center),
   // from --site. It is the site label of mirrors that report none.
-  RolloutsService(const RolloutParts& parts, std::string site);
+  RolloutsService(const RolloutParts& parts, std::string site, size_t max_request_bytes);
   // Stops the pools. REQUIRES: `parts.writer` has been stopped.
   void Stop();
 
@@ -66,6 +66,8 @@ class RolloutsService : public RpcService {
                          v1::SetLimitsResponse* response);
   absl::Status Propose(CallContext& context, const v1::ProposeRequest& request,
                        v1::ProposeResponse* response);
+  absl::Status Preview(CallContext& context, const v1::ProposeRequest& request,
+                       v1::PreviewResponse* response);
   absl::Status Steer(CallContext& context, const v1::SteerRequest& request,
                      v1::SteerResponse* response);
   absl::Status Status(CallContext& context, const v1::RolloutStatusRequest& request,
@@ -106,7 +108,8 @@ class RolloutsService : public RpcService {
   CallerPermissions PermissionsOf(const CallContext& context) const;
   absl::Status CheckNoCredentials(const std::string& prefix) const;
   absl::Status RaiseClusterVersion(const Feature& feature) const;
-  // Starts the waiting proposal of the key's prefix, unless a rollout is in progress.
+  // Starts the waiting proposal of the key's prefix, unless a rollout is in progress. It is defined
+  // in proposals.cc, like Propose and Preview.
   void StartIfIdle(const std::string& key) const;
   absl::Status Write(CallContext& context, RolloutPlan plan,
                      etcdserverpb::ResponseHeader* header) const;
@@ -114,6 +117,7 @@ class RolloutsService : public RpcService {
 
   const RolloutParts parts_;
   const std::string site_;
+  const size_t max_request_bytes_;
   ScanPool proposals_{parts_.runtime, 1, kWaitingMax};
   ScanPool steering_{parts_.runtime, 1, kWaitingMax};
   ScanPool reads_{parts_.runtime, 2, kWaitingMax};

@@ -115,6 +115,21 @@ absl::StatusOr<std::vector<RolloutStep>> ParseSteps(std::string_view text) {
   return steps;
 }
 
+uint32_t TestStepsBegun(const std::vector<RolloutStep>& steps, const v1::Rollout& rollout) {
+  if (rollout.state() != v1::Rollout::TRYING) return 0;
+  const int begun = rollout.step() + (rollout.has_step_first() ? 1 : 0);
+  uint32_t candidates = 0;
+  uint32_t tests = 0;
+  for (size_t i = 0; i < steps.size(); ++i) {
+    if (steps[i].label == protocol::kCheckLabel) {
+      tests = candidates;
+    } else if (std::cmp_less(i, begun) && !steps[i].label.empty() && steps[i].percent == 100) {
+      candidates |= uint32_t{1} << i;
+    }
+  }
+  return tests;
+}
+
 absl::StatusOr<v1::Rule> CompleteRule(v1::Rule rule) {
   rule.DiscardUnknownFields();
   if (absl::Status status = CheckRulePrefix(rule.prefix()); !status.ok()) return status;

@@ -55,6 +55,10 @@ struct RolloutStep {
 // error names the invalid step.
 absl::StatusOr<std::vector<RolloutStep>> ParseSteps(std::string_view text);
 
+// Returns one bit for each test step that has begun in `rollout`. A test step has the form
+// LABEL:all, and a required check comes after it (Rollout D11).
+uint32_t TestStepsBegun(const std::vector<RolloutStep>& steps, const v1::Rollout& rollout);
+
 // Returns the rule with its defaults filled in and its steps in canonical spelling, or
 // InvalidArgument if it is invalid.
 absl::StatusOr<v1::Rule> CompleteRule(v1::Rule rule);

@@ -14,6 +14,9 @@ inline constexpr absl::Duration kAliveWithin = absl::Seconds(7);
 // A mirror that is silent for longer, and has not reported an orderly exit, is assumed to have
 // crashed.
 inline constexpr absl::Duration kMirrorLostAfter = absl::Seconds(15);
+// A new leader waits this long for a chosen mirror that no member knows, because a client pauses
+// for up to 30 seconds between its attempts to reconnect.
+inline constexpr absl::Duration kUnheardLostAfter = absl::Seconds(35);
 // If no other mirror of the same program is left, the rollout waits this long for a process to
 // restart.
 inline constexpr absl::Duration kRestartWithin = absl::Seconds(60);

@@ -10,9 +10,10 @@
 
 #include "base/user_text.h"
 #include "protocol/labels.h"
+#include "server/rollouts/chosen_mirrors.h"
 #include "server/rollouts/fleet_status.h"
+#include "server/rollouts/required_checks.h"
 #include "server/rollouts/rules.h"
-#include "server/rollouts/saved_reports.h"
 #include "server/rollouts/timing.h"
 #include "server/rollouts/verdicts.h"
 
@@ -26,7 +27,6 @@ using Action = RolloutDecision::Action;
 
 // Services begin their trials one at a time, or one for every so many that have begun.
 constexpr int64_t kBegunPerNewService = 4;
-constexpr int kCaveatServicesMax = 10;
 
 // Returns a pseudo-random rank that differs for each rollout, so that the same processes are not
 // always the ones at risk.
@@ -67,7 +67,11 @@ class TrialEvaluator {
   bool IsChosen(const Mirror& mirror) const { return chosen_.contains(mirror.report.id()); }
   bool IsRequiredCheck(const Mirror& mirror) const;
   bool CountsForStep(const Mirror& mirror) const;
-
+  // Returns whether the current step has added the mirror at this index of the chosen ones.
+  bool IsOfStep(int index) const;
+  bool IsCheckOfTestInstances() const {
+    return step().label == protocol::kCheckLabel && TestStepsBegun(steps_, next_) != 0;
+  }
   bool HasOnlyJobs() const;
 
   void Survey();
@@ -75,6 +79,7 @@ class TrialEvaluator {
   bool HaltsForFailures();
   void Halt(std::string why, ChangeFault fault);
   void Advance();
+  void TakeSteps();
   absl::Duration TimeToGiveUp() const;
   // Each of these returns whether its part of the step is done.
   bool RunStep();
@@ -83,14 +88,17 @@ class TrialEvaluator {
   bool RunStepOnJobs();
   bool TryOnEachService(bool may_begin);
   bool AwaitStep();
+  bool MayStartCheck();
+  bool CheckCounts();
   // Returns whether a worker of an earlier step has retired that would count for this one.
   bool HasRetiredWitness() const;
   bool HaveServed(const std::vector<uint64_t>& ids, absl::Duration time);
   bool WaitForMirrors();
 
-  // Returns the mirrors that were chosen from index `first` on, and are serving or have retired.
-  Group WitnessesFrom(int first) const;
+  // Returns the chosen mirrors that are serving or have retired, of this step or of all steps.
+  Group Witnesses(bool only_of_step) const;
   std::string Caveat() const;
+  std::string Evidence() const;
   // Adds up to `count` of the candidates to the chosen mirrors. Returns false if it added none.
   bool Choose(int64_t count, Group candidates, bool youngest_first = false);
   template <class Fits>
@@ -135,6 +143,16 @@ bool TrialEvaluator::CountsForStep(const Mirror& mirror) const {
   return ((mirror.report.steps() >> next_.step()) & 1) != 0;
 }
 
+bool TrialEvaluator::IsOfStep(int index) const {
+  if (index < next_.step_first()) return false;
+  // A new test instance belongs to its own step, whenever it is chosen.
+  const Mirror* const mirror = fleet_.Find(next_.chosen(index));
+  const uint32_t earlier_tests =
+      TestStepsBegun(steps_, next_) & ((uint32_t{1} << next_.step()) - 1);
+  return mirror == nullptr || mirror->report.canary() ||
+         (mirror->report.steps() & earlier_tests) == 0;
+}
+
 void TrialEvaluator::Judge() {
   verdict_ = JudgeFleet(fleet_, [this](const Mirror& one) { return CountsForStep(one); });
 }
@@ -173,14 +191,16 @@ void TrialEvaluator::Halt(std::string why, ChangeFault fault) {
 }
 
 bool TrialEvaluator::HaltsForFailures() {
+  const auto takes_part = [](const auto& entry) { return !entry.second.report.is_unnamed(); };
   if (steps_.empty()) {
     Halt("this release does not understand its steps", ChangeFault::kNone);
   } else if (!memory_.credential_prefixes.empty()) {
     Halt(CredentialPrefixMessage(*memory_.credential_prefixes.begin()), ChangeFault::kNone);
   } else if (!verdict_.failure.empty()) {
     Halt(verdict_.failure, verdict_.fault);
-  } else if (proposal_waits_ && memory_.mirrors.empty() && chosen_.empty() && HasStep() &&
-             !step().is_approval && now_ - memory_.since > std::max(step_time_, kMirrorLostAfter)) {
+  } else if (proposal_waits_ && std::ranges::none_of(memory_.mirrors, takes_part) &&
+             chosen_.empty() && HasStep() && !step().is_approval &&
+             now_ - memory_.since > std::max(step_time_, kMirrorLostAfter)) {
     Halt(
         "no mirror holds its keys, and another change is waiting: push it, or start a reader and "
         "propose it again",
@@ -189,7 +209,8 @@ bool TrialEvaluator::HaltsForFailures() {
   return decision_.action == Action::kHalt;
 }
 
-void TrialEvaluator::Advance() {
+void TrialEvaluator::TakeSteps() {
+  Choose(INT64_MAX, Candidates([this](const Mirror& one) { return fleet_.IsTestInstance(one); }));
   next_.clear_awaited_jobs();
   while (HasStep() && RunStep()) {
     next_.set_step(next_.step() + 1);
@@ -200,14 +221,25 @@ void TrialEvaluator::Advance() {
   if (!HasStep() && TryOnCanaries() && TryOnEachService(/*may_begin=*/true)) {
     decision_.action = Action::kCommit;
     decision_.why = Caveat();
+    decision_.evidence = Evidence();
     decision_.working_services = verdict_.working;
   }
+}
+
+void TrialEvaluator::Advance() {
+  // No further mirror gets the change while those that have it may have exceeded the limit.
+  if (verdict_.may_still_fail || HasUnheardMirror(rollout_, memory_)) {
+    progress_.set_waiting_for("chosen mirrors that are silent");
+    return;
+  }
+  TakeSteps();
   if (decision_.action != Action::kWait) return;
+  RecordChosenMirrors(fleet_, &next_);
   if (next_.step() != rollout_.step() || next_.chosen_size() != rollout_.chosen_size() ||
       next_.has_step_first() != rollout_.has_step_first() ||
       !std::ranges::equal(next_.awaited_jobs(), rollout_.awaited_jobs()) ||
-      HasOutdatedReport(fleet_)) {
-    SaveReports(fleet_, verdict_.losses, &next_);
+      !std::ranges::equal(next_.chosen_services(), rollout_.chosen_services()) ||
+      !std::ranges::equal(next_.released(), rollout_.released())) {
     decision_.action = Action::kUpdate;
     return;
   }
@@ -219,11 +251,6 @@ void TrialEvaluator::Advance() {
   if (!verdict_.losses.empty() && overtime < kAccidentDelayMax + step_time_ &&
       std::ranges::any_of(chosen_, [this](uint64_t id) { return fleet_.IsAtRisk(id); }))
     return;
-  // After several losses, the comparison that decides whether they count has its own time limit.
-  const auto is_recent = [this](const Mirror* one) {
-    return fleet_.TimeSinceReport(*one) < kRestartWithin;
-  };
-  if (verdict_.losses.size() > 1 && std::ranges::any_of(verdict_.losses, is_recent)) return;
   Halt(fmt::format("it waited {} for {}", absl::FormatDuration(give_up_after_),
                    progress_.waiting_for().empty() ? "its mirrors to stay up for the step time"
                                                    : progress_.waiting_for()),
@@ -251,14 +278,32 @@ absl::Duration TrialEvaluator::TimeToGiveUp() const {
 bool TrialEvaluator::RunStep() {
   if (!TryOnCanaries() || step().is_approval) return false;
   if (HasOnlyJobs() && !rollout_.hurried()) return RunStepOnJobs();
-  if (!ChooseForStep()) return false;
+  if (!MayStartCheck() || !ChooseForStep()) return false;
   const bool is_served = AwaitStep();
   if (next_.chosen_size() != rollout_.chosen_size() || decision_.action == Action::kHalt)
     return false;
   // The first mirrors have the change to themselves for a whole step.
-  Group first = WitnessesFrom(0);
+  Group first = Witnesses(/*only_of_step=*/false);
   std::erase_if(first, [](const Mirror* one) { return one->report.canary(); });
-  return TryOnEachService(is_served || TimeCovered(first) >= step_time_) && is_served;
+  return TryOnEachService(is_served || TimeCovered(first) >= step_time_) && is_served &&
+         CheckCounts();
+}
+
+bool TrialEvaluator::MayStartCheck() {
+  if (next_.has_step_first() || !IsCheckOfTestInstances()) return true;
+  const std::string obstacle = WhatKeepsCheckFromStarting(fleet_);
+  if (!obstacle.empty()) progress_.set_waiting_for(obstacle);
+  return obstacle.empty();
+}
+
+bool TrialEvaluator::CheckCounts() {
+  if (!IsCheckOfTestInstances()) return true;
+  // The check is judged from the stored record.
+  if (next_.step() != rollout_.step() || !rollout_.has_step_first()) return false;
+  const CheckValidity check = JudgeCheck(fleet_);
+  if (!check.flaw.empty()) Halt(check.flaw, ChangeFault::kNone);
+  if (!check.waits_for.empty()) progress_.set_waiting_for(check.waits_for);
+  return check.flaw.empty() && check.waits_for.empty();
 }
 
 bool TrialEvaluator::HasOnlyJobs() const {
@@ -350,11 +395,11 @@ bool TrialEvaluator::TryOnEachService(bool may_begin) {
   int64_t openings = std::max<int64_t>(
       1, std::ranges::count_if(services, &ServiceVerdict::has_begun) / kBegunPerNewService);
   openings -= std::ranges::count_if(services, [](const ServiceVerdict& one) {
-    return one.has_begun && one.blocks_commit && one.blocks_others;
+    return one.has_begun && one.blocks_commit() && one.blocks_others;
   });
   for (const ServiceVerdict& service : services) {
-    if (!service.blocks_commit) continue;
-    if (service.awaits_run) {
+    if (!service.blocks_commit()) continue;
+    if (service.row == VerdictRow::kAwaitsRun) {
       if (!service.has_begun && !(may_begin && openings > 0)) continue;
       // Only a run that a member has asked to wait can start with the change.
       const bool is_awaited = std::ranges::count(rollout_.awaited_jobs(), service.kind) > 0;
@@ -368,17 +413,18 @@ bool TrialEvaluator::TryOnEachService(bool may_begin) {
       Choose(1, service.candidates, /*youngest_first=*/service.replaces_processes);
     }
     if (!service.has_begun && !may_begin) continue;
-    if (!service.waits_for.empty()) progress_.set_waiting_for(service.waits_for);
+    if (!service.why.empty()) progress_.set_waiting_for(service.why);
     if (progress_.left_ms() <= 0)
       progress_.set_left_ms(absl::ToInt64Milliseconds(service.time_left));
   }
   return std::ranges::none_of(services, &ServiceVerdict::blocks_commit);
 }
 
-Group TrialEvaluator::WitnessesFrom(int first) const {
+Group TrialEvaluator::Witnesses(bool only_of_step) const {
   const std::set<const Mirror*> retired(verdict_.retired.begin(), verdict_.retired.end());
   Group witnesses;
-  for (int i = first; i < next_.chosen_size(); ++i) {
+  for (int i = 0; i < next_.chosen_size(); ++i) {
+    if (only_of_step && !IsOfStep(i)) continue;
     const Mirror* const one = fleet_.Find(next_.chosen(i));
     if (one != nullptr && (fleet_.CanTry(*one) || retired.contains(one))) witnesses.push_back(one);
   }
@@ -386,7 +432,7 @@ Group TrialEvaluator::WitnessesFrom(int first) const {
 }
 
 bool TrialEvaluator::AwaitStep() {
-  Group witnesses = WitnessesFrom(next_.step_first());
+  Group witnesses = Witnesses(/*only_of_step=*/true);
   const bool is_covered = TimeCovered(witnesses) >= step_time_;
   // A process continues the time of those that it has replaced.
   std::erase_if(witnesses, [](const Mirror* one) { return FleetStatus::IsRunning(*one); });
@@ -394,23 +440,23 @@ bool TrialEvaluator::AwaitStep() {
       step_time_ - (is_covered ? TimeCovered(witnesses) : absl::ZeroDuration());
   std::vector<uint64_t> earlier;
   std::vector<uint64_t> own;
+  bool adds_mirrors = false;
   for (int i = 0; i < next_.chosen_size(); ++i) {
-    if (fleet_.IsOnTrial(next_.chosen(i)))
-      (i < next_.step_first() ? earlier : own).push_back(next_.chosen(i));
+    const bool is_own = IsOfStep(i);
+    adds_mirrors |= is_own;
+    if (fleet_.IsOnTrial(next_.chosen(i))) (is_own ? own : earlier).push_back(next_.chosen(i));
   }
-  const bool adds_mirrors = next_.step_first() < next_.chosen_size();
   if (own.empty() && !is_covered && (adds_mirrors || !HasRetiredWitness())) {
     // A service whose trial is not over chooses its own replacements.
     const auto is_open = [](const ServiceVerdict& one) {
-      return one.has_begun && one.blocks_commit;
+      return one.has_begun && one.blocks_commit();
     };
     if (!rollout_.hurried() && std::ranges::any_of(verdict_.services, is_open)) return false;
     // All of the step's mirrors have dropped out, so the next candidate takes their place (Rollout
     // D3).
     if (adds_mirrors && ChooseInStep(1)) return false;
-    std::ranges::copy_if(earlier, std::back_inserter(own), [this](uint64_t id) {
-      return fleet_.Find(id) == nullptr || CountsForStep(*fleet_.Find(id));
-    });
+    std::ranges::copy_if(earlier, std::back_inserter(own),
+                         [this](uint64_t id) { return CountsForStep(*fleet_.Find(id)); });
     if (own.empty()) return !ChooseInStep(1) && WaitForMirrors();
     // A later step that adds no mirror takes no time.
     if (!adds_mirrors && next_.step() > 0) own.clear();
@@ -425,7 +471,7 @@ bool TrialEvaluator::HaveServed(const std::vector<uint64_t>& ids, absl::Duration
   for (const uint64_t id : ids) {
     if (!fleet_.IsOnTrial(id)) continue;
     const Mirror* const mirror = fleet_.Find(id);
-    const bool is_alive = mirror != nullptr && fleet_.IsAlive(*mirror);
+    const bool is_alive = fleet_.IsAlive(*mirror);
     if (!is_alive || mirror->report.state() != CensusReport::SERVING) {
       all = false;
       progress_.set_left_ms(std::max(progress_.left_ms(), absl::ToInt64Milliseconds(time)));
@@ -472,15 +518,26 @@ std::string TrialEvaluator::Caveat() const {
   });
   if (rollout_.hurried()) return "";
   std::vector<std::string> notes;
-  if (!was_used) notes.emplace_back("no mirror on trial has read all of its keys");
-  int unknown = 0;
   for (const ServiceVerdict& service : verdict_.services) {
-    if (service.result == ServiceVerdict::Result::kUnknown && ++unknown <= kCaveatServicesMax)
+    if (service.verdict() == Verdict::kUnknown)
       notes.push_back(fmt::format("no verdict for {}: {}", service.name, service.why));
   }
-  if (unknown > kCaveatServicesMax)
-    notes.push_back(fmt::format("and {} more services", unknown - kCaveatServicesMax));
-  return fmt::to_string(fmt::join(notes, "; "));
+  std::string services = JoinServiceNotes(std::move(notes));
+  if (was_used) return services;
+  return fmt::format("no mirror on trial has read all of its keys{}{}",
+                     services.empty() ? "" : "; ", services);
+}
+
+std::string TrialEvaluator::Evidence() const {
+  std::vector<std::string> notes;
+  for (const RolloutStep& one : steps_) {
+    if (one.label == protocol::kCheckLabel && !rollout_.hurried())
+      notes.push_back(fmt::format("check {}: succeeded", one.value));
+  }
+  for (const ServiceVerdict& service : verdict_.services) {
+    if (!service.seen.empty()) notes.push_back(fmt::format("{}: {}", service.name, service.seen));
+  }
+  return JoinServiceNotes(std::move(notes));
 }
 
 template <class Fits>
@@ -499,7 +556,7 @@ bool TrialEvaluator::Choose(int64_t count, Group candidates, bool youngest_first
     // Among young processes, the oldest is the least likely to be a short job.
     const int64_t youth =
         fleet_.IsLongRunning(*mirror) ? INT64_MIN : -int64_t{report.up_ms() / 1000};
-    return std::tuple(report.is_broken(), fleet_.IsBystander(*mirror),
+    return std::tuple(report.is_broken(), fleet_.IsBystander(*mirror), report.tries_other_change(),
                       youngest_first ? report.up_ms() : youth, report.is_idle(),
                       RandomRankOf(report.id(), rollout_.id()));
   });

@@ -123,6 +123,7 @@ interface Rollout {
   proposed_ms?: Int64, keys?: Int64, bytes?: Int64, scope?: Base64, accept?: boolean,
   plain?: boolean, base_revision?: Int64, step?: number, committed_revision?: Int64,
   reverted_revision?: Int64, outcome?: string, changed_ms?: Int64, caveat?: string,
+  evidence?: string,
 }
 interface RolloutProgress {
   steps?: number, step?: string, mirrors?: Int64, unable?: Int64, serving?: Int64, failed?: Int64,

@@ -1,5 +1,3 @@
-holdfast_python_test(known_faults_test simulation DETERMINISTIC known_faults_test.py)
-
 # The whole store in virtual time. Its kernel switches x86-64 stacks and replaces private functions
 # of Debian 12's libraries, and a sanitizer would replace the same functions of the C library.
 if(HOLDFAST_SANITIZE OR NOT CMAKE_SYSTEM_PROCESSOR STREQUAL x86_64
@@ -16,7 +14,8 @@ target_link_libraries(holdfast_simulated_kernel PUBLIC holdfast_base holdfast_mv
 # Optimized like the code that it runs, unlike other tests.
 add_library(holdfast_simulated_world STATIC
   access.cc agents.cc backups.cc bulk.cc busy_mirror.cc callers.cc changes.cc cluster.cc
-  commands.cc data_checks.cc data_clients.cc expected_violations.cc faults.cc fleet.cc
+  commands.cc data_checks.cc data_clients.cc faults.cc figures.cc fleet.cc
+  check_in_tap.cc mirror_reports.cc rollout_evidence.cc rollout_figures.cc rollout_reasons.cc
   fleet_changes.cc fleet_plan.cc guard_model.cc guards.cc guest.cc history_recorder.cc judge.cc
   lifetimes.cc logins.cc lone_member.cc outages.cc overload.cc plan.cc probes.cc recovery.cc
   report.cc rollout_checks.cc rollout_records.cc root_recovery.cc runner.cc scenario.cc
@@ -24,7 +23,7 @@ add_library(holdfast_simulated_world STATIC
   timeline.cc followers.cc prefix_limits.cc watchers.cc worker.cc world.cc write_sessions.cc
   first_quorum.cc)
 target_link_libraries(holdfast_simulated_world PUBLIC holdfast_agent holdfast_ctl holdfast_server
-  PRIVATE tomlplusplus::tomlplusplus)
+  PRIVATE holdfast_deps::nghttp2 tomlplusplus::tomlplusplus)
 
 # The source is compiled apart from the program, because gRPC would use the unoptimized std::string
 # of a test's own source.

@@ -6,6 +6,7 @@
 
 #include <utility>
 
+#include "client/common/closing_after_error.h"
 #include "holdfast/client.h"
 #include "tests/simulation/steps.h"
 #include "tests/simulation/values.h"
@@ -18,6 +19,7 @@ constexpr absl::Duration kFleetRequestInterval = absl::Milliseconds(500);
 // In a healthy cluster, a running reader must have a change within this time.
 constexpr absl::Duration kUpdateTime = absl::Seconds(10);
 constexpr absl::Duration kRestartPauseMax = absl::Seconds(4);
+constexpr absl::Duration kSmokeCheckTime = absl::Seconds(15);
 constexpr int kAborted = 134;
 constexpr std::string_view kBadDataIsStored = "the stored data harms it, or fails its check";
 
@@ -37,7 +39,8 @@ class FleetProcess {
          is_first = false) {
       const bool reads =
           !is_parent && service_.reads != "never" && (is_first || service_.reads != "at-start");
-      if (reads && !Serve(is_first)) return 1;
+      if (reads && !Serve(is_first)) return ExitWithError();
+      if (!is_parent && !is_harmed_) machine_.answered_at = Now();
       Sleep(std::min(kFleetRequestInterval, lifetime));
       if (Now() > opened_at + kCachingTime && !fleet_.bad_data.Overlap(began_, Now()))
         machine_.has_good_cache = true;
@@ -46,9 +49,18 @@ class FleetProcess {
   }
 
  private:
+  // The library would report the code from a handler of exit(), which all simulated processes
+  // share.
+  int ExitWithError() {
+    const internal::ClosingAfterError after_error;
+    client_.reset();
+    return 1;
+  }
+
   bool Open(const std::string& name) {
     ClientOptions options = world_.LibraryOptions();
     options.name = name;
+    options.labels = {{"tier", service_.tier}};
     options.prefixes = {{kFleet, service_.has_guards ? Policy::FailStatic() : Policy::Latest()}};
     if (service_.harm == "reject" && service_.reads != "live")
       options.prefixes.front().policy.Validate(
@@ -165,6 +177,41 @@ void KeepRunning(World& world, FleetService& service, FleetMachine& machine,
   }
 }
 
+absl::Status RunSmokeCheck(FleetMachine& machine, bool restarts) {
+  const Moment deadline = Now() + kSmokeCheckTime;
+  LogStory("runs its check");
+  if (restarts && !machine.away.Overlap(Now(), Now())) {
+    machine.is_stopped = true;
+    while (std::ranges::any_of(machine.processes, &Process::alive) && Now() < deadline)
+      Sleep(kFleetRequestInterval / 5);
+    machine.is_stopped = false;
+  }
+  for (const Moment asked_at = Now(); Now() < deadline; Sleep(kFleetRequestInterval)) {
+    if (machine.answered_at > asked_at) return absl::OkStatus();
+  }
+  return absl::FailedPreconditionError("the test instance does not answer");
+}
+
+// Does what `holdfastctl canary` does, which needs a child process.
+[[noreturn]] void RunSmokeCanary(World& world, const StepOptions& step) {
+  std::unique_ptr<Client> client;
+  const auto check = [&](const MirrorSnapshot&, const MirrorSnapshot&) {
+    FleetMachine* const machine = world.fleet.FirstMachineOf(step.Text("service"));
+    if (client == nullptr || client->mirror(kFleet)->status().trial == 0) return absl::OkStatus();
+    return machine != nullptr ? RunSmokeCheck(*machine, step.Flag("restarts"))
+                              : absl::FailedPreconditionError("there is no test instance");
+  };
+  ClientOptions options = world.LibraryOptions();
+  options.name = "canary";
+  options.labels = {{"canary", "yes"}, {"check", "smoke"}};
+  options.prefixes = {{kFleet, Policy::Latest().MemoryOnly().Validate(check, 2 * kSmokeCheckTime)}};
+  while (client == nullptr) {
+    if (auto opened = Client::Open(options); opened.ok()) client = *std::move(opened);
+    Sleep(kFleetRequestInterval);
+  }
+  while (true) Sleep(absl::Hours(1));
+}
+
 }  // namespace
 
 FleetMachine* Fleet::FirstMachineOf(const std::string& service) {
@@ -183,7 +230,8 @@ void DeployService(World& world, Dice dice, const StepOptions& options) {
                    .pause = options.Time("pause"),
                    .idle_parent = options.Flag("idle_parent"),
                    .names_by_site = options.Flag("names_by_site"),
-                   .has_guards = options.Text("policy") == "fail-static"});
+                   .has_guards = options.Text("policy") == "fail-static",
+                   .tier = options.Text("tier")});
   LogStory("deploys {}", options.texts);
   for (int number = 0; number < options.Number("machines"); ++number) {
     FleetMachine& machine =
@@ -201,6 +249,10 @@ void DeployService(World& world, Dice dice, const StepOptions& options) {
   for (const FleetService& one : world.fleet.services)
     processes += one.machines.size() * one.workers;
   if (processes >= 20) kLargeFleet.Reach();
+}
+
+void StartSmokeCheck(World& world, Dice dice, const StepOptions& options) {
+  world.StartClient("canary", dice, [&world, options](Dice) { RunSmokeCanary(world, options); });
 }
 
 void DisturbMachine(World& world, Dice /*dice*/, const StepOptions& options) {

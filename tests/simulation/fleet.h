@@ -23,7 +23,8 @@ struct FleetMachine {
   bool has_good_cache = false;
   bool was_harmed = false;
   int kills = 0;
-  Periods away = {};  // It is stopped or suspended.
+  Moment answered_at = -kNever;  // When a process that no value has harmed last handled a request.
+  Periods away = {};             // It is stopped or suspended.
 };
 
 struct FleetService {
@@ -32,7 +33,7 @@ struct FleetService {
   // "always" reads the key for each request, and "live" also needs it as a live value in order to
   // start. The others are "at-start" and "never".
   std::string reads;
-  // What a bad value does. The process can "crash", "exit" in order with an error, "report" it with
+  // What a bad value does. The process can "crash", "exit" with an error code, "report" it with
   // MarkBad, or "reject" it in a validator or parser.
   std::string harm;
   int workers = 1;  // The processes on each machine.
@@ -43,6 +44,7 @@ struct FleetService {
   bool idle_parent = false;
   bool names_by_site = false;  // Its clients are named web-a and web-b instead of web-1 and web-2.
   bool has_guards = false;     // Its policy is FailStatic instead of Latest.
+  std::string tier;            // The value of its clients' label `tier`.
   std::deque<FleetMachine> machines = {};
   // The processes that each value has harmed while it was not stored.
   std::map<std::string, std::set<int>> harmed_on_trial = {};
@@ -52,6 +54,7 @@ struct Fleet {
   std::deque<FleetService> services;
   bool changing = false;  // The OperatorLock for changes.
   bool is_staged = false;
+  bool has_required_check = false;
   bool next_check_is_slow = false;  // The next call of a validator takes half a second.
   bool checks_fail = false;         // Validators fail for a reason other than the data.
   std::vector<Moment> accidents;    // When a machine's processes were killed or suspended.

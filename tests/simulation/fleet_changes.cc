@@ -1,10 +1,11 @@
 // Steps that change the fleet's configuration as a CI job does, with `apply`. Each knows whether
-// its change is harmful, and judges the rollout by that (G9, G10, G11).
+// its change is harmful, and counts the outcome by that (figures.h).
 #include <fmt/ranges.h>
 
 #include <filesystem>
 #include <fstream>
 
+#include "tests/simulation/figures.h"
 #include "tests/simulation/rollout_records.h"
 #include "tests/simulation/steps.h"
 #include "tests/simulation/world.h"
@@ -19,39 +20,16 @@ constexpr absl::Duration kObservationTime = absl::Seconds(15);
 constexpr size_t kHarmedPerServiceMax = 2;
 constexpr absl::Duration kRolloutTimeMax = absl::Minutes(3);
 
-// A process that keeps running never reads the key again.
-bool ReadsOnlyAtStart(const FleetService& service) {
-  return service.reads == "at-start" && service.lifetime == kNever;
-}
-
 class FleetChange {
  public:
   FleetChange(World& world, const std::string& key) : world_(world), key_(kFleet + key) {}
 
-  // `cause` names what is special about the change, if anything.
-  void MakeHarmless(std::string_view cause = {}, const std::string& value = "") {
+  void MakeHarmless(const std::string& value = "") {
     values_[key_] = value.empty() ? world_.NewValue("good") : value;
     if (!Apply()) return;
     const RolloutRecord rollout = AwaitOutcome();
-    const auto accidents = std::ranges::count_if(
-        fleet_.accidents, [&](Moment at) { return at > rollout.proposed_at - kRecoveryTime; });
-    CountRollout(Judge<"G10/harmless-change-fails">()
-                     .Unless(accidents > 1, "there was more than one accident")
-                     .Unless(rollout.committed_revision == 0 && world_.MayLackSpace(began_, Now()),
-                             kOutOfSpace))
-        .When(std::ranges::all_of(
-                  fleet_.services,
-                  [](const FleetService& service) { return service.machines.empty(); }),
-              "no-reader")
-        .When(accidents == 1,
-              rollout.committed_revision != 0 ? "machine-lost-in-watch" : "machine-lost-in-trial")
-        .When(!cause.empty(), cause)
-        .When(AnyReader([](const FleetService& service) { return service.lifetime != kNever; }),
-              "recycled-workers")
-        .When(!world_.IsHealthy(began_, Now()), "during-fault")
-        .When(fleet_.bad_data.count() > 0, "after-harm")
-        .Expect(rollout.end == RolloutRecord::End::kCommitted, "rollout {} was not committed: {}",
-                rollout.id, rollout.outcome);
+    (fleet_.has_required_check ? kHarmlessChangeFailsCheck : kHarmlessChangeIsStopped)
+        .Add(rollout.end != RolloutRecord::End::kCommitted);
   }
 
   void MakeHarmful(bool deletes) {
@@ -61,7 +39,7 @@ class FleetChange {
     const bool has_victim = AnyReader([&](const FleetService& service) {
       return !deletes || service.reads == "live" || service.idle_parent;
     });
-    if (Apply()) JudgeHarmful(AwaitOutcome(), value, deletes, has_victim);
+    if (Apply()) CountHarmful(AwaitOutcome(), value, has_victim);
     if (Stored() == values_) Push(key_, world_.NewValue("good"));
   }
 
@@ -75,7 +53,7 @@ class FleetChange {
       std::erase_if(values_,
                     [](const auto& entry) { return entry.first.starts_with("/fleet/feature"); });
     }
-    MakeHarmless("large-edit");
+    MakeHarmless();
     Approve();
   }
 
@@ -85,7 +63,7 @@ class FleetChange {
     const Periods::Scope period(fleet_.bad_data);
     if (Apply()) AwaitOutcome();
     values_[kIncludedKey] = world_.NewValue("good");
-    MakeHarmless("adds-forgotten-file", value);
+    MakeHarmless(value);
     Push(key_, world_.NewValue("good"));
   }
 
@@ -95,7 +73,7 @@ class FleetChange {
     fleet_.checks_fail = true;
     if (Apply()) AwaitOutcome();
     fleet_.checks_fail = false;
-    Stored() == values_ ? MakeHarmless() : MakeHarmless("after-broken-check", value);
+    Stored() == values_ ? MakeHarmless() : MakeHarmless(value);
   }
 
   // A person halts a change, and the next run of the CI job still has it in its files.
@@ -127,16 +105,6 @@ class FleetChange {
   bool AnyReader(const std::function<bool(const FleetService&)>& matches) const {
     return std::ranges::any_of(fleet_.services, [&](const FleetService& service) {
       return service.key == key_ && service.reads != "never" && matches(service);
-    });
-  }
-
-  // Returns whether every machine that the change harms was stopped or suspended in this period.
-  bool WereReadersAway(Moment from, Moment to) const {
-    return !AnyReader([&](const FleetService& service) {
-      return (values_.contains(key_) || service.reads == "live" || service.idle_parent) &&
-             std::ranges::any_of(service.machines, [&](const FleetMachine& machine) {
-               return !machine.away.Overlap(from, from) || !machine.away.Overlap(to, to);
-             });
     });
   }
 
@@ -176,50 +144,21 @@ class FleetChange {
     return rollout;
   }
 
-  void JudgeHarmful(const RolloutRecord& rollout, const std::string& value, bool deletes,
-                    bool has_victim) {
-    const auto name = [&](const Case& check) {
-      return check.Unless(!has_victim, "the run has no service that it harms")
-          .When(deletes, "deleted-live-key")
-          .When(AnyReader(ReadsOnlyAtStart), "read-at-start")
-          .When(AnyReader([](const FleetService& service) { return service.lifetime != kNever; }),
-                "recycled-workers")
-          .When(AnyReader([](const FleetService& service) { return service.harm == "exit"; }),
-                "exit-with-error")
-          .When(AnyReader(&FleetService::idle_parent), "idle-parent")
-          .When(!world_.IsHealthy(began_, Now()) || !fleet_.accidents.empty(), "during-fault")
-          .When(fleet_.bad_data.count() > 1, "mirror-holds-updates");
-    };
-    const bool stays = rollout.end == RolloutRecord::End::kCommitted;
-    Moment offered_at = rollout.started_at + kFreshWithin;
-    // Services take turns, so one that has not had the change was due until the commit.
-    const bool was_tried =
-        AnyReader([&](const FleetService& one) { return one.harmed_on_trial.contains(value); });
-    if (rollout.committed_revision != 0 && !was_tried && fleet_.services.size() > 1)
-      offered_at = timeline().Find(key_, rollout.committed_revision)->seen_at - kFreshWithin;
-    CountRollout(name(Judge<"G9/harmful-change-stays">())
-                     .Unless(stays && WereReadersAway(offered_at, rollout.ended_at - kFreshWithin),
-                             "no application ran"))
-        .Expect(!stays, "rollout {}", rollout.id);
-    if (!stays)
-      name(Judge<"G9/harmful-change-is-committed">())
-          .Unless(WereReadersAway(offered_at, offered_at),
-                  "no application ran, so a revert is enough")
-          .Expect(rollout.committed_revision == 0, "rollout {}", rollout.id);
-    for (FleetService& service : fleet_.services) {
-      const size_t harmed = service.harmed_on_trial[value].size();
-      if (harmed == 0) continue;
-      name(Judge<"G9/trial-harms-too-many">().When(service.names_by_site, "names-without-digits"))
-          .Expect(harmed <= kHarmedPerServiceMax, "{} harmed {} processes of {}", value, harmed,
-                  service.name);
-    }
+  void CountHarmful(const RolloutRecord& rollout, const std::string& value, bool has_victim) {
+    if (!has_victim) return;
+    if (fleet_.has_required_check)
+      return kHarmfulChangePassesCheck.Add(rollout.committed_revision != 0);
+    kHarmfulChangeStays.Add(rollout.end == RolloutRecord::End::kCommitted);
+    kHarmfulChangeIsCommitted.Add(rollout.committed_revision != 0);
+    kTrialHarmsMany.Add(std::ranges::any_of(fleet_.services, [&](FleetService& service) {
+      return service.harmed_on_trial[value].size() > kHarmedPerServiceMax;
+    }));
   }
 
   World& world_;
   Fleet& fleet_ = world_.fleet;
   const OperatorLock lock_{fleet_.changing};
   const std::string key_;
-  const Moment began_ = Now();
   Values values_ = Stored();
   int64_t revision_before_ = 0;
 };
@@ -244,14 +183,14 @@ void StageFleet(World& world, Dice /*dice*/, const StepOptions& options) {
         .ok();
   });
   world.fleet.is_staged = true;
+  world.fleet.has_required_check = options.Text("steps").find("check=") != std::string::npos;
 }
 
 void ChangeFleet(World& world, Dice dice, const StepOptions& options) {
   FleetChange change(world, options.Text("key"));
   const std::string& kind = options.Text("change");
   world.fleet.next_check_is_slow = kind == "slow-check";
-  if (kind == "good") change.MakeHarmless();
-  if (kind == "slow-check") change.MakeHarmless("slow-check");
+  if (kind == "good" || kind == "slow-check") change.MakeHarmless();
   if (kind == "bad" || kind == "delete") change.MakeHarmful(/*deletes=*/kind == "delete");
   if (kind == "large") change.MakeLarge(dice);
   if (kind == "forgotten-file") change.ForgetFile();

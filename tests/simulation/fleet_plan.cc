@@ -81,4 +81,39 @@ std::vector<Step> DrawFleetSteps(bool staged, Dice& dice) {
   return steps;
 }
 
+std::vector<Step> DrawCheckedFleetSteps(Dice& dice) {
+  OptionTexts test = dice.Pick<OptionTexts>({{},
+                                             {{"reads", "at-start"}},
+                                             {{"reads", "at-start"}},
+                                             {{"reads", "live"}, {"idle_parent", "true"}},
+                                             {{"lifetime", "4s"}}});
+  test.insert({{"harm", dice.Pick({"crash", "exit", "report"})},
+               {"workers", dice.Pick({"1", "2"})},
+               {"policy", dice.Pick({"fail-static", "latest"})}});
+  OptionTexts production = test;
+  production.insert({"machines", "2"});
+  test.insert({{"service", "test"}, {"tier", "test"}});
+  const bool must_restart = test.contains("reads") && test.at("reads") == "at-start";
+  std::vector<Step> steps = {
+      {absl::ZeroDuration(),
+       "StageFleet",
+       {{"steps", dice.Pick({"tier=test:all,check=smoke:1", "tier=test:all,check=smoke:1,50%"})}}},
+      {dice.Seconds(0, 2), "DeployService", test},
+      {dice.Seconds(0, 2), "DeployService", production},
+      {dice.Seconds(0, 2),
+       "StartSmokeCheck",
+       {{"restarts", must_restart || dice.OneIn(2) ? "true" : "false"}}}};
+  const Moment changed_at = dice.Seconds(15, 25);
+  for (uint64_t count = 1 + dice.Below(2); count > 0; --count)
+    steps.push_back({changed_at, "ChangeFleet", {{"change", dice.Pick({"good", "bad", "bad"})}}});
+  if (dice.OneIn(3)) {
+    steps.push_back({changed_at + dice.Seconds(2, 15),
+                     "DisturbMachine",
+                     {{"service", dice.Pick({"test", "web"})},
+                      {"how", dice.Pick({"kill", "suspend", "stop"})},
+                      {"length", dice.Pick({"1s", "20s"})}}});
+  }
+  return steps;
+}
+
 }  // namespace holdfast::simulation

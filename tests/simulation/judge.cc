@@ -32,8 +32,6 @@ Case Case::When(bool applies, std::string_view circumstance) const {
 
 void Case::Record(bool holds, fmt::string_view format, fmt::format_args arguments) const {
   ++CasesOfThisRun()[{check_, excuse_}];
-  if (!holds && (check_ == "G9/harmful-change-stays" || check_ == "G10/harmless-change-fails"))
-    Count(fmt::format("{}: {}", check_, excused() ? excuse_ : "not excused"));
   if (holds || excused()) return;
   static std::set<std::string> reported;
   const std::string name =

@@ -31,8 +31,8 @@ class [[nodiscard]] Case {
   // Excuses the case if `applies`. The reason must be one that the guarantee allows, or a limit of
   // what callers can observe. Only the first one that applies is counted.
   Case Unless(bool applies, std::string_view reason) const;
-  // Names a violation CHECK/CIRCUMSTANCE if `applies`, so that a known fault does not hide others
-  // of the same check. The first circumstance that applies is used.
+  // Names a violation CHECK/CIRCUMSTANCE if `applies`, so that one fault does not hide others of
+  // the same check. The first circumstance that applies is used.
   Case When(bool applies, std::string_view circumstance) const;
   bool excused() const { return !excuse_.empty(); }
   std::string_view excuse() const { return excuse_; }

@@ -1,7 +1,7 @@
 // holdfast-store-sim runs the whole store in virtual time, from seeds. README.md in this directory
 // describes it.
 //
-// It exits with 0 if it found no unexpected violation, with 1 if it found one, and with 2 for wrong
+// It exits with 0 if it found no violation, with 1 if it found one, and with 2 for wrong
 // arguments.
 #include <fmt/ranges.h>
 
@@ -78,12 +78,12 @@ class Batch {
       if (shrinks) PrintAsScenario(shown, name);
       return kExitViolation;
     }
-    if ((IsLong() || options_.require_coverage) && !summary_.Gaps().empty()) {
-      for (const std::string& gap : summary_.Gaps()) fmt::print("FAILED: {}\n", gap);
-      return kExitViolation;
-    }
-    fmt::print("{} seeds, no violation but the expected ones; {} were replayed\n", summary_.runs(),
-               replayed_);
+    std::vector<std::string> problems = summary_.ExceededCeilings();
+    if (IsLong() || options_.require_coverage)
+      std::ranges::copy(summary_.Gaps(), std::back_inserter(problems));
+    for (const std::string& problem : problems) fmt::print("FAILED: {}\n", problem);
+    if (!problems.empty()) return kExitViolation;
+    fmt::print("{} seeds, no violation; {} were replayed\n", summary_.runs(), replayed_);
     return 0;
   }
 
@@ -160,9 +160,9 @@ void DeclareOptions(CLI::App& app, Options& options) {
                  "Run only these steps of the seed, such as 0,3,7, or none")
       ->needs(seed);
   app.add_flag("--trace", options.trace, "Print the programs' logs too")->needs(seed);
-  app.add_option(
-         "--shrink", options.violation,
-         "Remove the steps that this violation or state does not need, and print a scenario")
+  app.add_option("--shrink", options.violation,
+                 "Remove the steps that this violation, figure or state does not need, and print a "
+                 "scenario")
       ->needs(seed);
   app.add_option("--first", options.first, "The first seed of a batch; default: a random one")
       ->excludes(seed);

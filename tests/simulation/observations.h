@@ -131,6 +131,13 @@ struct Command {
   }
 };
 
+// Any run of holdfastctl by the operator.
+struct Invocation {
+  std::vector<std::string> arguments;
+  Moment began;
+  Moment ended = kNever;
+};
+
 // Records that a harmful value has reached a process that it harms.
 struct Harm {
   std::string value;
@@ -158,15 +165,11 @@ struct Observations {
   std::deque<ObservedWatch> watches;
   std::deque<LeaseUse> leases;
   std::deque<Command> commands;
+  std::deque<Invocation> invocations;
   std::vector<Harm> harms;
   std::vector<Incident> incidents;
-  // The times at which an application read its configuration, in a process that had run for twice
-  // the rule's step time.
-  std::set<Moment> steady_reads;
   // When each key and value was first found in a disk cache of /config/.
   std::map<std::pair<std::string, std::string>, Moment> cached;
-  // When a service first served the trial of each rollout.
-  std::map<uint64_t, Moment> trials;
   // The revisions of /config/app/ that a fail-closed mirror has served. Such a mirror fails reads
   // rather than serve data that is too old.
   std::set<int64_t> served_fail_closed;

@@ -120,9 +120,10 @@ class Planner {
     settings_.fleet = true;
     const bool staged = !dice_.OneIn(3);
     settings_.staged = staged && dice_.OneIn(6);
-    steps_ = DrawFleetSteps(staged, dice_);
+    const bool has_check = !staged && dice_.OneIn(2);
+    steps_ = has_check ? DrawCheckedFleetSteps(dice_) : DrawFleetSteps(staged, dice_);
     if (settings_.staged) AddServices();
-    if (staged && dice_.OneIn(3)) AddFaults();
+    if ((staged || has_check) && dice_.OneIn(3)) AddFaults();
   }
 
   void AddOutage() {

@@ -2,9 +2,9 @@
 
 #include <google/protobuf/util/json_util.h>
 
+#include "absl/strings/str_split.h"
 #include "base/check.h"
 #include "holdfast/rollouts.pb.h"
-#include "tests/simulation/report.h"
 
 namespace holdfast::simulation {
 namespace {
@@ -34,6 +34,22 @@ RolloutRecord& RecordOf(Records& records, int64_t id, Moment seen_at) {
   return record;
 }
 
+void AddTrial(const v1::Rollout& rollout, Moment seen_at, RolloutRecord& record) {
+  record.incarnation = rollout.incarnation();
+  record.accept = rollout.accept();
+  record.hurried = rollout.hurried();
+  record.is_suspected = rollout.is_suspected();
+  record.steps = absl::StrSplit(rollout.rule().steps(), ", ", absl::SkipEmpty());
+  record.step_time = absl::Milliseconds(rollout.rule().step_ms());
+  record.give_up_time = absl::Milliseconds(rollout.rule().give_up_ms());
+  for (int i = static_cast<int>(record.chosen.size()); i < rollout.chosen_size(); ++i)
+    record.chosen.push_back({rollout.chosen(i), seen_at});
+  const auto step = static_cast<size_t>(rollout.step());
+  if (rollout.has_step_first() && rollout.step_first() < rollout.chosen_size() &&
+      step < record.steps.size() && record.LabelOfStep(step).empty())
+    record.first_of_step.try_emplace(step, rollout.step_first());
+}
+
 // Adds the rollout states that the versions of one key hold. A rollout has also ended if the next
 // one replaces its record, or if the record is deleted.
 void AddStates(Records& records, const std::vector<Version>& versions) {
@@ -60,20 +76,30 @@ void AddStates(Records& records, const std::vector<Version>& versions) {
     record.ended_revision = version.revision;
     record.prefix = rollout.prefix();
     record.outcome = rollout.outcome();
+    AddTrial(rollout, version.seen_at, record);
     const bool is_committed =
         rollout.state() == v1::Rollout::WATCHING || rollout.state() == v1::Rollout::COMMITTED;
-    if (is_committed && record.committed_revision == 0)
+    if (is_committed && record.committed_revision == 0) {
       record.committed_revision = version.revision;
+      record.committed_at = version.seen_at;
+    }
     if (rollout.state() == v1::Rollout::REVERTED) record.reverted_revision = version.revision;
   }
 }
 
 }  // namespace
 
-Case CountRollout(const Case& check) {
-  Count(check.excused() ? fmt::format("rollouts whose outcome was excused: {}", check.excuse())
-                        : "rollouts whose outcome was judged");
-  return check;
+bool IsCancelledByLaterProposal(const RolloutRecord& rollout, const Records& all,
+                                const Timeline& timeline) {
+  for (const auto& [id, later] : all) {
+    if (id <= rollout.id || later.proposed_at > rollout.ended_at) continue;
+    for (const auto& [key, value] : later.changes) {
+      if (rollout.changes.contains(key) && value != rollout.changes.at(key) &&
+          value == timeline.ValueAt(key, id))
+        return true;
+    }
+  }
+  return false;
 }
 
 Records RolloutsIn(const Timeline& timeline) {
@@ -90,8 +116,15 @@ Records RolloutsIn(const Timeline& timeline) {
     const auto record = records.find(std::stoll(key.substr(kSets.size())));
     const std::optional<std::string>& change = versions.front().value;
     if (record == records.end() || !change.has_value()) continue;
-    record->second.changes[key.substr(key.find('/', kSets.size()) + 1)] =
+    RolloutRecord& rollout = record->second;
+    const std::string changed = key.substr(key.find('/', kSets.size()) + 1);
+    const std::optional<std::string>& value = rollout.changes[changed] =
         change->starts_with('+') ? std::optional(change->substr(1)) : std::nullopt;
+    const int64_t unwritten_at =
+        (rollout.committed_revision != 0 ? rollout.committed_revision : rollout.ended_revision) - 1;
+    if (timeline.ValueAt(key, rollout.ended_revision - 1).has_value() &&
+        timeline.ValueAt(changed, unwritten_at) != value)
+      rollout.differences[changed] = value;
   }
   return records;
 }

@@ -20,7 +20,6 @@
 #include "absl/strings/str_split.h"
 #include "absl/time/time.h"
 #include "base/check.h"
-#include "tests/simulation/expected_violations.h"
 #include "tests/simulation/scenario.h"
 #include "tests/simulation/world.h"
 
@@ -67,8 +66,7 @@ std::string ReadReport(const std::string& path, RunResult& result) {
       result.counts.push_back(text);
     } else if (kind == kViolationLine) {
       const std::string name = text.substr(0, text.find('\t'));
-      (ExpectedViolations().contains(name) ? result.expected : result.violations)[name] =
-          text.substr(name.size() + 1);
+      result.violations[name] = text.substr(name.size() + 1);
     } else if (kind == kCasesLine) {
       const std::vector<std::string> fields = absl::StrSplit(text, '\t');
       result.cases[{fields.at(0), fields.at(1)}] = std::stoull(fields.at(2));

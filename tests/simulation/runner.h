@@ -40,8 +40,6 @@ struct RunResult {
   RunRequest request;
   // Maps each violation's name to its description. A crash of the process is the violation "crash".
   std::map<std::string, std::string> violations;
-  // The same for those of expected_violations.h, which are not in `violations`.
-  std::map<std::string, std::string> expected;
   CaseCounts cases;
   std::vector<std::string> states;  // The situations that the run has covered.
   std::vector<std::string> counts;  // A counter's name for each time that it was incremented.
@@ -51,8 +49,10 @@ struct RunResult {
   double virtual_seconds = 0;
   double cpu_seconds = 0;
 
+  // A figure (figures.h) that has occurred counts like a violation.
   bool Shows(const std::string& violation_or_state) const {
-    return violations.contains(violation_or_state) || expected.contains(violation_or_state) ||
+    return violations.contains(violation_or_state) ||
+           std::ranges::count(counts, violation_or_state + ": yes") > 0 ||
            std::ranges::count(states, violation_or_state) > 0;
   }
 };

@@ -7,7 +7,7 @@
 #include <sstream>
 
 #include "base/strings.h"
-#include "tests/simulation/expected_violations.h"
+#include "tests/simulation/figures.h"
 #include "tests/simulation/judge.h"
 #include "tests/simulation/report.h"
 
@@ -96,10 +96,10 @@ void ReadExpectation(std::string_view kind, const toml::node& node, Scenario& sc
   const std::string& name = StringIn(node);
   if (kind == "reaches" && std::ranges::count(State::Names(), name) > 0) {
     scenario.reaches.push_back(name);
-  } else if (kind == "judges" && CheckNames().contains(name)) {
+  } else if (kind == "judges" && (CheckNames().contains(name) || FindFigure(name) != nullptr)) {
     scenario.judges.push_back(name);
-  } else if (kind == "violates" && ExpectedViolations().contains(name)) {
-    scenario.violates.push_back(name);
+  } else if (kind == "allows" && FindFigure(name) != nullptr) {
+    scenario.allows.push_back(name);
   } else {
     Reject(node, fmt::format("'{}' is not among the names for '{}'; see --list", name, kind));
   }
@@ -120,12 +120,12 @@ Scenario ScenarioIn(const toml::table& file) {
       for (const toml::node& seed : As<toml::array>(value, "a list of seeds"))
         scenario.schedules.push_back(NumberIn(seed));
       if (scenario.schedules.empty()) Reject(value, "a scenario needs at least one schedule");
-    } else if (key == "reaches" || key == "judges" || key == "violates") {
+    } else if (key == "reaches" || key == "judges" || key == "allows") {
       for (const toml::node& name : As<toml::array>(value, "a list"))
         ReadExpectation(key.str(), name, scenario);
     } else if (key != "settings") {
       Reject(value,
-             fmt::format("'{}' is none of settings, steps, schedules, reaches, judges and violates",
+             fmt::format("'{}' is none of settings, steps, schedules, reaches, judges and allows",
                          key.str()));
     }
   }
@@ -157,7 +157,7 @@ std::string FormatScenario(const Scenario& scenario) {
   std::string text = fmt::format("schedules = {}\n", schedules);
   for (const auto& [key, names] : {std::pair{"reaches", &scenario.reaches},
                                    {"judges", &scenario.judges},
-                                   {"violates", &scenario.violates}}) {
+                                   {"allows", &scenario.allows}}) {
     if (!names->empty()) text += fmt::format("{} = {}\n", key, *names);
   }
   text += "steps = [\n";

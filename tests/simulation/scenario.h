@@ -15,9 +15,9 @@ struct Scenario {
   Plan plan;
   // The seeds of the scheduler, the network and the steps that have no seed of their own.
   std::vector<uint64_t> schedules = {1, 2, 3};
-  std::vector<std::string> reaches = {};   // States that each schedule must reach.
-  std::vector<std::string> judges = {};    // Checks that must judge a case in each schedule.
-  std::vector<std::string> violates = {};  // Expected violations that some schedule must show.
+  std::vector<std::string> reaches = {};  // States that each schedule must reach.
+  std::vector<std::string> judges = {};   // Checks that must judge a case in each schedule.
+  std::vector<std::string> allows = {};   // The figures (figures.h) that may occur.
 };
 
 // The message of an error names the file and the line.

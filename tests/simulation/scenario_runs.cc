@@ -6,7 +6,7 @@
 #include <filesystem>
 #include <set>
 
-#include "tests/simulation/expected_violations.h"
+#include "tests/simulation/figures.h"
 #include "tests/simulation/judge.h"
 #include "tests/simulation/report.h"
 #include "tests/simulation/runner.h"
@@ -42,7 +42,7 @@ std::string UnmetNeedOf(const Step& step, const Plan& plan) {
   if (is_one_of({"MoveWrongClock"}) && count("SetClockWrong") == 0) return "SetClockWrong";
   if (is_one_of({"MakeLoginCacheReadOnly"}) && count("StartLoginService") == 0)
     return "StartLoginService";
-  if (is_one_of({"DisturbMachine", "ReturnAfterGrowth"}) &&
+  if (is_one_of({"DisturbMachine", "ReturnAfterGrowth", "StartSmokeCheck"}) &&
       std::ranges::none_of(plan.steps, deploys_it))
     return fmt::format("a deployed service '{}'", service_of(step));
   if (is_one_of({"KillService", "RestartService", "RebootService", "ExitWithoutClose",
@@ -71,7 +71,12 @@ std::vector<std::string> UnmetExpectations(const Scenario& scenario, const RunRe
     if (!result.Shows(state)) problems.push_back(fmt::format("'{}' was not reached", state));
   }
   for (const std::string& check : scenario.judges) {
-    if (!result.cases.contains({check, ""})) problems.push_back(check + " has judged nothing");
+    const Figure* const figure = FindFigure(check);
+    const bool has_case =
+        figure == nullptr ? result.cases.contains({check, ""})
+                          : result.Shows(check) ||
+                                std::ranges::count(result.counts, figure->CounterName(false)) > 0;
+    if (!has_case) problems.push_back(check + " has judged nothing");
   }
   return problems;
 }
@@ -96,7 +101,7 @@ absl::StatusOr<std::map<std::string, Scenario>> ReadScenarios(
       if (!need.empty())
         return absl::InvalidArgumentError(fmt::format("{}: {} needs {}", file, step.name, need));
     }
-    if (scenario->judges.empty() && scenario->reaches.empty() && scenario->violates.empty() &&
+    if (scenario->judges.empty() && scenario->reaches.empty() &&
         std::ranges::count(scenario->plan.steps, "RunCommand", &Step::name) == 0) {
       return absl::InvalidArgumentError(file + ": it expects nothing; name a check under 'judges'");
     }
@@ -106,7 +111,6 @@ absl::StatusOr<std::map<std::string, Scenario>> ReadScenarios(
 }
 
 bool RunScenario(const std::string& path, const Scenario& scenario, size_t jobs) {
-  std::set<std::string> unseen(scenario.violates.begin(), scenario.violates.end());
   bool passed = true;
   double cpu_seconds = 0;
   Runner runner;
@@ -119,8 +123,12 @@ bool RunScenario(const std::string& path, const Scenario& scenario, size_t jobs)
     const RunResult result = runner.Finish().value_or(RunResult());
     ExitIfInterrupted();
     cpu_seconds += result.cpu_seconds;
-    for (const auto& [name, text] : result.expected) unseen.erase(name);
     std::vector<std::string> problems = UnmetExpectations(scenario, result);
+    for (const Figure& figure : AllFigures()) {
+      const std::string name(figure.name);
+      if (result.Shows(name) && std::ranges::count(scenario.allows, name) == 0)
+        problems.push_back(name + " has occurred, and the scenario does not allow it");
+    }
     for (const auto& [name, text] : result.violations)
       problems.push_back(fmt::format("{}: {}", name, text));
     if (problems.empty()) continue;
@@ -128,13 +136,6 @@ bool RunScenario(const std::string& path, const Scenario& scenario, size_t jobs)
     for (const std::string& problem : problems)
       fmt::print("seed {}: {}\n", result.request.seed, problem);
     fmt::print("replay: ./dev sim {}\n", fmt::join(result.request.Arguments(), " "));
-  }
-  for (const std::string& name : unseen) {
-    fmt::print(
-        "No schedule has shown {}. If its fault is fixed, remove it from expected_violations.cc, "
-        "and name its check under 'judges'.\n",
-        name);
-    passed = false;
   }
   fmt::print("{}: {} ({:.1f} CPU seconds)\n", passed ? "passed" : "FAILED", path, cpu_seconds);
   std::fflush(stdout);
@@ -152,8 +153,9 @@ void PrintScenarioNames() {
   }
   fmt::print("\nreaches:\n  {}\n",
              fmt::join(std::set(State::Names().begin(), State::Names().end()), "\n  "));
-  fmt::print("\njudges:\n  {}\n\nviolates:\n", fmt::join(CheckNames(), "\n  "));
-  for (const auto& [name, fault] : ExpectedViolations()) fmt::print("  {}\n    {}\n", name, fault);
+  fmt::print("\njudges:\n  {}\n\nfigures, for judges and allows:\n",
+             fmt::join(CheckNames(), "\n  "));
+  for (const Figure& figure : AllFigures()) fmt::print("  {}\n", figure.name);
 }
 
 }  // namespace holdfast::simulation

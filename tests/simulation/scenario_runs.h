@@ -18,7 +18,7 @@ absl::StatusOr<std::map<std::string, Scenario>> ReadScenarios(
 std::vector<std::string> UnmetExpectations(const Scenario& scenario, const RunResult& result);
 // Runs each schedule, `jobs` at a time, and prints the outcome. Returns whether it has passed.
 bool RunScenario(const std::string& path, const Scenario& scenario, size_t jobs);
-// Prints the settings, steps, states, checks and expected violations that a scenario can name.
+// Prints the settings, steps, states, checks and figures that a scenario can name.
 void PrintScenarioNames();
 
 }  // namespace holdfast::simulation

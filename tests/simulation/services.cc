@@ -178,8 +178,6 @@ class ServiceProcess {
     if (is_new && service_.kind == Service::Kind::kApplication)
       LogStory("serves {}", Summary(reading.values));
     if (is_new || Now() - previous_->ended >= kRecordInterval) {
-      if (service_.kind == Service::Kind::kApplication && Now() - began_ > 2 * kStepTime)
-        world_.seen.steady_reads.insert(Now());
       if (previous_ != nullptr) CheckDirection(reading);
       service_.last_read = previous_ = &world_.seen.reads.emplace_back(reading);
     }
@@ -191,7 +189,6 @@ class ServiceProcess {
   // proposes.
   void MarkTrial(const Mirror& mirror, ObservedRead& reading) const {
     kTrialServed.Reach();
-    world_.seen.trials.emplace(mirror.status().trial, Now());
     Judge<"G9/trial-outlives-the-quorum">()
         .Unless(reading.age == absl::InfiniteDuration(), "the read has no proven age")
         .Expect(std::min(reading.age, Now() - trial_since_) <= kTrialAgeMax,

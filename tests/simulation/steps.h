@@ -189,6 +189,9 @@ void MakeLoginCacheReadOnly(World& world, Dice dice);
 
 // fleet.cc: services with many processes. FleetService in fleet.h explains the options.
 void DeployService(World& world, Dice dice, const StepOptions& options);
+// Starts the required check `smoke`, which sends a request to the first machine of `service`. With
+// `restarts`, it first restarts that machine's processes.
+void StartSmokeCheck(World& world, Dice dice, const StepOptions& options);
 // Kills, suspends or stops all processes on the first machine of `service`, for `length`.
 void DisturbMachine(World& world, Dice dice, const StepOptions& options);
 
@@ -253,6 +256,7 @@ void CheckWrites(const World& world);
 void CheckWatches(const World& world);
 void CheckLifetimes(const World& world);
 void CheckRollouts(const World& world);
+void CountRollouts(const World& world);
 void CheckCommands(const World& world);
 void CheckCaches(const World& world);
 

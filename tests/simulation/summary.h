@@ -4,8 +4,10 @@
 #include <cstdint>
 #include <map>
 #include <string>
+#include <utility>
 #include <vector>
 
+#include "tests/simulation/figures.h"
 #include "tests/simulation/runner.h"
 
 namespace holdfast::simulation {
@@ -16,6 +18,8 @@ class BatchSummary {
   void Print() const;
   // Describes each state that no run has reached, and each check that has judged nothing.
   std::vector<std::string> Gaps() const;
+  // Describes each figure that has exceeded its ceiling.
+  std::vector<std::string> ExceededCeilings() const;
   uint64_t runs() const { return runs_; }
 
  private:
@@ -26,12 +30,16 @@ class BatchSummary {
   };
 
   void PrintChecks() const;
+  void PrintFigures() const;
+  // Returns how often the figure has occurred, and in how many cases.
+  std::pair<uint64_t, uint64_t> TotalsOf(const Figure& figure) const;
 
   uint64_t runs_ = 0;
   double cpu_seconds_ = 0;
   double virtual_seconds_ = 0;
   std::map<std::string, uint64_t> states_;
   std::map<std::string, uint64_t> counts_;
+  std::map<std::string_view, std::vector<uint64_t>> figure_seeds_;
   CaseCounts cases_;
   std::map<std::string, Finding> findings_;
 };

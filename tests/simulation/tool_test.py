@@ -39,7 +39,7 @@ class Tool(unittest.TestCase):
         state = "a harmless rollout is committed"
 
         path = self.scenario("""
-            judges = ["G10/harmless-change-fails"]
+            judges = ["harmless-change-is-stopped"]
             settings = { members = 1, staged = true }
             steps = [{ at = "0s", do = "StartHealthProbe" }, { at = "0s", do = "StartApplication" },
                      { at = "15s", do = "ChangeWell", seed = 1 }]""")
@@ -53,11 +53,13 @@ class Tool(unittest.TestCase):
         self.assertEqual(simulate("--scenario", saved).returncode, 0)
 
     def test_each_unmet_expectation_fails_a_scenario(self):
-        violation = simulate("--list").stdout.split("violates:")[1].split()[0]
+        without_reader = ('settings = { members = 1, fleet = true }\njudges = ["G10/reason-is-untrue"]\n'
+                          'steps = [{ at = "0s", do = "StageFleet" }, { at = "1s", do = "ChangeFleet" }]')
         for line, message in (
                 ('steps = []\nreaches = ["a lease expires"]', "'a lease expires' was not reached"),
                 ('steps = []\njudges = ["G16/login-fails"]', "G16/login-fails has judged nothing"),
-                (f'steps = []\nviolates = ["{violation}"]', f"No schedule has shown {violation}"),
+                ('steps = []\njudges = ["harmful-change-stays"]', "harmful-change-stays has judged nothing"),
+                (without_reader, "harmless-change-is-stopped has occurred"),
                 ('steps = [{ at = "0s", do = "RunCommand", command = "get /none" }]', "exited with 1"),
                 ('steps = [{ at = "0s", do = "RunCommand", prints = "no such text" }]', "exited with 0")):
             with self.subTest(line):
@@ -120,9 +122,8 @@ class Tool(unittest.TestCase):
                 self.assertNotEqual(done.stderr, "")
 
     def test_each_guarantee_has_a_checker(self):
-        checks, violations = simulate("--list").stdout.split("judges:")[1].split("violates:")
+        checks = simulate("--list").stdout.split("judges:")[1].split("figures,")[0]
         self.assertEqual({name.split("/")[0] for name in checks.split()}, {f"G{n}" for n in range(1, 21)})
-        self.assertLessEqual(set(re.findall(r"G\d+/[a-z-]+", violations)), set(checks.split()))
 
     def test_the_shipped_programs_contain_none_of_it(self):
         def has_simulation(program):

@@ -14,6 +14,7 @@
 #include "client/call/grpc_use.h"
 #include "client/call/steady_timers.h"
 #include "client/mirror/cache_endpoints.h"
+#include "tests/simulation/check_in_tap.h"
 #include "tests/simulation/steps.h"
 
 namespace holdfast::simulation {
@@ -92,7 +93,7 @@ int Operate(uint64_t seed, const Plan& plan) {
 
 void CheckAndExit(const World& world) {
   for (const auto check : {CheckReads, CheckWrites, CheckWatches, CheckLifetimes, CheckRollouts,
-                           CheckCommands, CheckCaches}) {
+                           CountRollouts, CheckCommands, CheckCaches}) {
     check(world);
   }
   EndRun(/*hangs=*/false);
@@ -185,7 +186,11 @@ CommandResult World::RunQuietly(std::vector<std::string> arguments, std::string 
   }
   arguments.insert(arguments.begin(), "--endpoints=" + endpoints);
   if (settings.auth) arguments.insert(arguments.begin(), fmt::format("--user=root:{}", kPassword));
-  return RunHoldfastctl(std::move(arguments));
+  Invocation& invocation = seen.invocations.emplace_back(Invocation{{}, Now()});
+  std::ranges::transform(arguments, std::back_inserter(invocation.arguments), AbbreviateValue);
+  CommandResult result = RunHoldfastctl(std::move(arguments));
+  invocation.ended = Now();
+  return result;
 }
 
 CommandResult World::Run(const std::vector<std::string>& arguments) { return RunAt("", arguments); }
@@ -237,6 +242,7 @@ void World::Require(const std::string& what, const std::function<bool()>& holds)
 void RunPlan(uint64_t seed, const Plan& plan) {
   RunSimulation(seed, [seed, &plan] {
     base::invariants_are_fatal = true;
+    if (plan.settings.staged || plan.settings.fleet) TapCheckIns();
     if (plan.settings.switches_at_locks) SwitchAtLocks();
     absl::SetMutexDeadlockDetectionMode(absl::OnDeadlockCycle::kIgnore);
     spdlog::set_default_logger(std::make_shared<spdlog::logger>("", std::make_shared<TraceSink>()));

@@ -92,7 +92,9 @@ absl::Status CheckRecords(const RolloutArgs& args, const MirrorSnapshot& records
 absl::Status CheckChange(const RolloutArgs& args, const MirrorSnapshot& before,
                          const MirrorSnapshot& after) {
   absl::Status status = CheckRecords(args, after);
-  if (status.ok() || CheckRecords(args, before).ok()) return status;
+  // A required check asks the mirrors on trial, so a second run would meet the change again.
+  const bool is_required = args.labels.contains(std::string(protocol::kCheckLabel));
+  if (status.ok() || is_required || CheckRecords(args, before).ok()) return status;
   return absl::FailedPreconditionError(
       fmt::format("{}{}", PhraseOf(protocol::Reason::kCheckFailsAnyway), base::Message(status)));
 }

@@ -49,6 +49,13 @@ std::string TrialText(const v1::Rollout& rollout, const v1::RolloutProgress& pro
   return text;
 }
 
+// The word "passed" would claim more than the cluster knows, so what was seen takes its place.
+std::string VerdictText(const v1::RolloutProgress::Service& service) {
+  if (service.why().empty()) return ShownText(service.verdict());
+  if (service.verdict() == "passed") return ShownText(service.why());
+  return fmt::format("{} ({})", ShownText(service.verdict()), ShownText(service.why()));
+}
+
 std::string ProposalText(const v1::Rollout& rollout) {
   std::string text = fmt::format("{}, proposed {}", Pluralize(rollout.keys(), "key"),
                                  TimeText(rollout.proposed_ms()));
@@ -73,8 +80,10 @@ std::string RuleText(const v1::Rule& rule) {
 
 std::string StateText(const v1::Rollout& rollout, const v1::RolloutProgress* progress) {
   const std::string outcome = rollout.outcome().empty() ? "" : ": " + ShownText(rollout.outcome());
-  const std::string caveat =
-      rollout.caveat().empty() ? "" : " (" + ShownText(rollout.caveat()) + ")";
+  std::string caveat = ShownText(rollout.evidence());
+  if (!rollout.caveat().empty())
+    caveat += (caveat.empty() ? "" : "; ") + ShownText(rollout.caveat());
+  if (!caveat.empty()) caveat = " (" + caveat + ")";
   switch (rollout.state()) {
     case v1::Rollout::WAITING:
       return "waiting to start";
@@ -119,9 +128,7 @@ std::string StagedPrefixText(const v1::RolloutStatusResponse::Prefix& staged) {
     for (const std::string& mirror : progress.on_trial())
       text += fmt::format("    on trial: {}\n", ShownText(mirror));
     for (const auto& service : progress.services()) {
-      text += fmt::format("    service {}: {}{}\n", ShownText(service.name()),
-                          ShownText(service.verdict()),
-                          service.why().empty() ? "" : " (" + ShownText(service.why()) + ")");
+      text += fmt::format("    service {}: {}\n", ShownText(service.name()), VerdictText(service));
     }
     for (const v1::Difference& difference : rollout.differences()) {
       const std::string lines = DifferenceText(difference, kDifferenceLinesShown);
@@ -163,6 +170,7 @@ nlohmann::json RolloutJson(const v1::Rollout& rollout) {
           {"reverted_revision", rollout.reverted_revision()},
           {"outcome", rollout.outcome()},
           {"caveat", rollout.caveat()},
+          {"evidence", rollout.evidence()},
           {"differences", differences}};
 }
 

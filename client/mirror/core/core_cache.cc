@@ -71,6 +71,7 @@ void MirrorCore::ServeHead() {
 void MirrorCore::StartWithCacheFile(const Loaded& copy, const Version& bare) {
   CHECK(state_ == State::kEmpty);
   state_ = State::kServing;
+  cached_revision_ = copy.info.revision;
   const auto is_newer = [&copy](const Loaded& file) {
     return file.generation > copy.generation &&
            (file.info.store != copy.info.store || file.info.revision > copy.info.revision);

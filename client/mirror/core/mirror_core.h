@@ -441,7 +441,8 @@ class MirrorCore {
   std::optional<Loaded> skipped_file_;  // Until it or the cluster's data has become the head.
   RolloutParticipant rollouts_;
   ServiceHealth health_;
-  uint64_t first_revision_ = 0;  // The store's revision when this process first reached it.
+  uint64_t first_revision_ = 0;   // The store's revision when this process first reached it.
+  uint64_t cached_revision_ = 0;  // The revision of the cached data that it started from.
   CacheProgress cache_;
   Startup startup_;
 };

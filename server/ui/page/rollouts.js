@@ -149,7 +149,8 @@ function progressLines({state, step = 0, committed_revision: committed}, progres
     progress.notes?.map(note => h('p.warn', text(note))),
     trying && progress.on_trial && h('p.dim', 'On trial: ', text(progress.on_trial.join(', '))),
     progress.services?.map(({name, verdict, why}) =>
-      h('p', text(name), ': ', h('b', verdict), why && [' (', text(why), ')'])),
+      h('p', text(name), ': ', verdict === 'passed' && why ? text(why) :
+        [h('b', verdict), why && [' (', text(why), ')']])),
   ];
 }
 
@@ -179,7 +180,8 @@ const inProgress = staged =>
 
 /** @param {Rollout} rollout */
 const proposalLines = ({why, keys, bytes, plain, accept, proposer, from, proposed_ms: ms,
-  caveat}) => [
+  evidence, caveat}) => [
+  evidence && h('p.dim', 'On trial, ', text(evidence), '.'),
   caveat && h('p.warn', 'Note: ', text(caveat), '.'),
   why && h('p', h('q', text(why))),
   h('small', keys && `${count(keys, 'key')}, ${size(bytes)} · `, plain && 'plain writes · ',

@@ -1,5 +1,6 @@
 holdfast_test(server_rollouts_test server
   DETERMINISTIC check_ins_test.cc controller_test.cc failed_changes_test.cc fleet_world.cc
+          required_checks_test.cc verdict_table_test.cc
           rules_test.cc staging_test.cc watch_time_test.cc limits_test.cc ../changes/change_world.cc
   LIBS holdfast_server)
 

@@ -57,6 +57,17 @@ TEST_F(RolloutCheckIns, AMirrorThatHasNoKeyOfTheChangeDoesNotCount) {
   EXPECT_EQ(Census().mirrors_size(), 0);
 }
 
+TEST_F(RolloutCheckIns, AMirrorThatTwoRolloutsHaveChosenGetsTheOlderChange) {
+  StagedPrefix& older = state_.prefixes["/b/"] = staged_;
+  older.current->set_id(4);
+  older.changes = std::make_shared<ChangeSet>(ChangeSet{{"/b/k", "new"}});
+  for (const char* trial : {"", "trials { rollout: 4 }", "trials { rollout: 5 }"}) {
+    const v1::CheckInResponse response = CheckIn(fmt::format("id: 1 prefix: '/' {}", trial));
+    ASSERT_EQ(response.offers_size(), 1);
+    EXPECT_EQ(response.offers(0).rollout(), 4) << trial;
+  }
+}
+
 TEST_F(RolloutCheckIns, AStaleMemberRenewsNoTrial) {
   call_.age = absl::Seconds(10);
   EXPECT_EQ(CheckIn("id: 1 prefix: '/a/'").valid_ms(), 50'000);

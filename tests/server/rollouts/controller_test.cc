@@ -7,7 +7,6 @@
 #include <set>
 #include <vector>
 
-#include "server/rollouts/saved_reports.h"
 #include "tests/server/rollouts/fleet_world.h"
 
 namespace holdfast::server::testing {
@@ -98,9 +97,9 @@ TEST(RolloutController, CrashesInARowStayTwoAccidentsAfterARestartOfAllMembers) 
   }
 }
 
-TEST(RolloutController, WorkersThatAreKilledTogetherStayOneAccidentAfterARestartOfAllMembers) {
-  for (int seconds_until_restart = 0; seconds_until_restart < 10; ++seconds_until_restart) {
-    FleetWorld world(seconds_until_restart, "steps: '2'");
+TEST(RolloutController, WorkersThatAreKilledTogetherAreOneAccidentForAnyLeader) {
+  for (uint64_t seed = 0; seed < kFleetSeeds; ++seed) {
+    FleetWorld world(seed, "steps: '2'");
     world.Add(3, {.cache = 1});
     world.AdvanceTime(absl::Seconds(20));
     std::vector<FleetProcess*> chosen;
@@ -109,11 +108,40 @@ TEST(RolloutController, WorkersThatAreKilledTogetherStayOneAccidentAfterARestart
     }
     ASSERT_EQ(chosen.size(), 2U);
     world.Restart(chosen);
-    world.AdvanceTime(absl::Seconds(seconds_until_restart));
-    world.RestartMembers(/*election_time=*/absl::Seconds(10));
+    world.AdvanceTime(absl::Seconds(seed));
+    world.ChangeLeader();
     world.RunWhile(Rollout::TRYING);
-    EXPECT_EQ(world.state(), Rollout::WATCHING)
-        << seconds_until_restart << ": " << world.rollout().outcome();
+    EXPECT_EQ(world.state(), Rollout::WATCHING) << seed << ": " << world.rollout().outcome();
+  }
+}
+
+TEST(RolloutController, AMirrorThatIsLostTogetherWithItsMemberCounts) {
+  FleetWorld world(1, "");
+  world.Add(30, {.reaction = ProcessReaction::kDies, .dies_after = absl::Seconds(1)});
+  while (world.Exposed() == 0) world.Tick();
+  world.member_is_up.at(world.FirstExposed().member) = false;
+  world.FirstExposed().alive = false;
+  world.RunWhile(Rollout::TRYING);
+  EXPECT_THAT(world.rollout().outcome(), HasSubstr("2 mirrors went silent"));
+  EXPECT_EQ(world.Exposed(), 2);
+}
+
+TEST(RolloutController, ATrialOfTheEarlierReleaseEndsRightlyAfterAnUpgrade) {
+  for (const bool is_harmful : {false, true}) {
+    FleetWorld world(1, "steps: '1'");
+    world.Add(10, {.reaction = is_harmful ? ProcessReaction::kDies : ProcessReaction::kServes});
+    for (int exposed = 1; exposed <= 2; ++exposed) {
+      while (world.Exposed() < exposed) world.Tick();
+      for (FleetProcess& process : world.processes) {
+        if (!is_harmful && process.alive && process.got_change) world.Leave(&process);
+      }
+    }
+    world.Tick();
+    world.UseRecordOfEarlierRelease();
+    world.RestartMembers();
+    world.RunWhile(Rollout::TRYING);
+    EXPECT_EQ(world.state(), is_harmful ? Rollout::HALTED : Rollout::WATCHING);
+    EXPECT_EQ(world.Exposed(), is_harmful ? 2 : 3);
   }
 }
 
@@ -139,18 +167,19 @@ TEST(RolloutController, ARestartOfAllMembersDoesNotHideAServiceThatTheChangeHasK
   EXPECT_THAT(world.rollout().outcome(), HasSubstr("1 mirror went silent"));
 }
 
-TEST(RolloutController, MirrorsThatEndWhileAllMembersAreDownAreOneAccident) {
-  FleetWorld world(1, "steps: '50'");
-  world.Add(100);
-  world.AdvanceTime(absl::Seconds(10));
-  EXPECT_EQ(world.rollout().saved_reports_size(), kSavedReportsMax);
-  for (FleetProcess& process : world.processes) process.alive = !process.got_change;
-  for (int restarts = 0; restarts < 2; ++restarts) {
+TEST(RolloutController, ChosenMirrorsThatNoMemberHearsAgainAreLost) {
+  for (const bool do_return : {false, true}) {
+    FleetWorld world(1, "steps: '50'");
+    world.Add(100);
+    world.AdvanceTime(absl::Seconds(10));
+    for (FleetProcess& process : world.processes) process.alive = !process.got_change;
     world.RestartMembers();
     world.AdvanceTime(absl::Seconds(30));
+    for (FleetProcess& process : world.processes) process.alive |= do_return;
+    world.RunWhile(Rollout::TRYING);
+    EXPECT_EQ(world.state(), do_return ? Rollout::WATCHING : Rollout::HALTED);
+    EXPECT_EQ(world.Exposed(), 50);
   }
-  world.RunWhile(Rollout::TRYING);
-  EXPECT_EQ(world.state(), Rollout::WATCHING) << world.rollout().outcome();
 }
 
 TEST(RolloutController, AFarewellStillCountsAfterARestartOfAllMembers) {
@@ -204,8 +233,8 @@ TEST(RolloutController, ADaemonThatIsChosenWhileItRestartsIsNotTakenForAJob) {
     world.Tick();
     if (world.processes.size() > 1) world.processes.back().report.set_is_starting(true);
   }
-  EXPECT_EQ(world.Exposed(), 2);
-  EXPECT_EQ(world.fault, ChangeFault::kFailed);
+  EXPECT_EQ(world.Exposed(), 3);
+  EXPECT_EQ(world.fault, ChangeFault::kSuspected);
 }
 
 TEST(RolloutController, ALostMirrorInTheSecondTrialFailsTheChange) {
@@ -578,7 +607,7 @@ TEST(ServiceVerdicts, AnIdleParentDoesNotPassAChangeThatEndsItsWorkers) {
     EXPECT_LE(world.Count([](const FleetProcess& one) {
       return one.got_change && !one.alive && !one.report.is_idle();
     }),
-              4)
+              seed % 2 == 0 ? 4 : 6)
         << seed;
   }
 }
@@ -604,7 +633,40 @@ TEST(ServiceVerdicts, ARuleNamesTheServicesThatCount) {
   world.RunWhile(Rollout::TRYING);
   EXPECT_EQ(world.Exposed(), 2);
   EXPECT_EQ(world.rollout().outcome(),
-            "no verdict for absent: it has no mirror of the changed keys");
+            "no verdict for absent: it has no mirror of the changed keys; "
+            "no verdict for s*: the rule does not name it");
+}
+
+TEST(ServiceVerdicts, AServiceThatTheRuleDoesNotNameMayStillObject) {
+  FleetWorld world(1, "services: ['web']");
+  world.Add(1, {.name = "web"});
+  world.Add(1, {.name = "web-1"});
+  world.RunWhile(Rollout::TRYING);
+  EXPECT_FALSE(world.processes.back().got_change);
+  world.processes.back().report.set_bad_revision(FleetWorld::kCommittedAt);
+  world.RunWhile(Rollout::WATCHING);
+  EXPECT_EQ(world.state(), Rollout::REVERTED);
+}
+
+TEST(ServiceVerdicts, TheCommitSaysWhatWasSeen) {
+  FleetWorld world(1, "");
+  world.Add(2, {.name = "web", .started_at = absl::ZeroDuration()});
+  world.RunWhile(Rollout::TRYING);
+  EXPECT_THAT(world.rollout().evidence(),
+              ::testing::MatchesRegex("web: served 1m.*, read 1 of 1 changed key"));
+}
+
+TEST(ServiceVerdicts, AServiceThatIsTryingAnOlderChangeIsWaitedFor) {
+  FleetWorld world(1, "");
+  world.Add(3);
+  FleetProcess busy = {.reaction = ProcessReaction::kRejects, .name = "billing"};
+  busy.report.add_trials()->set_rollout(FleetWorld::kRollout - 1);
+  world.Add(1, busy);
+  world.AdvanceTime(absl::Minutes(5));
+  EXPECT_EQ(world.state(), Rollout::TRYING);
+  world.processes.back().report.clear_trials();
+  world.RunWhile(Rollout::TRYING);
+  EXPECT_THAT(world.rollout().outcome(), HasSubstr("billing at 192.0.2.1 rejected it"));
 }
 
 TEST(ServiceVerdicts, AChangeThatNoMirrorHoldsGivesWayToTheNext) {

@@ -35,23 +35,22 @@ TEST(FailedChanges, AGeneratorWhoseFilesAllDifferGetsFewTrialsInADay) {
   EXPECT_EQ(PauseAfterHarm({{"a", "next"}}, record, now_ms), absl::ZeroDuration());
 }
 
-TEST(FailedChanges, AGeneratorThatAlsoWritesATimestampGetsTwoTries) {
+TEST(FailedChanges, WhatTwoFailuresShareHasNotFailedByItself) {
   Rollout record;
   record.set_id(5);
-  const auto file = [](const char* stamp) { return ChangeSet{{"a", "bad"}, {"stamp", stamp}}; };
+  const auto file = [](const char* limit) {
+    return ChangeSet{{"banner", "new"}, {"limit", limit}};
+  };
   RememberFailure({{"b", "bad"}}, &record);
   RememberFailure(file("1"), &record);
-  EXPECT_EQ(FindFailure(file("2"), record), 0);
   RememberFailure(file("2"), &record);
-  EXPECT_EQ(FindFailure(file("3"), record), 5);
-  record.set_accept(true);
-  EXPECT_EQ(FindFailure(file("3"), record), 0) << "a guard may have rejected it";
-  RememberFailure(file("3"), &record);
-  EXPECT_EQ(FindFailure(file("3"), record), 0) << "earlier releases have no other way to retry";
-  record.set_accept(false);
-  EXPECT_EQ(FindFailure(file("3"), record), 5);
-  ForgetFailuresOf(file("3"), &record);
   EXPECT_EQ(FindFailure(file("3"), record), 0);
+  EXPECT_EQ(FindFailure(file("1"), record), 5);
+  record.set_accept(true);
+  EXPECT_EQ(FindFailure(file("1"), record), 0) << "earlier releases have no other way to retry";
+  record.set_accept(false);
+  ForgetFailuresOf(file("1"), &record);
+  EXPECT_EQ(FindFailure(file("1"), record), 0);
   EXPECT_EQ(FindFailure({{"b", "bad"}}, record), 5);
 }
 

@@ -166,7 +166,7 @@ void FleetWorld::RunController() {
   decision.next.set_outcome(decision.why);
   if (decision.action == Action::kCommit) {
     decision.next.set_committed_revision(kCommittedAt);
-    decision.next.clear_saved_reports();
+    decision.next.set_evidence(decision.evidence);
     for (const uint32_t kind : decision.working_services) decision.next.add_working_services(kind);
   }
   const std::map<Action, v1::Rollout::State> states = {{Action::kUpdate, v1::Rollout::TRYING},
@@ -182,6 +182,19 @@ void FleetWorld::RestartMembers(absl::Duration election_time) {
   leader_from_ = now_ + election_time;
   for (CheckIns& member : members_) member.SyncWithState({}, now_);
   ChangeLeader();
+}
+
+void FleetWorld::UseRecordOfEarlierRelease() {
+  v1::Rollout next = rollout_;
+  for (int i = 0; i < next.chosen_size(); ++i) {
+    if (std::ranges::count(next.released(), next.chosen(i)) > 0) continue;
+    v1::Census::Mirror* const report = next.add_saved_reports()->mutable_report();
+    report->set_id(next.chosen(i));
+    report->set_kind(next.chosen_services(i));
+  }
+  next.clear_chosen_services();
+  next.clear_released();
+  Store(next);
 }
 
 void FleetWorld::Approve() {

@@ -87,6 +87,8 @@ class FleetWorld {
   void Approve();
   // Records that a mirror was lost in an earlier trial of the same change.
   void MarkSuspected() { rollout_.set_is_suspected(true); }
+  // Rewrites the record as a leader of 0.15.0 would have written it.
+  void UseRecordOfEarlierRelease();
   // Starts a process that reports the crashes of `crashed`, and those that they had reported.
   void Restart(const std::vector<FleetProcess*>& crashed);
   // Makes the process exit cleanly, with a last check-in.

@@ -25,6 +25,14 @@ value = client.live("/config/a", lambda text: {b"old": 0, b"new": 0, b"fatal": 3
 client.close()
 raise SystemExit(value)
 """
+# It reads its key only at its start.
+TEST_INSTANCE = """
+import holdfast, os, sys, time
+client = holdfast.Client(endpoints=sys.argv[1:], labels={"tier": "test"}, disk_dir="test",
+                         prefixes=[{"prefix": "/config/", "policy": "latest"}])
+print(client.mirror("/config/").get("/config/a").value.decode(), flush=True)
+raise SystemExit(int(sys.stdin.readline()))
+"""
 
 
 class Commands(Staged):
@@ -347,15 +355,15 @@ class Overruling(Staged):
 
 
 class Evidence(Staged):
-    def test_a_commit_removes_the_saved_reports(self):
+    def test_a_commit_removes_the_account_of_the_chosen_mirrors(self):
         self.stage("--steps=1", "--step-time=1h")
         mirror = self.mirror()
         self.propose("new")
         eventually(lambda: mirror.get("/config/a").trial)
-        self.assertIn("saved_reports", self.store.get("holdfast/rollouts//config/").value)
+        self.assertIn("chosen_services", self.store.get("holdfast/rollouts//config/").value)
         self.ctl("rollout", "next", "/config/")
         self.await_state("watching")
-        self.assertNotIn("saved_reports", self.store.get("holdfast/rollouts//config/").value)
+        self.assertNotIn("chosen_services", self.store.get("holdfast/rollouts//config/").value)
 
     def test_a_harmful_change_is_tried_again_only_with_retry(self):
         self.stage("--step-time=1h", "--services=web, s3")
@@ -390,6 +398,34 @@ class Evidence(Staged):
         self.propose("old")
         eventually(run_job)
         self.assertEqual(self.stored(), "old")
+
+    def start_test_instance(self):
+        instance = self.run_program([sys.executable, "-c", TEST_INSTANCE, self.member.client],
+                                    PYTHON_CLIENT)
+        return instance, instance.stdout.readline()
+
+    def test_a_required_check_meets_the_change_after_it_has_restarted_its_instance(self):
+        self.stage("--steps=tier=test:all, check=smoke:1", "--watch-time=0s")
+        os.mkfifo(pipe := self.folder / "answer")
+        instance, _ = self.start_test_instance()
+        self.canary(f"grep -q old {{}}/a || grep -q good {pipe}", "--label=check=smoke")
+        for value, state in ("bad", "halted"), ("good", "committed"):
+            self.propose(value)
+            with open(pipe, "w") as answer:  # This returns once the check runs.
+                instance.communicate("0\n", PATIENCE)
+                instance, line = self.start_test_instance()
+                self.assertEqual(line, value + "\n")
+                answer.write(line)
+            rollout = self.await_state(state)
+        self.assertRegex(rollout["evidence"], "check smoke: succeeded; .*served .*read 1 of 1")
+
+    def test_an_error_code_counts_as_a_loss_at_any_age(self):
+        self.stage("--step-time=1h", "--steps=2")
+        instances = [self.start_test_instance()[0] for _ in range(2)]
+        self.propose("new")
+        await_result(lambda: self.status()["progress"]["serving"] == 2)
+        instances[0].communicate("1\n", PATIENCE)
+        self.assertIn("ended with an error", self.status()["progress"]["notes"][0])
 
     def test_apply_keeps_the_halt_of_a_trial_and_of_a_waiting_proposal(self):
         self.stage()

@@ -71,8 +71,8 @@ class Staged(agents.AgentTest):
         self.assertEqual(process.returncode, code, f"{words}\n{output}")
         return output
 
-    def canary(self, check):
-        lines = self.spawn("canary", "/config/", "--check", check).stdout
+    def canary(self, check, *options):
+        lines = self.spawn("canary", "/config/", "--check", check, *options).stdout
         self.assertTrue(any("Waiting for changes" in line for line in iter(lines.readline, "")))
 
     def mirror(self, **options):

@@ -354,6 +354,21 @@ TEST_F(StagedStore, ProposingNeedsTheKeysAndPushingAPermissionOfItsOwn) {
   EXPECT_EQ(Try(push), "ok");
 }
 
+TEST_F(StagedStore, AChangeWhoseCommitCouldNotCarryItsCopiesHaltsAtItsStart) {
+  command::v1::Command command;
+  command.set_staging(command::v1::PROPOSAL);
+  for (int i = 0; i < 1000; ++i) {
+    const std::string key = fmt::format("a/{:04000}", i);
+    ASSERT_EQ(Try(fmt::format("put {{ key: '{}' value: '{:05000}' holdfast_push: 'x' }}", key, i)),
+              "ok");
+    command.mutable_txn()->add_success()->mutable_request_put()->set_key(key);
+  }
+  ASSERT_EQ(Try(command), "ok");
+  Start();
+  EXPECT_EQ(Current().state(), Rollout::HALTED);
+  EXPECT_THAT(Current().outcome(), HasSubstr("with the copies that a revert needs"));
+}
+
 TEST_F(StagedStore, TheLargestProposalIsCommittedAndRevertedInOneRevisionEach) {
   command::v1::Command command;
   command.set_staging(command::v1::PROPOSAL);

@@ -214,6 +214,33 @@ TEST_F(WatchedRollout, ANewProcessThatCannotStartRevertsIt) {
   EXPECT_EQ(End(), Rollout::REVERTED);
 }
 
+TEST_F(WatchedRollout, OnlyAProgramThatHasHadTheEarlierDataObjects) {
+  for (const int64_t cached : {int64_t{0}, FleetWorld::kRollout}) {
+    FleetWorld world(1, "");
+    world.Add(2);
+    world.RunWhile(Rollout::TRYING);
+    world.Add(1, {.name = "experiment", .started_at = world.now()});
+    v1::MirrorCheckIn& report = world.processes.back().report;
+    report.set_first_revision(FleetWorld::kCommittedAt);
+    report.set_revision(FleetWorld::kCommittedAt);
+    report.set_bad_revision(FleetWorld::kCommittedAt);
+    report.set_cached_revision(cached);
+    world.RunWhile(Rollout::WATCHING);
+    EXPECT_EQ(world.state(), cached == 0 ? Rollout::COMMITTED : Rollout::REVERTED);
+    EXPECT_THAT(world.rollout().outcome(), HasSubstr("experiment at 192.0.2.1 marked it bad"));
+  }
+}
+
+TEST_F(WatchedRollout, TheOutcomeCountsFailedStartsBesideProcessesThatWork) {
+  FleetProcess next = {.started_at = world_.now()};
+  next.report.set_first_revision(FleetWorld::kCommittedAt);
+  world_.Add(3, next);
+  world_.AdvanceTime(absl::Seconds(2));
+  for (FleetProcess& process : world_.processes) process.alive = !process.started_at.has_value();
+  EXPECT_EQ(End(), Rollout::COMMITTED);
+  EXPECT_THAT(world_.rollout().outcome(), HasSubstr("3 failed starts"));
+}
+
 TEST_F(WatchedRollout, AWaitingProposalShortensTheWatch) {
   world_.proposal_waits = true;
   EXPECT_LT(world_.RunWhile(Rollout::WATCHING), absl::Seconds(21));

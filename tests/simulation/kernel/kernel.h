@@ -114,6 +114,16 @@ void SetLinkCut(const Host* from, const Host* to, bool cut);
 void HealLinks();
 // Resets the established connections of the host, as a firewall that loses its state does.
 void ResetConnections(const Host* host);
+// Some bytes that a server has read from a connection that it has accepted, or has written to it.
+struct Traffic {
+  const Host* server = nullptr;
+  int port = 0;
+  uint64_t connection = 0;
+  bool is_request = false;
+  std::string_view bytes;
+};
+// From now on, `observe` sees all such bytes. It must not wait.
+void ObserveTraffic(void (*observe)(const Traffic&));
 // Returns the address at which `caller` reaches a port of `host`, or of its own loopback interface.
 // The address also encodes the caller, because gRPC connects from threads that all processes share.
 std::string AddressFor(const Process* caller, const Host* host, int port);

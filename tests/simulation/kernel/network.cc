@@ -40,6 +40,7 @@ struct Network {
   std::map<std::pair<const Host*, int>, TcpSocket*> listeners;
   std::map<uint64_t, TcpSocket*> sockets;
   uint64_t sockets_made = 0;
+  void (*observe)(const Traffic&) = nullptr;
 };
 
 Network& TheNetwork() {
@@ -111,6 +112,7 @@ class TcpSocket final : public Descriptor, public std::enable_shared_from_this<T
     }
     const size_t size = inbox_.copy(into.data(), into.size());
     if (peek) return static_cast<long>(size);
+    ShowTraffic(/*is_request=*/true, {into.data(), size});
     const bool was_full = peer_ != nullptr && peer_->FreeWindowBytes() == 0;
     inbox_.erase(0, size);
     if (was_full) peer_->NotifyWaiters(EPOLLOUT);
@@ -126,6 +128,7 @@ class TcpSocket final : public Descriptor, public std::enable_shared_from_this<T
                    std::min(piece.iov_len, FreeWindowBytes() - bytes.size()));
     }
     const size_t size = bytes.size();
+    ShowTraffic(/*is_request=*/false, bytes);
     MixIntoDigest(size);
     unacknowledged_ += size;
     Send(Packet::kData, std::move(bytes));
@@ -177,6 +180,11 @@ class TcpSocket final : public Descriptor, public std::enable_shared_from_this<T
   };
 
   std::pair<const Host*, int> ListenerKey() const { return {owner_->host, ntohs(local_.sin_port)}; }
+
+  void ShowTraffic(bool is_request, std::string_view bytes) const {
+    if (is_accepted_ && TheNetwork().observe != nullptr)
+      TheNetwork().observe({owner_->host, ntohs(local_.sin_port), number_, is_request, bytes});
+  }
 
   size_t FreeWindowBytes() const {
     return kWindowBytes - unacknowledged_ - (peer_ != nullptr ? peer_->inbox_.size() : 0);
@@ -247,6 +255,7 @@ class TcpSocket final : public Descriptor, public std::enable_shared_from_this<T
     peer_->local_ = listener->local_;
     peer_->remote_ = local_;
     peer_->state_ = State::kEstablished;
+    peer_->is_accepted_ = true;
     peer_->Send(Packet::kAccept);
     listener->backlog_.push_back(peer_);
     listener->NotifyWaiters(EPOLLIN);
@@ -279,6 +288,7 @@ class TcpSocket final : public Descriptor, public std::enable_shared_from_this<T
   bool sending_ = false;  // Whether DeliverDue is scheduled.
   Nanos resend_after_ = 0;
   Nanos sent_until_ = 0;  // When the last packet has left the machine.
+  bool is_accepted_ = false;
   bool lost_ack_ = false;
   bool done_ = false;  // Whether this end has finished sending.
   bool peer_done_ = false;
@@ -426,6 +436,8 @@ ssize_t send(int fd, const void* bytes, size_t size, int) {
 void SetLinkCut(const Host* from, const Host* to, bool cut) {
   kernel::TheNetwork().cut[kernel::LinkOf(from, to)] = cut && from != to;
 }
+
+void ObserveTraffic(void (*observe)(const Traffic&)) { kernel::TheNetwork().observe = observe; }
 
 void HealLinks() { kernel::TheNetwork().cut.reset(); }
 
