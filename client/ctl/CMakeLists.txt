@@ -59,6 +59,8 @@ add_library(holdfast_ctl STATIC
   # apply, export
   files/apply_command.cc
   files/apply_plan.cc
+  files/apply_preview.cc
+  files/apply_reversals.cc
   files/decode_file.cc
   files/directory_tree.cc
   files/encode_file.cc

@@ -14,7 +14,6 @@
 #include <fmt/format.h>
 #include <nlohmann/json.hpp>
 
-#include "absl/strings/match.h"
 #include "base/file.h"
 #include "base/strings.h"
 #include "base/user_text.h"
@@ -26,6 +25,8 @@
 #include "client/ctl/changes/secrets.h"
 #include "client/ctl/clients/served.h"
 #include "client/ctl/files/apply_plan.h"
+#include "client/ctl/files/apply_preview.h"
+#include "client/ctl/files/apply_reversals.h"
 #include "client/ctl/files/directory_tree.h"
 #include "client/ctl/files/file_commands.h"
 #include "client/ctl/rollouts/rollout_commands.h"
@@ -69,8 +70,10 @@ absl::StatusOr<FileValues> ReadSource(const FilesArgs& args) {
                             args.format.value_or(FileFormat::kDirectory) == FileFormat::kDirectory;
   if (is_directory && args.document != 0)
     return absl::InvalidArgumentError("--document applies only to a file");
+  if (!is_directory && !args.excluded.empty())
+    return absl::InvalidArgumentError("--exclude applies only to a directory");
   absl::StatusOr<FileValues> values =
-      is_directory ? ReadDirectoryTree(args.path) : ReadSourceFile(args);
+      is_directory ? ReadDirectoryTree(args.path, args.excluded) : ReadSourceFile(args);
   const std::string name = args.path == "-" ? "standard input" : base::EscapeForMessage(args.path);
   if (!values.ok()) return is_directory ? values.status() : About(name, values.status());
   if (!values->empty() || args.allow_empty) return values;
@@ -98,7 +101,8 @@ class ApplyCommand {
 
   ExitCode Run() {
     for (int attempt = 1;; ++attempt) {
-      if (const std::optional<ExitCode> code = Attempt()) return *code;
+      if (const std::optional<ExitCode> code = Attempt())
+        return *code == kOk && args_.wait_for_watch && !args_.dry_run ? AwaitWatch() : *code;
       if (!args_.yes || attempt == kApplyAttemptsMax) break;
       io_.err << "holdfastctl: the prefix has changed meanwhile; comparing again\n";
     }
@@ -124,7 +128,10 @@ class ApplyCommand {
   void ShowPlan(std::ostream& to) const;
   nlohmann::json Json() const;
   ExitCode Finish(ExitCode code, std::string_view notice) const;
+  ExitCode FinishDryRun();
+  std::vector<Op> Proposal() const;
   ExitCode Propose() const;
+  ExitCode AwaitWatch();
   std::optional<ExitCode> Commit();
   ExitCode CommitFailed(const absl::Status& status, size_t bytes) const;
   ExitCode PartlyCommitted(std::string_view cause) const;
@@ -155,12 +162,14 @@ class ApplyCommand {
   bool proposes_ = false;
   bool passes_guards_ = false;  // It is accepted, or the connected mirrors have no guards.
   google::protobuf::RepeatedPtrField<v1::LimitedPrefix> limited_;  // Those that overlap the prefix.
+  std::vector<int64_t> watched_;  // The rollouts that may still revert keys under the prefix.
   // Set if an earlier rollout is not committed yet, and may still change keys that match the
   // source.
   bool follows_rollout_ = false;
   // Set if a committed rollout may still be reverted, with the same effect.
   bool follows_revertible_rollout_ = false;
-  // The staged prefixes inside the applied one whose unfinished rollouts have keys of the source.
+  std::vector<std::string> staged_parts_;  // The staged prefixes inside the applied one.
+  // Those of them whose unfinished rollouts have keys of the source.
   std::set<std::string> busy_parts_;
   std::optional<std::string> busy_scope_;  // The common prefix of the keys of all those rollouts.
   std::vector<std::string> skipped_;       // The source's keys that --permanent-only leaves alone.
@@ -198,6 +207,8 @@ absl::Status ApplyCommand::Compare() {
 absl::Status ApplyCommand::FindRule() {
   proposes_ = common_.staging.propose;
   follows_rollout_ = follows_revertible_rollout_ = false;
+  watched_.clear();
+  staged_parts_.clear();
   busy_parts_.clear();
   busy_scope_.reset();
   v1::RolloutStatusRequest request;
@@ -212,9 +223,11 @@ absl::Status ApplyCommand::FindRule() {
   for (const auto& staged : status->prefixes()) {
     const bool is_part = !args_.prefix.starts_with(staged.rule().prefix());
     proposes_ |= !is_part;
+    if (is_part) staged_parts_.push_back(staged.rule().prefix());
     for (const v1::Rollout& rollout : staged.rollouts()) {
       const std::string& scope = rollout.scope();
       if (!scope.starts_with(args_.prefix) && !args_.prefix.starts_with(scope)) continue;
+      if (rollout.state() == v1::Rollout::WATCHING) watched_.push_back(rollout.id());
       if (is_part) {
         if (rollout.state() > v1::Rollout::TRYING || !DecidesKeysUnder(scope)) continue;
         busy_parts_.insert(staged.rule().prefix());
@@ -261,7 +274,12 @@ std::optional<ExitCode> ApplyCommand::Attempt() {
     return Finish(args_.dry_run ? kOk : RunFollowUps(), "");
   }
   if (const std::string obstacle = Obstacle(); !obstacle.empty()) return Finish(kRefused, obstacle);
-  if (args_.dry_run) return Finish(kOk, "dry run: nothing was changed");
+  if (args_.refuse_reversal) {
+    const absl::StatusOr<std::string> reversal = FindReversal(args_.prefix, plan_, remote_);
+    if (!reversal.ok()) return Complain(reversal.status(), io_.err);
+    if (!reversal->empty()) return Finish(kRefused, *reversal);
+  }
+  if (args_.dry_run) return FinishDryRun();
   if (!args_.yes && !asks) {
     return Finish(
         kUsage,
@@ -315,8 +333,9 @@ std::string ApplyCommand::Obstacle() const {
         proposes_ ? "a rollout cannot be split, so apply the source in parts" : kUseBatches);
   }
   for (const v1::LimitedPrefix& one : limited_) {
-    if (txns_.size() < 2) break;
-    if (std::string why = DescribeLimitViolation(plan_, txns_, one, common_.staging.accept);
+    if (txns_.size() < 2 && !args_.dry_run) break;
+    const auto& txns = proposes_ ? TxnsOfPlan(args_.prefix, plan_, read_at_, false) : txns_;
+    if (std::string why = DescribeLimitViolation(plan_, txns, one, common_.staging.accept);
         !why.empty())
       return why;
   }
@@ -417,11 +436,55 @@ std::vector<Op> ApplyCommand::Changes() const {
   return changes;
 }
 
-ExitCode ApplyCommand::Propose() const {
+std::vector<Op> ApplyCommand::Proposal() const {
   const bool whole = follows_rollout_ || (follows_revertible_rollout_ && FitsOneProposal());
-  const std::vector<Op> changes = whole ? WholeSource() : Changes();
-  return changes.empty() ? Finish(kOk, "")
-                         : ProposeChanges(common_, changes, io_, /*keeps_halts=*/true);
+  return whole ? WholeSource() : Changes();
+}
+
+ExitCode ApplyCommand::FinishDryRun() {
+  for (const std::string& part : staged_parts_) {
+    const auto is_inside = [&](const v1::Difference& one) { return one.key().starts_with(part); };
+    if (proposes_ || std::ranges::none_of(plan_.differences, is_inside)) continue;
+    return Finish(kRefused, fmt::format("dry run: the change would be refused, because {} is "
+                                        "staged: apply that prefix by itself",
+                                        base::EscapeForMessage(part)));
+  }
+  const absl::StatusOr<ApplyPreview> preview =
+      PreviewApply(common_, proposes_ ? Proposal() : Changes(), txns_, remote_);
+  if (!preview.ok()) return Complain(preview.status(), io_.err);
+  if (!preview->warning.empty()) io_.err << "holdfastctl: warning: " << preview->warning << "\n";
+  return preview->refusal.empty()
+             ? Finish(kOk, "dry run: nothing was changed")
+             : Finish(kRefused, "dry run: the change would be refused: " + preview->refusal);
+}
+
+ExitCode ApplyCommand::Propose() const {
+  const std::vector<Op> changes = Proposal();
+  if (changes.empty()) return Finish(kOk, "");
+  return ProposeChanges(common_, changes, io_, /*keeps_halts=*/true,
+                        args_.wait_for_watch ? v1::Rollout::WATCHING : v1::Rollout::TRYING);
+}
+
+// An earlier run may have committed the same files, and an undo ends a watch without a failure. So
+// this waits for any watch of the prefix, and then lets the keys themselves decide.
+ExitCode ApplyCommand::AwaitWatch() {
+  if (!proposes_ && watched_.empty()) return kOk;
+  absl::Status status = FindRule();
+  if (status.ok()) status = Compare();
+  if (status.ok() && plan_.differences.empty() && !watched_.empty()) {
+    for (const int64_t id : watched_) status.Update(AwaitEndOfWatch(remote_, id, io_));
+    if (status.ok()) status = Compare();
+  }
+  if (!status.ok()) {
+    io_.err << "holdfastctl: it is unknown whether the change stays: " << base::Message(status)
+            << "\n";
+    return kMaybeCommitted;
+  }
+  if (plan_.differences.empty()) return kOk;
+  io_.err << fmt::format("holdfastctl: {} was reverted or changed during the watch time: see {}\n",
+                         base::EscapeForMessage(plan_.differences[0].key()),
+                         SuggestedCommand(common_, "history", {args_.prefix}));
+  return kRefused;
 }
 
 std::optional<ExitCode> ApplyCommand::Commit() {
@@ -454,8 +517,7 @@ std::optional<ExitCode> ApplyCommand::Commit() {
 }
 
 ExitCode ApplyCommand::CommitFailed(const absl::Status& status, size_t bytes) const {
-  if (absl::StrContains(status.message(), "request is too large") ||
-      absl::StrContains(status.message(), "message larger than max")) {
+  if (IsRequestTooLarge(status)) {
     const auto size_of = [](const v1::Difference& one) { return one.after().size(); };
     const v1::Difference& largest = *std::ranges::max_element(plan_.differences, {}, size_of);
     const std::string other_way =

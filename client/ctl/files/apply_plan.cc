@@ -114,6 +114,7 @@ std::string DescribeLimitViolation(const ApplyPlan& plan,
   int64_t keys = limited.keys();
   int64_t bytes = limited.bytes();
   int64_t deleted_keys = 0;
+  const bool is_split = batches.size() > 1;
   for (const etcdserverpb::TxnRequest& batch : batches) {
     const int64_t had_keys = keys;
     const int64_t had_bytes = bytes;
@@ -127,8 +128,8 @@ std::string DescribeLimitViolation(const ApplyPlan& plan,
       const int added = (one->has_after() ? 1 : 0) - (one->has_before() ? 1 : 0);
       const int64_t growth = one->after().size() - one->before().size();
       keys += added;
-      bytes += growth + added * std::ssize(one->key());
-      if (added < 0) ++deleted_keys;
+      bytes += growth + added * std::ssize(one->key()) - std::ssize(one->before().metadata());
+      if (added < 0 && one->before().lease() == 0 && one->before().expires() == 0) ++deleted_keys;
       if (growth > 0) largest_value = std::max(largest_value, one->after().size());
     }
     using Need = std::tuple<const char*, int64_t, int64_t, int64_t>;
@@ -137,22 +138,27 @@ std::string DescribeLimitViolation(const ApplyPlan& plan,
           Need("bytes", bytes, had_bytes, limits.max_bytes()),
           Need("bytes in one value", largest_value, 0, limits.max_value_bytes())}) {
       if (limit == 0 || needed <= std::max(used, limit)) continue;
-      return fmt::format(
-          "the batches need {} {} under {} at some point, and the limit is {}; nothing was changed",
-          needed, unit, prefix, limit);
+      return fmt::format("{} {} {} under {}{}, and the limit is {}; nothing was changed",
+                         is_split ? "the batches need" : "the change needs", needed, unit, prefix,
+                         is_split ? " at some point" : "", limit);
     }
   }
-  const bool deletes = limits.has_max_delete_percent() &&
+  // The members' guards spare a small prefix, as those of mirrors do.
+  const bool guards_keys =
+      is_split || keys <= 0 || std::cmp_greater_equal(limited.keys(), Policy::kDeleteGuardFloor);
+  const bool guards_bytes = is_split || std::cmp_greater(bytes, Policy::kGrowthGuardFloor);
+  const bool deletes = guards_keys && limits.has_max_delete_percent() &&
                        static_cast<double>(100 * deleted_keys) >
                            limits.max_delete_percent() * static_cast<double>(limited.keys());
   const bool grows =
-      limits.max_growth() > 0 && limited.keys() > 0 &&
+      guards_bytes && limits.max_growth() > 0 && limited.keys() > 0 &&
       static_cast<double>(bytes) > limits.max_growth() * static_cast<double>(limited.bytes());
   if (is_accepted || (!deletes && !grows)) return "";
   return fmt::format(
-      "the batches delete {} of {} keys and take {} from {} to {} bytes, which its guards do not "
+      "{} {} of {} keys and {} {} from {} to {} bytes, which its guards do not "
       "allow; nothing was changed: add --accept if it is intended",
-      deleted_keys, limited.keys(), prefix, limited.bytes(), bytes);
+      is_split ? "the batches delete" : "the change deletes", deleted_keys, limited.keys(),
+      is_split ? "take" : "takes", prefix, limited.bytes(), bytes);
 }
 
 bool IsMassDeletion(const ApplyPlan& plan) {

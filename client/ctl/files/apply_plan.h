@@ -47,8 +47,8 @@ std::string DescribeGuardViolation(const ApplyPlan& plan);
 // Returns whether the plan deletes more than the 30 % of the stored keys that the default guard
 // allows. With fewer than 10 stored keys, that counts only if no key remains.
 bool IsMassDeletion(const ApplyPlan& plan);
-// Returns why a plan in several batches must not begin under this prefix, or an empty string.
-// Members check only one batch at a time. `batches` is the result of TxnsOfPlan.
+// Returns why the plan exceeds the limits of this prefix, or an empty string. Members check only
+// one batch at a time, and nothing in a dry run. `batches` is the result of TxnsOfPlan.
 std::string DescribeLimitViolation(const ApplyPlan& plan,
                                    const std::vector<etcdserverpb::TxnRequest>& batches,
                                    const v1::LimitedPrefix& limited, bool is_accepted);

@@ -1,6 +1,7 @@
 #include "client/ctl/files/directory_tree.h"
 
 #include <fcntl.h>
+#include <fnmatch.h>
 #include <sys/stat.h>
 #include <unistd.h>
 
@@ -25,6 +26,18 @@ using TreePath = std::filesystem::path;
 
 bool IsLeftOutOfTree(const std::string& name) { return name == ".git" || name.starts_with(".."); }
 
+bool MatchesPattern(std::string pattern, const std::string& path, const std::string& name,
+                    bool is_directory) {
+  if (pattern.ends_with('/')) {
+    if (!is_directory) return false;
+    pattern.pop_back();
+  }
+  const bool has_slash = pattern.find('/') != std::string::npos;
+  if (pattern.starts_with("./")) pattern.erase(0, 1);
+  if (pattern.starts_with('/')) pattern.erase(0, 1);
+  return fnmatch(pattern.c_str(), (has_slash ? path + name : name).c_str(), FNM_PATHNAME) == 0;
+}
+
 bool IsWithin(const TreePath& inner, const TreePath& outer) {
   return std::ranges::mismatch(outer, inner).in1 == outer.end();
 }
@@ -38,7 +51,8 @@ absl::Status TreeError(std::string_view action, const std::string& path, int err
 
 class TreeReader {
  public:
-  TreeReader(std::string name, TreePath root) : name_(std::move(name)), root_(std::move(root)) {}
+  TreeReader(std::string name, TreePath root, std::vector<std::string> excluded)
+      : name_(std::move(name)), root_(std::move(root)), excluded_(std::move(excluded)) {}
 
   absl::StatusOr<FileValues> Read() && {
     if (absl::Status status = ReadDirectory(root_, ""); !status.ok()) return status;
@@ -57,7 +71,11 @@ class TreeReader {
     for (std::filesystem::directory_iterator entry(directory, error), end; !error && entry != end;
          entry.increment(error)) {
       const std::string name = entry->path().filename().string();
-      if (IsLeftOutOfTree(name)) continue;
+      const auto matches = [&](const std::string& pattern) {
+        std::error_code ignored;
+        return MatchesPattern(pattern, path, name, entry->is_directory(ignored));
+      };
+      if (IsLeftOutOfTree(name) || std::ranges::any_of(excluded_, matches)) continue;
       if (absl::Status status = ReadEntry(*entry, path + name); !status.ok()) return status;
     }
     return error ? TreeError("read", directory, error.value()) : absl::OkStatus();
@@ -102,6 +120,7 @@ class TreeReader {
 
   const std::string name_;
   const TreePath root_;
+  const std::vector<std::string> excluded_;
   FileValues values_;
   size_t entries_ = 0;
   size_t bytes_ = 0;
@@ -195,11 +214,12 @@ bool IsBehindLink(const std::string& directory, const std::string& key) {
 
 }  // namespace
 
-absl::StatusOr<FileValues> ReadDirectoryTree(const std::string& directory) {
+absl::StatusOr<FileValues> ReadDirectoryTree(const std::string& directory,
+                                             const std::vector<std::string>& excluded) {
   std::error_code error;
   TreePath root = std::filesystem::canonical(directory, error);
   if (error) return TreeError("read", directory, error.value());
-  return TreeReader(directory, std::move(root)).Read();
+  return TreeReader(directory, std::move(root), excluded).Read();
 }
 
 absl::StatusOr<TreeChanges> WriteDirectoryTree(const std::string& directory,

@@ -13,8 +13,11 @@ namespace holdfast::ctl {
 
 // Reads all files under `directory`. Skips .git, and names that begin with two dots, as in a
 // mounted Kubernetes ConfigMap. Follows symbolic links that stay inside the directory. Errors name
-// the file.
-absl::StatusOr<FileValues> ReadDirectoryTree(const std::string& directory);
+// the file. It also skips the entries that match one of the shell patterns `excluded`. A pattern
+// with a slash before its end is compared with the path inside the directory, and any other with
+// the name. One that ends with a slash matches only directories.
+absl::StatusOr<FileValues> ReadDirectoryTree(const std::string& directory,
+                                             const std::vector<std::string>& excluded = {});
 
 // What a write has changed on disk.
 struct TreeChanges {

@@ -4,6 +4,7 @@
 
 #include <optional>
 #include <string>
+#include <vector>
 
 #include "client/ctl/commands.h"
 #include "client/ctl/files/formats.h"
@@ -25,7 +26,11 @@ struct FilesArgs {
   // Which document of a YAML or .properties file to read, counting from 1. If it is 0, the file
   // must have only one.
   int document = 0;
-  bool allow_empty = false;  // Accept a source that has no keys.
+  std::vector<std::string> excluded;  // Patterns of the files in a directory that are left out.
+  // Refuse to give a key a value that an undo, a rollback or a push has since replaced.
+  bool refuse_reversal = false;
+  bool wait_for_watch = false;  // Wait until no rollout can revert the source's keys any more.
+  bool allow_empty = false;     // Accept a source that has no keys.
   // Commit in several revisions, so that readers may see the change partly done.
   bool in_batches = false;
   bool keys_only = false;     // Show which keys differ, but no values.

@@ -47,12 +47,19 @@ void AddApply(CLI::App& app, CommandLine& line) {
                    "A directory, a JSON, YAML, TOML, .env or .properties file, the output of "
                    "`consul kv export`, or - for standard input");
   apply.add_flag("--prune", args.prune, "Remove the keys that the source does not have");
-  CLI::Option* const yes = apply.add_flag("--yes,-y", args.yes, "Do not ask for confirmation");
-  apply.add_flag("--dry-run", args.dry_run, "Only show the differences")->excludes(yes);
   apply
-      .add_flag("--exit-code", args.exit_code,
-                "Only show the differences, and exit with 1 if there are any")
-      ->excludes(yes);
+      .add_option("--exclude", args.excluded,
+                  "Leave out the files and directories with this name or path, such as '*.md'; can "
+                  "be repeated")
+      ->type_name("PATTERN")
+      ->allow_extra_args(false);
+  apply.add_flag("--yes,-y", args.yes, "Do not ask for confirmation");
+  apply.add_flag("--dry-run", args.dry_run,
+                 "Only show the differences, and whether the change would be refused");
+  apply.add_flag("--exit-code", args.exit_code,
+                 "Only show the differences, and exit with 1 if there are any");
+  apply.add_flag("--refuse-reversal", args.refuse_reversal,
+                 "Fail if the source would reverse an undo, a rollback or a push");
   apply
       .add_option("--document", args.document,
                   "Read this document of a YAML or .properties file; the first one is 1")
@@ -72,7 +79,12 @@ void AddApply(CLI::App& app, CommandLine& line) {
                  "Let the change pass the guards against mass deletion and growth");
   apply.add_flag("--retry", staging.retry,
                  "On a staged prefix, try the change even if it has failed before");
-  apply.add_flag("--no-wait", staging.no_wait, "On a staged prefix, do not wait for the rollout");
+  CLI::Option* const no_wait = apply.add_flag("--no-wait", staging.no_wait,
+                                              "On a staged prefix, do not wait for the rollout");
+  apply
+      .add_flag("--wait-for-watch", args.wait_for_watch,
+                "On a staged prefix, also wait until the change can no longer be reverted")
+      ->excludes(no_wait);
   AddPush(apply, staging)
       ->excludes(apply.add_flag("--staged", staging.propose,
                                 "Propose the change even if no rule is seen to cover the prefix"));

@@ -186,7 +186,7 @@ ExitCode ReportRolloutError(const absl::Status& status, Io io) {
 }
 
 ExitCode ProposeChanges(const Common& common, const std::vector<Op>& changes, Io io,
-                        bool keeps_halts) {
+                        bool keeps_halts, v1::Rollout::State through) {
   auto request = internal::ToProposal(
       changes, {.why = common.why, .accept = common.staging.accept, .retry = common.staging.retry});
   if (!request.ok()) return Complain(request.status(), io.err);
@@ -209,11 +209,20 @@ ExitCode ProposeChanges(const Common& common, const std::vector<Op>& changes, Io
       response->id(),
       ShellLine(common.program + " rollout halt", response->prefix(),
                 fmt::format("--id {}", response->id())));
-  const ExitCode code =
-      Follow(common, *remote, response->prefix(), response->id(), v1::Rollout::TRYING, io);
+  const ExitCode code = Follow(common, *remote, response->prefix(), response->id(), through, io);
   if (code != kOk || !common.wait_served.has_value()) return code;
   // The response that has shown the commit is at least as new as the commit.
   return TellOfMirrors(common, changes, remote->fresh().revision(), 0, io);
+}
+
+absl::Status AwaitEndOfWatch(ChangesRemote& remote, int64_t id, Io io) {
+  v1::RolloutStatusRequest request;
+  request.set_id(id);
+  const absl::StatusOr<v1::Rollout> ended =
+      AwaitRollout(remote, request, v1::Rollout::WATCHING, io);
+  if (ended.ok()) io.err << fmt::format("Rollout {}: {}\n", id, StateText(*ended, nullptr));
+  // Without its rule or its history, the rollout can revert nothing.
+  return absl::IsNotFound(ended.status()) ? absl::OkStatus() : ended.status();
 }
 
 ExitCode ShowRollouts(const Common& common, const RolloutArgs& args, Io io) {

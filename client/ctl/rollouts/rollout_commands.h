@@ -18,6 +18,8 @@
 
 namespace holdfast::ctl {
 
+class ChangesRemote;
+
 // The options of these commands. Each command uses only some of the fields.
 struct RolloutArgs {
   std::string prefix;
@@ -56,10 +58,12 @@ ExitCode ListRules(const Common& common, const RolloutArgs& args, Io io);
 ExitCode SetLimits(const Common& common, const RolloutArgs& args, Io io);
 
 // Proposes `changes` as a rollout. Unless `common.staging.no_wait` is set, shows the progress until
-// the change is committed or fails.
+// the rollout is past the state `through`.
 // With `keeps_halts`, a change that a person has halted is not tried again.
 ExitCode ProposeChanges(const Common& common, const std::vector<Op>& changes, Io io,
-                        bool keeps_halts = false);
+                        bool keeps_halts = false, v1::Rollout::State through = v1::Rollout::TRYING);
+// Shows the progress of this rollout on io.err until its watch has ended.
+absl::Status AwaitEndOfWatch(ChangesRemote& remote, int64_t id, Io io);
 // Runs `rollout status`, for all staged prefixes if args.prefix is empty.
 ExitCode ShowRollouts(const Common& common, const RolloutArgs& args, Io io);
 // Runs `rollout halt`, `next`, `confirm` or `push`, according to args.action.

@@ -6,5 +6,7 @@ holdfast_test(server_rollouts_test server
 
 holdfast_python_test(rollouts_process_test process REAL_TIME process_test.py ${CMAKE_BINARY_DIR}
   ${PROJECT_SOURCE_DIR})
+holdfast_python_test(rollouts_ci_test process REAL_TIME ci_test.py ${CMAKE_BINARY_DIR}
+  ${PROJECT_SOURCE_DIR})
 holdfast_python_test(prefix_limits_test process REAL_TIME limits_test.py ${CMAKE_BINARY_DIR}
   ${PROJECT_SOURCE_DIR})
