@@ -144,6 +144,7 @@ void MirrorSet::SendLastCheckIn(const std::function<void()>& heard, bool has_fai
   // To an older member, a failed process goes silent.
   farewell.set_leaving(!has_failed);
   farewell.set_has_failed(has_failed);
+  farewell.set_was_terminated(has_failed && TerminationDelay::IsWaiting());
   if (ReportsExitCode() && !has_failed) {
     ReportIfExitFails(options_.endpoints[endpoint_], token, farewell,
                       IsOnTrial() ? kExitCodeWithin : TimeLeftOf(kExitCodeWithin));

@@ -229,8 +229,10 @@ CensusReport DescribeCheckIn(const StagedPrefix& staged, const v1::Rollout& roll
                           !staged.chosen.contains(mirror.id()));
   if (mirror.has_is_starting()) report.set_is_starting(mirror.is_starting());
   report.set_started_with_change(mirror.is_starting() && report.state() == CensusReport::SERVING);
-  report.set_has_failed(request.has_failed());
-  if (request.leaving() && report.state() < CensusReport::LEFT)
+  const bool is_test_restart =
+      request.was_terminated() && (report.steps() & TestStepsBegun(staged.steps, rollout)) != 0;
+  report.set_has_failed(request.has_failed() && !is_test_restart);
+  if ((request.leaving() || is_test_restart) && report.state() < CensusReport::LEFT)
     SetState(CensusReport::LEFT, "", &report);
   return report;
 }

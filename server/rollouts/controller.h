@@ -77,7 +77,7 @@ struct RolloutDecision {
   std::string why = {};                    // The reason for kHalt or kRevert, or else a caveat.
   ChangeFault fault = ChangeFault::kNone;  // For kHalt and kRevert.
   std::vector<uint32_t> working_services = {};  // For kCommit, as in v1::Rollout.
-  std::string evidence = {};                    // Likewise.
+  std::string evidence = {};                    // For kCommit and kHalt, likewise.
   v1::RolloutProgress progress = {};  // The counts of mirrors and the time left, for operators.
 };
 

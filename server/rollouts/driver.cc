@@ -206,7 +206,7 @@ absl::Status RolloutDriver::Execute(const StagedPrefix& staged, const RolloutDec
       return absl::OkStatus();
     case Action::kHalt:
       return Write(staged, [&](const RolloutPlanner& plan) {
-        return plan.End(v1::Rollout::HALTED, decision.why, decision.fault);
+        return plan.End(v1::Rollout::HALTED, decision.why, decision.fault, decision.evidence);
       });
     case Action::kFinish:
       return End(staged, v1::Rollout::COMMITTED, decision.why);

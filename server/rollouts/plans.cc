@@ -337,8 +337,9 @@ RolloutPlan RolloutPlanner::Update(const v1::Rollout& next) const {
 }
 
 RolloutPlan RolloutPlanner::End(v1::Rollout::State state, std::string_view outcome,
-                                ChangeFault fault) const {
+                                ChangeFault fault, std::string_view evidence) const {
   v1::Rollout record = *staged_.in_progress();
+  if (!evidence.empty()) record.set_evidence(std::string(evidence));
   RememberFailure(*staged_.changes, &record, fault, now_ms_);
   return Conclude(std::move(record), state, outcome);
 }

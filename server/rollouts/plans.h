@@ -67,6 +67,9 @@ class RolloutPlanner {
   // has the prefix's failures, and the proposal's `accept`.
   absl::StatusOr<std::string> WhyNotTried(const ChangeSet& differences, const v1::Rollout& record,
                                           bool is_push = false) const;
+  // Describes a write to one of the keys after the revision `since`, other than by a rollout.
+  // Returns an empty string if the history has none.
+  absl::StatusOr<std::string> DescribeChangeSince(const ChangeSet& changes, int64_t since) const;
 
   // This and all following methods require that a rollout is in progress.
   //
@@ -74,9 +77,9 @@ class RolloutPlanner {
   RolloutPlan Update(const v1::Rollout& next) const;
   // Ends the rollout. `state` is HALTED, or COMMITTED for a rollout that was being watched after
   // its commit. `outcome` is the reason for the operator. Unless `fault` is kNone, the change is
-  // remembered as failed or suspected.
+  // remembered as failed or suspected. `evidence` is what a halted trial has shown.
   RolloutPlan End(v1::Rollout::State state, std::string_view outcome,
-                  ChangeFault fault = ChangeFault::kNone) const;
+                  ChangeFault fault = ChangeFault::kNone, std::string_view evidence = {}) const;
   // Writes the change for all readers. A non-empty `push_reason` makes this a push, an emergency
   // commit that is not watched afterwards. `caveat` records what the trial has not verified.
   // `evidence` records what it has shown, and `working_services` is stored for the watch time.
@@ -105,9 +108,6 @@ class RolloutPlanner {
                        std::string_view outcome) const;
   absl::Status CheckNotRestored() const;
   absl::Status AddOwnApproval(RolloutPlan* plan) const;
-  // Describes a write to one of the keys after the revision `since`, other than by a rollout.
-  // Returns an empty string if the history has none.
-  absl::StatusOr<std::string> DescribeChangeSince(const ChangeSet& changes, int64_t since) const;
 
   const storage::MvccStore::View& view_;
   const StagedPrefix& staged_;

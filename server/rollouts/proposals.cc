@@ -106,17 +106,27 @@ absl::StatusOr<ResolvedProposal> Resolve(const StoreView& view, const StagedPref
   return resolved;
 }
 
-bool RepeatsWaiting(const StoreView& view, const StagedPrefix& staged,
-                    const v1::ProposeRequest& request, uint64_t proposer, uint64_t incarnation) {
-  if (!staged.waiting.has_value()) return false;
-  const v1::Rollout& waiting = *staged.waiting;
-  // The guards of a limited prefix also set `accept`, so its absence in the request is no
-  // difference.
-  if (waiting.plain() || waiting.proposer_id() != proposer ||
-      waiting.incarnation() != incarnation || (request.accept() && !waiting.accept()))
-    return false;
+// As in the state machine, a prefix that has both guards stands in for those of the mirrors.
+bool IsAccepted(const v1::ProposeRequest& request, const LimitRules::Shared& limits) {
+  std::string_view scope = request.changes(0).key();
+  for (const v1::KeyChange& one : request.changes())
+    scope = {scope.begin(), std::ranges::mismatch(scope, one.key()).in1};
+  bool is_accepted = request.accept();
+  for (const auto* rule = limits != nullptr ? limits->Find(scope) : nullptr; rule != nullptr;
+       rule = rule->outer)
+    is_accepted |= rule->has_both_guards();
+  return is_accepted;
+}
+
+// Returns whether the waiting proposal has the changes of the request, and can still start.
+bool HasSameChanges(const StoreView& view, const StagedPrefix& staged,
+                    const RolloutPlanner& planner, const v1::ProposeRequest& request) {
   const absl::StatusOr<ResolvedProposal> resolved = Resolve(view, staged, request);
-  return resolved.ok() && !resolved->changes.empty() && resolved->changes == resolved->waiting;
+  if (!resolved.ok() || resolved->changes.empty() || resolved->changes != resolved->waiting)
+    return false;
+  const absl::StatusOr<std::string> conflict =
+      planner.DescribeChangeSince(resolved->waiting, staged.waiting.value_or(v1::Rollout()).id());
+  return conflict.ok() && conflict->empty();
 }
 
 // Returns why the proposal would be rejected, or halted at its start, or an empty string.
@@ -192,12 +202,19 @@ absl::Status RolloutsService::Propose(CallContext& context, const v1::ProposeReq
   }
   response->set_prefix(staged->rule.prefix());
   // A repetition must not replace the proposal, because its first caller may be following it.
-  const std::shared_ptr<storage::MvccStore> store = parts_.machine->store();
-  if (RepeatsWaiting(*store->NewView(), *staged, request, context.caller().user_id,
-                     parts_.machine->incarnation())) {
-    response->mutable_header()->set_revision((*state)->revision);
-    response->set_id(staged->waiting.value_or(v1::Rollout()).id());
-    return absl::OkStatus();
+  if (const std::optional<v1::Rollout>& waiting = staged->waiting;
+      waiting.has_value() && !waiting->plain() &&
+      waiting->proposer_id() == context.caller().user_id &&
+      waiting->incarnation() == parts_.machine->incarnation() &&
+      waiting->accept() == IsAccepted(request, parts_.machine->limits())) {
+    const std::shared_ptr<storage::MvccStore> store = parts_.machine->store();
+    const auto view = store->NewView();
+    const RolloutPlanner planner(*view, *staged, waiting->incarnation(), /*now_ms=*/0);
+    if (HasSameChanges(*view, *staged, planner, request)) {
+      response->mutable_header()->set_revision((*state)->revision);
+      response->set_id(waiting->id());
+      return absl::OkStatus();
+    }
   }
   auto header = parts_.writer->Propose(command, context.caller());
   // If two proposals arrive at the same moment, the first may still occupy the slot for the waiting
@@ -222,12 +239,10 @@ absl::Status RolloutsService::Preview(CallContext& context, const v1::ProposeReq
   if (!state.ok()) return state.status();
   const Admission::Reading reading =
       parts_.admission->BeginReading(context.caller(), *parts_.machine);
-  std::string_view scope = request.changes(0).key();
   for (const v1::KeyChange& one : request.changes()) {
     absl::Status may_read = reading.rights.CheckKeys(
         AccessMode::kRead, storage::KeySpan::Of(one.key(), one.range_end()));
     if (!may_read.ok()) return may_read;
-    scope = {scope.begin(), std::ranges::mismatch(scope, one.key()).in1};
   }
   response->mutable_header()->set_revision(reading.view->applied().revision);
   response->set_may_write(reading.rights.CheckRequest(*writes).ok());
@@ -236,25 +251,24 @@ absl::Status RolloutsService::Preview(CallContext& context, const v1::ProposeReq
   const bool adds_data = !std::ranges::all_of(request.changes(), &v1::KeyChange::deleted);
   command::v1::Command command;
   command.mutable_txn()->Swap(&*writes);
-  absl::Status refusal;
-  if (adds_data || staged != nullptr)
-    refusal = parts_.admission->CheckSpace(context.caller(), command.ByteSizeLong());
-  if (staged != nullptr)
-    refusal.Update(CheckNoCredentialWrite(command, parts_.credential_prefixes->Get()));
-  response->set_refusal(std::string(base::Message(refusal)));
+  const auto is_staged = [&](const v1::KeyChange& one) {
+    return (*state)->Find(one.key()) != nullptr;
+  };
+  response->set_may_push(std::ranges::none_of(request.changes(), is_staged) ||
+                         MayPush(reading.rights).ok());
+  absl::Status refusal = parts_.admission->CheckSpace(context.caller(), command.ByteSizeLong());
+  if (adds_data) response->set_refusal(std::string(base::Message(refusal)));
+  refusal.Update(staged == nullptr
+                     ? NotStaged(request.changes(0).key())
+                     : CheckNoCredentialWrite(command, parts_.credential_prefixes->Get()));
+  response->set_proposal_refusal(std::string(base::Message(refusal)));
   if (staged == nullptr || !refusal.ok()) return absl::OkStatus();
 
-  // As in the state machine, a prefix that has both guards stands in for those of the mirrors.
-  bool is_accepted = request.accept();
-  if (const LimitRules::Shared limits = parts_.machine->limits(); limits != nullptr) {
-    for (const auto* rule = limits->Find(scope); rule != nullptr; rule = rule->outer)
-      is_accepted |= rule->has_both_guards();
-  }
   const RolloutPlanner planner(*reading.view, *staged, parts_.machine->incarnation(),
                                absl::ToUnixMillis(parts_.runtime->WallTime()));
-  const absl::StatusOr<std::string> why =
-      WhyNotProposed(*reading.view, *staged, planner, request, is_accepted);
-  response->set_refusal(why.value_or(""));
+  const absl::StatusOr<std::string> why = WhyNotProposed(
+      *reading.view, *staged, planner, request, IsAccepted(request, parts_.machine->limits()));
+  response->set_proposal_refusal(why.value_or(""));
   return why.status();
 }
 

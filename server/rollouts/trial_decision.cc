@@ -3,6 +3,7 @@
 #include <fmt/format.h>
 
 #include <algorithm>
+#include <ranges>
 #include <set>
 #include <tuple>
 #include <utility>
@@ -188,6 +189,7 @@ void TrialEvaluator::Halt(std::string why, ChangeFault fault) {
   decision_.action = Action::kHalt;
   decision_.why = std::move(why);
   decision_.fault = fault;
+  decision_.evidence = Evidence();
 }
 
 bool TrialEvaluator::HaltsForFailures() {
@@ -530,7 +532,7 @@ std::string TrialEvaluator::Caveat() const {
 
 std::string TrialEvaluator::Evidence() const {
   std::vector<std::string> notes;
-  for (const RolloutStep& one : steps_) {
+  for (const RolloutStep& one : steps_ | std::views::take(next_.step())) {
     if (one.label == protocol::kCheckLabel && !rollout_.hurried())
       notes.push_back(fmt::format("check {}: succeeded", one.value));
   }

@@ -52,11 +52,13 @@ absl::StatusOr<ApplyPreview> PreviewApply(const Common& common, const std::vecto
     return ApplyPreview{.refusal = "the change is larger than the members' --max-request-bytes"};
   if (!response.ok()) return response.status();
   ApplyPreview preview;
-  // A push passes what stops a proposal.
-  if (common.staging.push.empty())
-    preview.refusal = base::EscapeForMessage(response->refusal(), kRefusalBytesShown);
-  if (!response->may_write())
+  preview.refusal = base::EscapeForMessage(
+      txns.empty() ? response->proposal_refusal() : response->refusal(), kRefusalBytesShown);
+  if (!response->may_write()) {
     preview.warning = "this user may not write the keys, so the real run needs another one";
+  } else if (!common.staging.push.empty() && !response->may_push()) {
+    preview.warning = "this user may not push, so the real run needs another one";
+  }
   for (const etcdserverpb::TxnRequest& txn : txns) {
     if (std::cmp_less_equal(txn.ByteSizeLong(), response->max_request_bytes())) continue;
     preview.refusal =

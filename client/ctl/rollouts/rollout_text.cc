@@ -83,6 +83,7 @@ std::string StateText(const v1::Rollout& rollout, const v1::RolloutProgress* pro
   std::string caveat = ShownText(rollout.evidence());
   if (!rollout.caveat().empty())
     caveat += (caveat.empty() ? "" : "; ") + ShownText(rollout.caveat());
+  const std::string seen_on_trial = caveat.empty() ? "" : " (on trial: " + caveat + ")";
   if (!caveat.empty()) caveat = " (" + caveat + ")";
   switch (rollout.state()) {
     case v1::Rollout::WAITING:
@@ -97,9 +98,10 @@ std::string StateText(const v1::Rollout& rollout, const v1::RolloutProgress* pro
       return fmt::format("committed at revision {}{}{}", rollout.committed_revision(), caveat,
                          outcome);
     case v1::Rollout::HALTED:
-      return "halted" + outcome;
+      return "halted" + outcome + seen_on_trial;
     case v1::Rollout::REVERTED:
-      return fmt::format("reverted at revision {}{}", rollout.reverted_revision(), outcome);
+      return fmt::format("reverted at revision {}{}{}", rollout.reverted_revision(), outcome,
+                         seen_on_trial);
     case v1::Rollout::UNCHANGED:
       return "done: the keys have these values already";
     case v1::Rollout::REPLACED:
