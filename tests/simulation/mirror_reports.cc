@@ -31,6 +31,11 @@ MirrorReport ReportIn(const ObservedCheckIn& check_in, const v1::MirrorCheckIn& 
 
 }  // namespace
 
+std::pair<std::string, std::string> ReportsOfMirror::Service() const {
+  const std::string& name = client().name();
+  return {name.substr(0, name.find_first_of("0123456789")), reports.front().mirror->prefix()};
+}
+
 bool ReportsOfMirror::HasLabel(const std::string& label) const {
   return label.empty() || std::ranges::any_of(client().labels(), [&](const auto& entry) {
            return entry.first + "=" + entry.second == label;

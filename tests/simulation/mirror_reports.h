@@ -5,6 +5,7 @@
 #include <functional>
 #include <map>
 #include <string>
+#include <utility>
 #include <vector>
 
 #include "tests/simulation/check_in_tap.h"
@@ -43,6 +44,8 @@ struct ReportsOfMirror {
   bool has_crashed = false;           // A later process has reported that.
 
   const v1::CheckInRequest& client() const { return *reports.front().request; }
+  // Returns its service: the client's name up to the first digit, and the prefix.
+  std::pair<std::string, std::string> Service() const;
   // Every mirror has the empty label. Any other has the form NAME=VALUE.
   bool HasLabel(const std::string& label) const;
   bool Any(const std::function<bool(const MirrorReport&)>& matches) const;

@@ -1,6 +1,7 @@
 // Checks G9: a change needs evidence, and an objection stops it. It uses only the check-ins on the
 // network and the rollout's record, and does not know which values are harmful.
 #include <algorithm>
+#include <set>
 #include <utility>
 
 #include "tests/simulation/mirror_reports.h"
@@ -170,7 +171,7 @@ void CheckOffers(const ObservedRollout& rollout) {
   }
 }
 
-// `has_worked` is whether the mirror had reported no problem before the commit.
+// `has_worked` is whether a mirror of its service had reported no problem before the commit.
 bool IsObjection(const MirrorReport& report, const RolloutRecord& record, bool has_worked) {
   if (report.hangs || report.response == nullptr) return false;
   if (const TrialReport* const trial = report.trial; trial != nullptr && !trial->was_broken()) {
@@ -190,11 +191,16 @@ bool IsObjection(const MirrorReport& report, const RolloutRecord& record, bool h
 // A mirror repeats its objection, so it counts from the first time that the cluster is healthy.
 void CheckObjections(const ObservedRollout& rollout) {
   const RolloutRecord& record = rollout.record;
+  const auto works_before_commit = [&](const MirrorReport& report) {
+    return report.response != nullptr && !report.mirror->is_broken() &&
+           report.response->revision() < record.committed_revision;
+  };
+  std::set<std::pair<std::string, std::string>> working;
   for (const auto& [id, mirror] : rollout.mirrors) {
-    const bool has_worked = mirror.Any([&](const MirrorReport& report) {
-      return report.response != nullptr && !report.mirror->is_broken() &&
-             report.response->revision() < record.committed_revision;
-    });
+    if (mirror.Any(works_before_commit)) working.insert(mirror.Service());
+  }
+  for (const auto& [id, mirror] : rollout.mirrors) {
+    const bool has_worked = working.contains(mirror.Service());
     for (const MirrorReport& report : mirror.reports) {
       if (!IsObjection(report, record, has_worked)) continue;
       const Moment due = report.at + kDecisionTime;

@@ -36,6 +36,11 @@ bool WasHealthy(const ObservedRollout& rollout) {
   return rollout.world.IsHealthy(rollout.record.proposed_at, rollout.record.ended_at);
 }
 
+bool IsChosen(const ObservedRollout& rollout, const ReportsOfMirror& mirror) {
+  return std::ranges::count(rollout.record.chosen, mirror.reports.front().mirror->id(),
+                            &RolloutRecord::Choice::mirror) > 0;
+}
+
 // ---- Objections
 
 bool HasObjection(const ObservedRollout& rollout) {
@@ -62,9 +67,7 @@ bool HasObjection(const ObservedRollout& rollout) {
 bool HasDroppedOut(const ObservedRollout& rollout, const ReportsOfMirror& mirror) {
   const RolloutRecord& record = rollout.record;
   const bool is_trial = record.committed_revision == 0;
-  const bool is_chosen = std::ranges::count(record.chosen, mirror.reports.front().mirror->id(),
-                                            &RolloutRecord::Choice::mirror) > 0;
-  if (!WasHealthy(rollout)) return is_chosen || !is_trial;
+  if (!WasHealthy(rollout)) return IsChosen(rollout, mirror) || !is_trial;
   const bool had_change =
       mirror.offered_at != kNever ||
       (!is_trial && mirror.heard_at >= record.committed_at - 2 * kReportInterval);
@@ -79,14 +82,10 @@ bool HasDroppedOut(const ObservedRollout& rollout, const ReportsOfMirror& mirror
 
 // One loss is too many only in a second trial, or if no process of its service has taken over.
 bool HasServiceWithoutSurvivor(const ObservedRollout& rollout) {
-  const auto service_of = [](const ReportsOfMirror& one) {
-    const std::string& name = one.client().name();
-    return name.substr(0, name.find_first_of("0123456789"));
-  };
   return CountMirrors(rollout, [&](const ReportsOfMirror& lost) {
            const auto takes_over = [&](const ReportsOfMirror& other) {
              const MirrorReport& last = other.reports.back();
-             return service_of(other) == service_of(lost) && last.IsServing() && !last.IsLast() &&
+             return other.Service() == lost.Service() && last.IsServing() && !last.IsLast() &&
                     !last.mirror->is_idle() &&
                     other.heard_at > rollout.record.ended_at - kReportInterval;
            };
@@ -107,9 +106,14 @@ bool HasTooManyDropouts(const ObservedRollout& rollout) {
   crashes.erase(0);
   const int64_t dropouts = CountMirrors(
       rollout, [&](const ReportsOfMirror& one) { return HasDroppedOut(rollout, one); });
-  return named <= std::max(dropouts, std::ssize(crashes)) &&
-         (named > 1 || record.is_suspected || !WasHealthy(rollout) ||
-          HasServiceWithoutSurvivor(rollout));
+  if (named > std::max(dropouts, std::ssize(crashes))) return false;
+  const int64_t exits = CountMirrors(rollout, [&](const ReportsOfMirror& one) {
+    return HasDroppedOut(rollout, one) && one.SaidFarewell() && !one.ReportedError();
+  });
+  const int64_t losses = std::max(dropouts - exits, std::ssize(crashes));
+  const int64_t chosen = std::ssize(record.chosen);
+  return losses > (record.is_suspected ? 0 : 1) + chosen / 100 || exits > 2 + chosen / 10 ||
+         !WasHealthy(rollout) || HasServiceWithoutSurvivor(rollout);
 }
 
 // ---- Steps without evidence
@@ -128,18 +132,31 @@ bool IsUndisturbed(const ReportsOfMirror& mirror, const RolloutRecord& record) {
   return record.ended_at - heard_at <= kReportInterval && !mirror.Any(has_trouble);
 }
 
-// A healthy cluster whose steps all have mirrors, of which none is disturbed, has to commit.
+// A healthy cluster has to commit if each step and each service has an undisturbed mirror, unless
+// one that it has chosen or needs for a step `LABEL:all` is disturbed.
 bool HasWaitedInVain(const ObservedRollout& rollout) {
   const RolloutRecord& record = rollout.record;
   if (!WasHealthy(rollout)) return true;
   if (record.ended_at - record.started_at < record.give_up_time - kWatchLag) return false;
+  const auto has_undisturbed = [&](const Mirrors& matches) {
+    return CountMirrors(rollout, [&](const ReportsOfMirror& one) {
+             return matches(one) && IsUndisturbed(one, record);
+           }) > 0;
+  };
+  std::vector<std::string> labels_of_all;
   for (size_t step = 0; step < record.steps.size(); ++step) {
     const std::string label = record.LabelOfStep(step);
-    if (CountMirrors(rollout, [&](const ReportsOfMirror& one) { return one.HasLabel(label); }) == 0)
+    if (!has_undisturbed([&](const ReportsOfMirror& one) { return one.HasLabel(label); }))
       return true;
+    if (record.steps[step].ends_with("100%")) labels_of_all.push_back(label);
   }
-  return CountMirrors(rollout,
-                      [&](const ReportsOfMirror& one) { return !IsUndisturbed(one, record); }) > 0;
+  return CountMirrors(rollout, [&](const ReportsOfMirror& one) {
+           const auto has_label = [&](const std::string& label) { return one.HasLabel(label); };
+           if (IsChosen(rollout, one) || std::ranges::any_of(labels_of_all, has_label))
+             return !IsUndisturbed(one, record);
+           return !has_undisturbed(
+               [&](const ReportsOfMirror& other) { return other.Service() == one.Service(); });
+         }) > 0;
 }
 
 bool HasNoMirror(const ObservedRollout& rollout) {

@@ -61,6 +61,19 @@ class Waiting(Job):
         self.write(b="2")
         self.assertNotEqual(self.apply("--no-wait", "-w", "json"), ids[0])
 
+    def test_a_repetition_replaces_a_proposal_that_is_accepted_or_cannot_start(self):
+        self.stage()
+        self.propose("first")
+
+        def propose(*options):
+            return self.ctl("put", "--staged", "--no-wait", "/config/b", "1", "-w", "json", *options)
+
+        accepted, plain = propose("--accept"), propose()
+        self.assertNotEqual(accepted, plain)
+        # Unlike holdfastctl, a push through the plain API leaves the waiting proposal alone.
+        self.store.ask("Put", key=b"/config/b", value=b"2", holdfast_push=b"now")
+        self.assertNotEqual(propose(), plain)
+
 
 class DryRuns(Job):
     def assert_refused(self, words, *options, keys="/config/"):
@@ -83,6 +96,11 @@ class DryRuns(Job):
         self.assert_refused("in one value")
         self.write(large="x" * 1_600_000)
         self.assert_refused("--max-request-bytes", keys="/other/")
+
+    def test_a_proposal_for_an_ordinary_prefix(self):
+        self.start_store()
+        self.write(a="new")
+        self.assert_refused("staged", "--staged")
 
     def test_what_a_staged_prefix_refuses(self):
         self.stage()
@@ -113,6 +131,8 @@ class Teams(Job):
             self.ctl(*line.split())
         self.write(a="new")
         self.assertIn("may not write", self.apply("--user=pr:p", "--dry-run", keys="/config/web/"))
+        self.assertIn("may not push",
+                      self.apply("--user=ci:c", "--dry-run", "--push=now", keys="/config/web/"))
         self.assertNotIn("is staged:", self.ctl("--user=ci:c", "rollout", "status"))
         self.assertIn("Proposed as rollout", self.apply("--user=ci:c", "--no-wait", keys="/config/web/"))
 

@@ -58,7 +58,9 @@ void FleetWorld::Add(int count, const FleetProcess& like) {
 v1::CheckInResponse FleetWorld::CheckIn(const FleetProcess& process, bool leaving) {
   v1::CheckInRequest request;
   request.set_name(process.name);
-  request.set_leaving(leaving);
+  request.set_leaving(leaving && !process.was_terminated);
+  request.set_has_failed(leaving && process.was_terminated);
+  request.set_was_terminated(request.has_failed());
   request.set_machine(process.machine);
   request.set_cache(process.cache);
   request.mutable_labels()->insert(process.labels.begin(), process.labels.end());
@@ -164,9 +166,9 @@ void FleetWorld::RunController() {
   using Action = RolloutDecision::Action;
   if (decision.action == Action::kWait) return;
   decision.next.set_outcome(decision.why);
+  if (!decision.evidence.empty()) decision.next.set_evidence(decision.evidence);
   if (decision.action == Action::kCommit) {
     decision.next.set_committed_revision(kCommittedAt);
-    decision.next.set_evidence(decision.evidence);
     for (const uint32_t kind : decision.working_services) decision.next.add_working_services(kind);
   }
   const std::map<Action, v1::Rollout::State> states = {{Action::kUpdate, v1::Rollout::TRYING},

@@ -41,6 +41,7 @@ struct FleetProcess {
   // After this time it is replaced. It ends in order, unless `fails_at_end` is set.
   absl::Duration lifetime = absl::InfiniteDuration();
   bool fails_at_end = false;
+  bool was_terminated = false;  // Its last check-in says that a signal has stopped it on trial.
   // How long the process serves the change before it dies, if that is its reaction.
   absl::Duration dies_after = absl::ZeroDuration();
   bool alive = true;

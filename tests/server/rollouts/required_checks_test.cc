@@ -60,6 +60,49 @@ TEST_F(RequiredCheck, DoesNotCountIfTheNewInstanceGetsTheChangeLater) {
   EXPECT_EQ(world_.fault, ChangeFault::kNone);
 }
 
+TEST_F(RequiredCheck, MayRestartItsInstanceSeveralTimes) {
+  for (int restart = 0; restart < 3; ++restart) {
+    instance_->was_terminated = true;
+    world_.Leave(instance_);
+    instance_ = &AddInstance();
+    instance_->report.set_is_starting(true);
+    world_.AdvanceTime(absl::Seconds(3));
+  }
+  PassCheck();
+  EXPECT_EQ(world_.state(), Rollout::WATCHING) << world_.rollout().outcome();
+}
+
+TEST_F(RequiredCheck, DoesNotCountIfANewLeaderFindsAnInstanceThatLackedTheChange) {
+  world_.Leave(&AddInstance());
+  world_.AdvanceTime(absl::Seconds(1));
+  world_.ChangeLeader();
+  PassCheck();
+  EXPECT_THAT(world_.rollout().outcome(), HasSubstr("its check does not count"));
+}
+
+TEST_F(RequiredCheck, CountsIfANewLeaderFindsAnInstanceThatHasMetIt) {
+  world_.Leave(instance_);
+  FleetProcess& run = AddInstance();
+  run.report.set_is_starting(true);
+  world_.AdvanceTime(absl::Seconds(3));
+  world_.Leave(&run);
+  world_.AdvanceTime(absl::Seconds(1));
+  world_.ChangeLeader();
+  PassCheck();
+  EXPECT_EQ(world_.state(), Rollout::WATCHING) << world_.rollout().outcome();
+}
+
+TEST_F(RequiredCheck, AHaltSaysWhatWasSeenBeforeTheCheck) {
+  v1::MirrorCheckIn::Trial* const rejection = canary_->report.add_trials();
+  rejection->set_rollout(FleetWorld::kRollout);
+  rejection->set_state(v1::MirrorCheckIn::Trial::REJECTED);
+  canary_->serving_since.reset();
+  canary_->next_check_in = world_.now();
+  world_.RunWhile(Rollout::TRYING);
+  EXPECT_EQ(world_.state(), Rollout::HALTED);
+  EXPECT_THAT(world_.rollout().evidence(), ::testing::StartsWith("service: served 1m"));
+}
+
 TEST_F(RequiredCheck, DoesNotCountIfNoInstanceReportsAnyMore) {
   world_.Leave(instance_);
   PassCheck();
