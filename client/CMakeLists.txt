@@ -60,7 +60,7 @@ add_library(holdfast_client STATIC
   mirror/exit_report.cc
   versions/store_records.cc
   versions/key_tree.cc versions/pins.cc versions/shard_table.cc versions/snapshot.cc
-  versions/version_store.cc c/c_bridge.cc c/c_replies.cc c/c_txn.cc c/c_watch.cc
+  versions/version_store.cc c/c_bridge.cc c/c_txn.cc c/c_watch.cc
   ${holdfast_inner_objects})
 add_library(holdfast::holdfast ALIAS holdfast_client)
 set_target_properties(holdfast_client PROPERTIES OUTPUT_NAME holdfast EXPORT_NAME holdfast)

@@ -64,6 +64,19 @@ hf_code hf_accounts_check_api_key(const hf_accounts* accounts, hf_bytes key, hf_
   return ReturnThroughOut(accounts->accounts->CheckApiKey(bridge::View(key)), out, error);
 }
 
+hf_identity* hf_accounts_check_api_key_reply(const hf_accounts* accounts, const char* key,
+                                             size_t key_size, hf_reply* reply) {
+  hf_identity* who = nullptr;
+  reply->size = HF_NO_REPLY;
+  if (hf_accounts_check_api_key(accounts, {key, key_size}, &who, &reply->error) != HF_OK)
+    return nullptr;
+  std::string names = hf_identity_name(who);
+  for (size_t i = 0; const char* const scope = hf_identity_scope(who, i); ++i)
+    names.append(1, '\0').append(scope);
+  bridge::SetReply(names, reply);
+  return who;
+}
+
 hf_code hf_accounts_check_session(const hf_accounts* accounts, hf_bytes token, hf_identity** out,
                                   hf_error** error) {
   return ReturnThroughOut(accounts->accounts->CheckSession(bridge::View(token)), out, error);

@@ -576,6 +576,14 @@ hf_code hf_mirror_get(const hf_mirror* mirror, hf_bytes key, hf_read** out, hf_e
   if (mirror == nullptr) return NoMirror(error);
   return Finish(ToCpp(mirror)->Get(View(key)), out, error);
 }
+hf_read* hf_mirror_get_reply(const hf_mirror* mirror, const char* key, size_t key_size,
+                             hf_reply* reply) {
+  hf_read* read = nullptr;
+  reply->size = HF_NO_REPLY;
+  if (hf_mirror_get(mirror, {key, key_size}, &read, &reply->error) != HF_OK) return nullptr;
+  if (!read->entries.empty()) hf::c_bridge::SetReply(read->entries.front().value, reply);
+  return read;
+}
 hf_code hf_mirror_scan(const hf_mirror* mirror, hf_bytes prefix, hf_read** out, hf_error** error) {
   if (mirror == nullptr) return NoMirror(error);
   return Finish(ToCpp(mirror)->Scan(View(prefix)), out, error);

@@ -21,6 +21,11 @@ hf_code Fail(absl::Status status, hf_error** error) {
   return code;
 }
 
+void SetReply(std::string_view bytes, hf_reply* reply) {
+  reply->size = bytes.size();
+  if (bytes.size() <= sizeof(reply->bytes)) bytes.copy(reply->bytes, bytes.size());
+}
+
 char* Copy(std::string_view text) {
   auto* const copy = static_cast<char*>(std::malloc(text.size() + 1));
   CHECK(copy != nullptr);

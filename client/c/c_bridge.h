@@ -56,6 +56,8 @@ std::string_view View(hf_bytes bytes);
 hf_code Fail(absl::Status status, hf_error** error);
 // Returns a null-terminated copy, allocated with malloc.
 char* Copy(std::string_view text);
+// Sets the size of `reply`, and its bytes if they fit.
+void SetReply(std::string_view bytes, hf_reply* reply);
 // Rounds up to nanoseconds. An infinite age becomes HF_UNKNOWN_AGE.
 uint64_t ToNs(absl::Duration age);
 // A value above 2^53 becomes an infinite duration.

@@ -87,6 +87,9 @@ starts "$work/archive"
 # shellcheck disable=SC2046
 quiet c++ "$work/service.o" $(pkg-config --libs holdfast++) -o "$work/static"
 starts "$work/static"
+# A program that does not use accounts links without libcrypt, as it did before they existed.
+# shellcheck disable=SC2046
+quiet c++ "$work/service.o" $(pkg-config --libs holdfast++ | sed -E 's/-lcrypt( |$)//') -o "$work/plain"
 
 # --- what is installed ---
 # No public header may include a file that exists only in the source tree.
