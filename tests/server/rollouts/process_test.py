@@ -420,11 +420,11 @@ class Evidence(Staged):
         self.assertRegex(rollout["evidence"], "check smoke: succeeded; .*served .*read 1 of 1")
 
     def test_an_error_code_counts_as_a_loss_at_any_age(self):
-        self.stage("--step-time=1h", "--steps=2")
-        instances = [self.start_test_instance()[0] for _ in range(2)]
+        self.stage("--step-time=1h")
+        instance, _ = self.start_test_instance()
         self.propose("new")
-        await_result(lambda: self.status()["progress"]["serving"] == 2)
-        instances[0].communicate("1\n", PATIENCE)
+        await_result(lambda: self.status()["progress"]["serving"] == 1)
+        instance.communicate("1\n", PATIENCE)
         self.assertIn("ended with an error", self.status()["progress"]["notes"][0])
 
     def test_apply_keeps_the_halt_of_a_trial_and_of_a_waiting_proposal(self):
