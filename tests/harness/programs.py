@@ -23,6 +23,7 @@ OLD_RELEASES = os.environ.get("HOLDFAST_OLD_RELEASES")
 RELEASE_0_5 = "b6d1670"  # Cluster version 0: no users, store format 2, gRPC between members.
 RELEASE_0_12 = "69091ea"  # Cluster version 4: no expiry and no staged rollouts.
 BEFORE_0_13 = "ab356657"  # Cluster version 7, although it reports 0.12.0.
+RELEASE_0_14 = "c0820f58"  # Cluster version 7.
 KEEP_FORMAT = "--store-format=2"  # This format lets older releases be members.
 
 

@@ -5,7 +5,7 @@ import json
 import shutil
 
 from agent.agents import NO_GUARDS, await_result, holdfastctl, main, prefix
-from harness.programs import needs_old_releases, old_program
+from harness.programs import RELEASE_0_14, needs_old_releases, old_program
 from harness.waiting import eventually
 from recovery.operators import OperatorTest
 
@@ -113,7 +113,7 @@ class FirstQuorum(OperatorTest):
         self.store.put("/config/a", "increment")
         self.ctl("backup", self.folder / "backups")
         self.prepare_restore("--replace-source")
-        self.start_members(old_program("c0820f58"))
+        self.start_members(old_program(RELEASE_0_14))
         self.assertEqual([self.contents(one) for one in self.members], [{"/config/a": "increment"}] * 3)
 
 

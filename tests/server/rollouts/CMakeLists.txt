@@ -8,5 +8,7 @@ holdfast_python_test(rollouts_process_test process REAL_TIME process_test.py ${C
   ${PROJECT_SOURCE_DIR})
 holdfast_python_test(rollouts_ci_test process REAL_TIME ci_test.py ${CMAKE_BINARY_DIR}
   ${PROJECT_SOURCE_DIR})
+holdfast_python_test(rollouts_upgrade_test process REAL_TIME upgrade_test.py ${CMAKE_BINARY_DIR}
+  ${PROJECT_SOURCE_DIR})
 holdfast_python_test(prefix_limits_test process REAL_TIME limits_test.py ${CMAKE_BINARY_DIR}
   ${PROJECT_SOURCE_DIR})
