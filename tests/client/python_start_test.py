@@ -62,6 +62,16 @@ class ShortProcesses(Cluster):
         self.assertEqual(job.stdout, "1\n")
         self.assertRegex(job.stderr, r"holds revision \d back until the data is corrected.*typo")
 
+    def test_a_line_reaches_the_logger_while_the_program_runs(self):
+        self.put("1")
+        job = self.job("import threading\n"
+                       "logged = threading.Event()\n"
+                       "logging.getLogger('holdfast').addFilter(\n"
+                       "    lambda line: 'typo' in line.getMessage() and logged.set())\n"
+                       "client.put('/c/k', 'typo')\n"
+                       "print(logged.wait())", validator="lambda records: int(records[b'/c/k'])")
+        self.assertEqual(job.stdout, "True\n")
+
 
 if __name__ == "__main__":
     unittest.main(argv=sys.argv[:1] + sys.argv[3:])
