@@ -64,6 +64,8 @@ class TcpSocket final : public Descriptor, public std::enable_shared_from_this<T
   const sockaddr_in& local() const { return local_; }
   const sockaddr_in& remote() const { return remote_; }
   int TakeError() { return std::exchange(error_, 0); }
+  uint64_t bytes_received() const { return bytes_received_; }
+  Nanos TimeSinceData() const { return Clock() - received_at_; }
   Nanos RoundTrip() const { return remote_host_ == nullptr ? 0 : 2 * Latency(); }
 
   void Bind(const sockaddr_in& address) { local_ = address; }
@@ -269,6 +271,8 @@ class TcpSocket final : public Descriptor, public std::enable_shared_from_this<T
     }
     state_ = State::kEstablished;
     inbox_ += packet.bytes;
+    bytes_received_ += packet.bytes.size();
+    if (!packet.bytes.empty()) received_at_ = Clock();
     peer_done_ = peer_done_ || packet.kind == Packet::kDone;
     NotifyWaiters(packet.kind == Packet::kData ? EPOLLIN : Ready());
   }
@@ -283,6 +287,8 @@ class TcpSocket final : public Descriptor, public std::enable_shared_from_this<T
   std::shared_ptr<TcpSocket> peer_;
   std::deque<std::shared_ptr<TcpSocket>> backlog_;
   std::string inbox_;
+  uint64_t bytes_received_ = 0;
+  Nanos received_at_ = 0;
   std::deque<Packet> outbox_;
   size_t unacknowledged_ = 0;
   bool sending_ = false;  // Whether DeliverDue is scheduled.
@@ -392,10 +398,17 @@ int getsockopt(int fd, int level, int name, void* value, socklen_t* size) noexce
   if (level == SOL_SOCKET && name == SO_ERROR) return CopyOut(socket->TakeError(), value, size);
   if (level == IPPROTO_TCP && name == TCP_USER_TIMEOUT) return Fail(ENOPROTOOPT);
   if (level != IPPROTO_TCP || name != TCP_INFO) return CopyOut(1, value, size);
-  tcp_info info = {};
+  // The C library's tcp_info ends before these counters of the kernel's.
+  struct : tcp_info {
+    uint64_t pacing_rate, max_pacing_rate, bytes_acknowledged, bytes_received;
+  } info = {};
+  static_assert(sizeof(info) == 136);
   info.tcpi_snd_mss = kSegmentBytes;
   info.tcpi_snd_cwnd = kWindowBytes / kSegmentBytes;
   info.tcpi_rtt = socket->RoundTrip() / 1000;
+  info.tcpi_last_data_recv =
+      static_cast<uint32_t>(std::min<Nanos>(socket->TimeSinceData() / 1'000'000, UINT32_MAX));
+  info.bytes_received = socket->bytes_received();
   return CopyOut(info, value, size);
 }
 
