@@ -417,6 +417,7 @@ TEST_F(QuarantineTest, MarkBadReportsARevisionOfANewStoreWhoseRevisionsAreLower)
   MarkBadFor(absl::Seconds(1));
   ASSERT_EQ(Value("/a/k"), "good");
   EXPECT_EQ(mirror().fresh().revision(), 5U);
+  EXPECT_EQ(mirror().Snapshot()->value.revision(), 5U);
 }
 
 TEST_F(QuarantineTest, MarkBadDoesNotGiveOlderDataTheAgeOfALaterVersion) {

@@ -123,7 +123,7 @@ MirrorSnapshot Versions::BuildWithoutTrial() {
 MirrorSnapshot Versions::BuildServedWith(const Entry& record) {
   const auto replaced = std::make_shared<HiddenRecords>();
   replaced->emplace(record.key, record);
-  return BuildBeforeHead({served_.records, replaced});
+  return BuildBeforeHead({served_.records, replaced}, served_.records.revision());
 }
 
 Version Versions::BuildWithoutOverrideOf(const Version& earlier, std::string_view key) {
@@ -134,7 +134,7 @@ Version Versions::BuildWithoutOverrideOf(const Version& earlier, std::string_vie
   std::erase_if(file.put, [key](const Entry& entry) { return entry.key == key; });
   std::erase(file.deleted, key);
   Version result = earlier;
-  result.records = BuildBeforeHead({earlier.records, uncovered});
+  result.records = BuildBeforeHead({earlier.records, uncovered}, earlier.records.revision());
   result.hidden = nullptr;
   result.layer = nullptr;
   if (rest->empty()) return result;
@@ -175,18 +175,18 @@ void Versions::ServeHeadAsTrial() {
 void Versions::GoBackTo(const MirrorSnapshot& older, uint64_t revision) {
   served_.revision = revision;
   served_.epoch = 0;
-  ServeInstead({older});
+  ServeInstead({older}, revision);
 }
 
 void Versions::ServeAgain(const Version& earlier) {
   Serve(earlier);
-  ServeInstead({earlier.records});
+  ServeInstead({earlier.records}, earlier.records.revision());
   served_.hidden = earlier.hidden;
 }
 
 // Versions are published in the order of their chain, so both `older` and the head are built again
 // at its end. The cost depends on how much they differ.
-MirrorSnapshot Versions::BuildBeforeHead(const StoreRecords& older) {
+MirrorSnapshot Versions::BuildBeforeHead(const StoreRecords& older, uint64_t revision) {
   CHECK(!has_unbuilt_changes_);
   const StoreRecords head = {head_.records};
   std::set<std::string> keys;
@@ -196,20 +196,20 @@ MirrorSnapshot Versions::BuildBeforeHead(const StoreRecords& older) {
   if (older.hidden != nullptr) {
     for (const auto& [key, entry] : *older.hidden) keys.insert(key);
   }
-  const auto build_like = [&](const StoreRecords& model) {
+  const auto build_like = [&](const StoreRecords& model, uint64_t at) {
     for (const std::string& key : keys) {
       const std::optional<EntryView> entry = model.Find(key);
       entry.has_value() ? store_->Put(*entry) : store_->Delete(key);
     }
-    return store_->Build(model.shown.revision());
+    return store_->Build(at);
   };
-  MirrorSnapshot built = build_like(older);
-  head_.records = build_like(head);
+  MirrorSnapshot built = build_like(older, revision);
+  head_.records = build_like(head, head.shown.revision());
   return built;
 }
 
-void Versions::ServeInstead(const StoreRecords& older) {
-  served_.records = BuildBeforeHead(older);
+void Versions::ServeInstead(const StoreRecords& older, uint64_t revision) {
+  served_.records = BuildBeforeHead(older, revision);
   served_.build = ++head_.build;
   served_.hidden = nullptr;
   served_.trial = nullptr;

@@ -94,7 +94,7 @@ class Versions {
   // in which they differ. REQUIRES: the head is built, and only the head has a trial.
   void ServeHeadAsTrial();
   // Serves the cluster's records without the trial. REQUIRES: the head is built.
-  void WithdrawTrial() { ServeInstead(served_.store_records()); }
+  void WithdrawTrial() { ServeInstead(served_.store_records(), served_.records.revision()); }
   // Serves `older`, which the served history had at `revision`. REQUIRES: the head is built.
   void GoBackTo(const MirrorSnapshot& older, uint64_t revision);
   // Serves an earlier served version that has no trial. REQUIRES: the head is built.
@@ -103,8 +103,8 @@ class Versions {
   void Compact();
 
  private:
-  MirrorSnapshot BuildBeforeHead(const StoreRecords& older);
-  void ServeInstead(const StoreRecords& older);
+  MirrorSnapshot BuildBeforeHead(const StoreRecords& older, uint64_t revision);
+  void ServeInstead(const StoreRecords& older, uint64_t revision);
 
   VersionStore* const store_;
   Overlay overlay_;
