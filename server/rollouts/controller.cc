@@ -62,8 +62,10 @@ void UpdateMemory(const v1::Rollout& rollout, const ControllerRound& round,
     memory->step_chosen_at = absl::InfiniteDuration();
     memory->job_awaited_since.clear();
   }
-  if (rollout.has_step_first())
-    memory->step_chosen_at = std::min(memory->step_chosen_at, round.now);
+  if (rollout.has_step_first() && memory->step_chosen_at > round.now) {
+    memory->step_chosen_at = round.now;
+    memory->has_seen_choice = round.now > memory->since;
+  }
   for (const uint32_t job : rollout.awaited_jobs())
     memory->job_awaited_since.emplace(job, round.now);
   for (const auto& [member, census] : round.censuses) {

@@ -49,6 +49,7 @@ struct ControllerMemory {
   absl::Duration phase_since = absl::ZeroDuration();
   // The first round in which this step had chosen its mirrors.
   absl::Duration step_chosen_at = absl::InfiniteDuration();
+  bool has_seen_choice = false;  // Otherwise the step may have chosen them much earlier.
   // When this step first waited for a run of each job, by service.
   std::map<uint32_t, absl::Duration> job_awaited_since = {};
 };

@@ -107,10 +107,12 @@ absl::StatusOr<ResolvedProposal> Resolve(const StoreView& view, const StagedPref
 }
 
 // As in the state machine, a prefix that has both guards stands in for those of the mirrors.
-bool IsAccepted(const v1::ProposeRequest& request, const LimitRules::Shared& limits) {
-  std::string_view scope = request.changes(0).key();
-  for (const v1::KeyChange& one : request.changes())
-    scope = {scope.begin(), std::ranges::mismatch(scope, one.key()).in1};
+bool IsAccepted(const v1::ProposeRequest& request, const ChangeSet& changes,
+                const LimitRules::Shared& limits) {
+  if (changes.empty()) return request.accept();
+  const std::string& first = changes.begin()->first;
+  const std::string_view scope(first.begin(),
+                               std::ranges::mismatch(first, changes.rbegin()->first).in1);
   bool is_accepted = request.accept();
   for (const auto* rule = limits != nullptr ? limits->Find(scope) : nullptr; rule != nullptr;
        rule = rule->outer)
@@ -118,21 +120,30 @@ bool IsAccepted(const v1::ProposeRequest& request, const LimitRules::Shared& lim
   return is_accepted;
 }
 
-// Returns whether the waiting proposal has the changes of the request, and can still start.
-bool HasSameChanges(const StoreView& view, const StagedPrefix& staged,
-                    const RolloutPlanner& planner, const v1::ProposeRequest& request) {
+// Returns whether the waiting proposal is what the request would store, and can still start.
+bool RepeatsWaiting(const StoreView& view, const StagedPrefix& staged,
+                    const v1::ProposeRequest& request, uint64_t proposer,
+                    const KvStateMachine& machine) {
+  if (!staged.waiting.has_value()) return false;
+  const v1::Rollout& waiting = *staged.waiting;
+  if (waiting.plain() || waiting.proposer_id() != proposer ||
+      waiting.incarnation() != machine.incarnation())
+    return false;
   const absl::StatusOr<ResolvedProposal> resolved = Resolve(view, staged, request);
-  if (!resolved.ok() || resolved->changes.empty() || resolved->changes != resolved->waiting)
+  if (!resolved.ok() || resolved->changes.empty() || resolved->changes != resolved->waiting ||
+      waiting.accept() != IsAccepted(request, resolved->changes, machine.limits()))
     return false;
   const absl::StatusOr<std::string> conflict =
-      planner.DescribeChangeSince(resolved->waiting, staged.waiting.value_or(v1::Rollout()).id());
+      RolloutPlanner(view, staged, waiting.incarnation(), /*now_ms=*/0)
+          .DescribeChangeSince(resolved->waiting, waiting.id());
   return conflict.ok() && conflict->empty();
 }
 
 // Returns why the proposal would be rejected, or halted at its start, or an empty string.
 absl::StatusOr<std::string> WhyNotProposed(const StoreView& view, const StagedPrefix& staged,
                                            const RolloutPlanner& planner,
-                                           const v1::ProposeRequest& request, bool is_accepted) {
+                                           const v1::ProposeRequest& request,
+                                           const LimitRules::Shared& limits) {
   const absl::StatusOr<ResolvedProposal> resolved = Resolve(view, staged, request);
   if (absl::IsResourceExhausted(resolved.status()))
     return std::string(base::Message(resolved.status()));
@@ -150,7 +161,7 @@ absl::StatusOr<std::string> WhyNotProposed(const StoreView& view, const StagedPr
   if (!differences.ok()) return differences.status();
   if (differences->empty()) return "";
   v1::Rollout record = staged.current.value_or(v1::Rollout());
-  record.set_accept(is_accepted);
+  record.set_accept(IsAccepted(request, resolved->changes, limits));
   ForgetAsRequested(request, &record);
   return planner.WhyNotTried(*differences, record);
 }
@@ -202,19 +213,12 @@ absl::Status RolloutsService::Propose(CallContext& context, const v1::ProposeReq
   }
   response->set_prefix(staged->rule.prefix());
   // A repetition must not replace the proposal, because its first caller may be following it.
-  if (const std::optional<v1::Rollout>& waiting = staged->waiting;
-      waiting.has_value() && !waiting->plain() &&
-      waiting->proposer_id() == context.caller().user_id &&
-      waiting->incarnation() == parts_.machine->incarnation() &&
-      waiting->accept() == IsAccepted(request, parts_.machine->limits())) {
-    const std::shared_ptr<storage::MvccStore> store = parts_.machine->store();
-    const auto view = store->NewView();
-    const RolloutPlanner planner(*view, *staged, waiting->incarnation(), /*now_ms=*/0);
-    if (HasSameChanges(*view, *staged, planner, request)) {
-      response->mutable_header()->set_revision((*state)->revision);
-      response->set_id(waiting->id());
-      return absl::OkStatus();
-    }
+  const std::shared_ptr<storage::MvccStore> store = parts_.machine->store();
+  if (RepeatsWaiting(*store->NewView(), *staged, request, context.caller().user_id,
+                     *parts_.machine)) {
+    response->mutable_header()->set_revision((*state)->revision);
+    response->set_id(staged->waiting.value_or(v1::Rollout()).id());
+    return absl::OkStatus();
   }
   auto header = parts_.writer->Propose(command, context.caller());
   // If two proposals arrive at the same moment, the first may still occupy the slot for the waiting
@@ -266,8 +270,8 @@ absl::Status RolloutsService::Preview(CallContext& context, const v1::ProposeReq
 
   const RolloutPlanner planner(*reading.view, *staged, parts_.machine->incarnation(),
                                absl::ToUnixMillis(parts_.runtime->WallTime()));
-  const absl::StatusOr<std::string> why = WhyNotProposed(
-      *reading.view, *staged, planner, request, IsAccepted(request, parts_.machine->limits()));
+  const absl::StatusOr<std::string> why =
+      WhyNotProposed(*reading.view, *staged, planner, request, parts_.machine->limits());
   response->set_proposal_refusal(why.value_or(""));
   return why.status();
 }

@@ -52,14 +52,13 @@ CheckValidity JudgeCheck(const FleetStatus& fleet) {
     return {.waits_for = "the reports of the test instances"};
   const std::set<uint64_t> served_before(rollout.chosen().begin(),
                                          rollout.chosen().begin() + rollout.step_first());
-  // For a new leader, `began` is only its first round. It has to assume that every instance has met
-  // the check, unless the record shows that it had the change before.
-  const bool has_seen_start = began > memory.since;
   bool has_met_change = false;
   for (const auto& [id, mirror] : memory.mirrors) {
     const CensusReport& report = mirror.report;
+    // For a new leader, `began` is only its first round. It has to assume that every instance has
+    // met the check, unless the record shows that it had the change before.
     const bool has_ended_before = !fleet.IsAlive(mirror) && mirror.last_seen_at < began &&
-                                  (has_seen_start || served_before.contains(id));
+                                  (memory.has_seen_choice || served_before.contains(id));
     if (!fleet.IsTestInstance(mirror) || has_ended_before) continue;
     const bool is_serving = fleet.IsAlive(mirror) && report.state() == CensusReport::SERVING;
     const bool started_later =

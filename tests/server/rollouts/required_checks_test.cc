@@ -109,6 +109,17 @@ TEST_F(RequiredCheck, DoesNotCountIfNoInstanceReportsAnyMore) {
   EXPECT_EQ(world_.state(), Rollout::HALTED);
 }
 
+TEST(RequiredCheckStart, AStalledLeaderStillKnowsWhichInstancesEndedBeforeIt) {
+  FleetWorld world(1, "steps: 'tier=test:all, check=smoke:1'");
+  world.Add(2, {.labels = {{"tier", "test"}}, .started_at = absl::ZeroDuration()});
+  world.Leave(&world.processes.back());
+  world.Add(1, {.labels = {{"canary", "yes"}, {"check", "smoke"}}});
+  while (!world.processes.back().got_change) world.Tick();
+  world.Pause(absl::Seconds(10));
+  world.RunWhile(Rollout::TRYING);
+  EXPECT_EQ(world.state(), Rollout::WATCHING) << world.rollout().outcome();
+}
+
 TEST(RequiredCheckStart, WaitsForAnInstanceThatCannotTryTheChange) {
   FleetWorld world(1, "steps: 'tier=test:all, check=smoke:1'");
   world.Add(2, {.labels = {{"tier", "test"}}});
