@@ -31,6 +31,7 @@ constexpr std::string_view kWallTimes[] = {"absl::Now()", "gettimeofday(", "time
 const std::map<std::string, std::string> kDates = {
     {"base/runtime.h", "the wall clock of members and agents"},
     {"base/steady_absl.cc", "turns Abseil's wall-clock deadlines into durations"},
+    {"client/accounts/accounts.cc", "whether an API key or a session has expired"},
     {"client/ctl/auth/auth_recover.cc", "the date of a recovery request"},
     {"client/ctl/backup/backup_job.cc", "the date of a backup, and the age of earlier ones"},
     {"client/ctl/certs/certs_command.cc", "the dates between which a certificate is valid"},
