@@ -180,7 +180,10 @@ void KeepRunning(World& world, FleetService& service, FleetMachine& machine,
 absl::Status RunSmokeCheck(FleetMachine& machine, bool restarts) {
   const Moment deadline = Now() + kSmokeCheckTime;
   LogStory("runs its check");
-  if (restarts && !machine.away.Overlap(Now(), Now())) {
+  if (restarts) {
+    for (; machine.away.Overlap(Now(), Now()); Sleep(kFleetRequestInterval)) {
+      if (Now() >= deadline) return absl::FailedPreconditionError("the restart fails");
+    }
     machine.is_stopped = true;
     while (std::ranges::any_of(machine.processes, &Process::alive) && Now() < deadline)
       Sleep(kFleetRequestInterval / 5);
