@@ -121,6 +121,8 @@ class ApplyCommand {
   std::string GuardWarning() const;
   // Returns whole lines about skipped keys, and about accounts that would get access back.
   std::string Warnings() const;
+  // Returns how the plan exceeds the limits of a prefix, or "" if it does not.
+  std::string LimitViolation() const;
   // Returns why the plan cannot be carried out, or "" if it can.
   std::string Obstacle() const;
   // Returns a string that is equal for equal plans.
@@ -128,6 +130,7 @@ class ApplyCommand {
   void ShowPlan(std::ostream& to) const;
   nlohmann::json Json() const;
   ExitCode Finish(ExitCode code, std::string_view notice) const;
+  absl::StatusOr<ApplyPreview> Preview();
   ExitCode FinishDryRun();
   std::vector<Op> Proposal() const;
   ExitCode Propose() const;
@@ -316,6 +319,16 @@ std::string ApplyCommand::Warnings() const {
       text, Pluralize(std::ssize(skipped_), "key"), skipped_.front());
 }
 
+std::string ApplyCommand::LimitViolation() const {
+  const auto& txns = proposes_ ? TxnsOfPlan(args_.prefix, plan_, read_at_, false) : txns_;
+  for (const v1::LimitedPrefix& one : limited_) {
+    if (std::string why = DescribeLimitViolation(plan_, txns, one, common_.staging.accept);
+        !why.empty())
+      return why;
+  }
+  return "";
+}
+
 std::string ApplyCommand::Obstacle() const {
   for (const std::string& part : busy_parts_) {
     const auto is_inside = [&](const v1::Difference& one) { return one.key().starts_with(part); };
@@ -332,13 +345,8 @@ std::string ApplyCommand::Obstacle() const {
         "one revision can change at most {} keys; nothing was changed: {}", kAppliedKeysMax,
         proposes_ ? "a rollout cannot be split, so apply the source in parts" : kUseBatches);
   }
-  for (const v1::LimitedPrefix& one : limited_) {
-    if (txns_.size() < 2 && !args_.dry_run) break;
-    const auto& txns = proposes_ ? TxnsOfPlan(args_.prefix, plan_, read_at_, false) : txns_;
-    if (std::string why = DescribeLimitViolation(plan_, txns, one, common_.staging.accept);
-        !why.empty())
-      return why;
-  }
+  // The cluster itself refuses a single transaction, but batches would be partly committed.
+  if (std::string why = txns_.size() > 1 ? LimitViolation() : ""; !why.empty()) return why;
   // A mirror's guard checks each batch separately, and could let most of a mass deletion pass.
   if (txns_.size() > 1 && !passes_guards_ && IsMassDeletion(plan_)) {
     return "batches would hide this mass deletion from the guards of mirrors; nothing was changed: "
@@ -441,21 +449,29 @@ std::vector<Op> ApplyCommand::Proposal() const {
   return whole ? WholeSource() : Changes();
 }
 
-ExitCode ApplyCommand::FinishDryRun() {
+absl::StatusOr<ApplyPreview> ApplyCommand::Preview() {
+  if (std::string why = LimitViolation(); !why.empty()) return ApplyPreview{.refusal = why};
   for (const std::string& part : staged_parts_) {
     const auto is_inside = [&](const v1::Difference& one) { return one.key().starts_with(part); };
     if (proposes_ || std::ranges::none_of(plan_.differences, is_inside)) continue;
-    return Finish(kRefused, fmt::format("dry run: the change would be refused, because {} is "
-                                        "staged: apply that prefix by itself",
-                                        base::EscapeForMessage(part)));
+    return ApplyPreview{.refusal = fmt::format("{} is staged: apply that prefix by itself",
+                                               base::EscapeForMessage(part))};
   }
-  const absl::StatusOr<ApplyPreview> preview =
-      PreviewApply(common_, proposes_ ? Proposal() : Changes(), txns_, remote_);
-  if (!preview.ok()) return Complain(preview.status(), io_.err);
-  if (!preview->warning.empty()) io_.err << "holdfastctl: warning: " << preview->warning << "\n";
-  return preview->refusal.empty()
-             ? Finish(kOk, "dry run: nothing was changed")
-             : Finish(kRefused, "dry run: the change would be refused: " + preview->refusal);
+  return PreviewApply(common_, proposes_ ? Proposal() : Changes(), txns_, remote_);
+}
+
+// Scripts for releases up to 0.15.0 expect the code 0 from a dry run. They cannot have added --yes,
+// so only that form fails as the real run would.
+ExitCode ApplyCommand::FinishDryRun() {
+  const absl::StatusOr<ApplyPreview> result = Preview();
+  if (!result.ok() && args_.yes) return Complain(result.status(), io_.err);
+  const ApplyPreview preview = result.value_or(
+      ApplyPreview{.warning = fmt::format("it is unknown whether the change would be refused: {}",
+                                          base::Message(result.status()))});
+  if (!preview.warning.empty()) io_.err << "holdfastctl: warning: " << preview.warning << "\n";
+  if (preview.refusal.empty()) return Finish(kOk, "dry run: nothing was changed");
+  return Finish(args_.yes ? kRefused : kOk,
+                "dry run: the change would be refused: " + preview.refusal);
 }
 
 ExitCode ApplyCommand::Propose() const {

@@ -79,6 +79,8 @@ class DryRuns(Job):
     def assert_refused(self, words, *options, keys="/config/"):
         revision = self.store.get("/config/a").revision
         self.assertIn(words, self.apply("--dry-run", *options, code=REFUSED, keys=keys))
+        # Without --yes, it keeps the exit code of earlier releases.
+        self.assertIn(words, self.ctl("apply", keys, "source", "--prune", "--dry-run", *options))
         self.assertEqual(self.store.get("/config/a").revision, revision)
         self.apply(*options, code=REFUSED, keys=keys)
 
@@ -118,7 +120,8 @@ class DryRuns(Job):
     def test_a_source_that_reaches_into_a_staged_prefix(self):
         self.stage()
         self.write(**{"config/a": "new"})
-        self.assertIn("/config/ is staged", self.ctl("apply", "/", "source", "--dry-run", code=REFUSED))
+        self.assertIn("/config/ is staged",
+                      self.ctl("apply", "/", "source", "--dry-run", "--yes", code=REFUSED))
 
 
 class Teams(Job):
