@@ -9,6 +9,7 @@
 
 #include <fmt/format.h>
 
+#include "base/atomic_file.h"
 #include "base/strings.h"
 
 namespace holdfast::base {
@@ -115,8 +116,7 @@ absl::Status RenameDurably(const std::string& from, const std::string& to,
 
 absl::Status ReplaceDurably(const std::string& path, const std::string& temporary,
                             std::string_view bytes, FileErrorMapper to_status) {
-  if (absl::Status status = WriteSynced(temporary, bytes, to_status); !status.ok()) return status;
-  return RenameDurably(temporary, path, to_status);
+  return AtomicFile::Replace(path, temporary, bytes, {.to_status = to_status});
 }
 
 }  // namespace holdfast::base

@@ -1,12 +1,12 @@
 #include "replication/freshness_record.h"
 
 #include <algorithm>
-#include <cstdio>
 #include <fstream>
 #include <sstream>
 
 #include <fmt/format.h>
 
+#include "base/atomic_file.h"
 #include "base/boot_identity.h"
 #include "base/crc32c.h"
 
@@ -31,17 +31,8 @@ absl::Status WriteFreshnessRecord(const std::string& path, const Claim& claim,
   const std::string body =
       fmt::format("{} {} {} {} {} {} {}", kFormat, origin, claim.at.boot_ns, claim.at.mono_ns,
                   claim.at.raw_ns, absl::ToInt64Nanoseconds(claim.extra), claim.index.value);
-  const std::string temporary = path + ".tmp";
-  {
-    std::ofstream out(temporary, std::ios::trunc);
-    out << body << ' ' << base::Crc32c(body) << '\n';
-    out.flush();
-    if (!out) return absl::UnavailableError("cannot write " + temporary);
-  }
-  if (std::rename(temporary.c_str(), path.c_str()) != 0) {
-    return absl::UnavailableError("cannot replace " + path);
-  }
-  return absl::OkStatus();
+  return base::AtomicFile::Replace(
+      path, path + ".tmp", fmt::format("{} {}\n", body, base::Crc32c(body)), {.is_durable = false});
 }
 
 std::optional<Claim> ReadFreshnessRecord(const std::string& path, const std::string& origin) {

@@ -12,6 +12,7 @@
 #include <fmt/format.h>
 
 #include "agent/start/handoff_state.h"
+#include "base/atomic_file.h"
 #include "base/log.h"
 #include "base/strings.h"
 #include "client/disk/disk_file.h"
@@ -78,14 +79,13 @@ void Directory::WritePid() const {
 void Directory::SaveEventBuffers(const v1::AgentEstate& state) const {
   if (!lock_.valid()) return;
   const std::string file = path_ + kEventsFile;
-  const auto part = internal::PartFile::Create(file + ".part", nullptr);
+  auto part = base::AtomicFile::Create(file + ".part");
   absl::Status status = part.status();
   if (status.ok()) {
-    status = WriteHandoffState(state,
-                               [&part](std::string_view bytes) { return (*part)->Append(bytes); });
+    status =
+        WriteHandoffState(state, [&part](std::string_view bytes) { return part->Append(bytes); });
   }
-  if (status.ok()) status = (*part)->Sync();
-  if (status.ok()) status = (*part)->Commit(file);
+  if (status.ok()) status = part->Commit(file);
   if (!status.ok()) LOG_WARN("cannot save recent events: {}", base::Message(status));
 }
 

@@ -208,7 +208,7 @@ absl::StatusOr<OpenedFile> OpenGeneration(const std::string& path) {
 }  // namespace
 
 absl::StatusOr<GenerationContent> WriteGeneration(const GenerationHeader& header,
-                                                  RecordScan records, PartFile& file) {
+                                                  RecordScan records, base::AtomicFile& file) {
   base::FrameWriter writer([&](std::string_view bytes) { return file.Append(bytes); });
   GenerationContent content;
   content.header = header;

@@ -54,7 +54,7 @@ struct GenerationContent {
 // the entries. InvalidArgument: the records are not in key order, not all of the prefix, or one is
 // larger than a block may be.
 absl::StatusOr<GenerationContent> WriteGeneration(const GenerationHeader& header,
-                                                  RecordScan records, PartFile& file);
+                                                  RecordScan records, base::AtomicFile& file);
 
 // NotFound: it is not there (any more).
 absl::StatusOr<GenerationHeader> ReadGenerationHeader(const std::string& path);

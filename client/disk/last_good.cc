@@ -335,18 +335,20 @@ absl::StatusOr<LastGoodImpl::Mine> LastGoodImpl::WriteGenerationFile(RecordScan 
                           .prefix = options_.prefix,
                           .held_before = info.held_before};
   header.claim = StoreClaim(info.claim, options_.surroundings);
-  auto file =
-      PartFile::Create(fmt::format("{}/{}.part", place_.dir, place_.stem), options_.before_step);
+  base::AtomicFileOptions file_options = LibraryFileOptions();
+  file_options.before_step = options_.before_step;
+  auto file = base::AtomicFile::Create(fmt::format("{}/{}.part", place_.dir, place_.stem),
+                                       std::move(file_options));
   if (!file.ok()) return file.status();
-  const auto content = WriteGeneration(header, records, **file);
+  const auto content = WriteGeneration(header, records, *file);
   if (!content.ok()) return content.status();
-  absl::Status status = (*file)->Sync();
+  absl::Status status = file->Sync();
   if (!status.ok()) return status;
   const Mine mine{
       .id = {name.number, content->digest}, .store = info.store, .revision = info.revision};
   // Before it can be found: whoever finds it must also find that it is on trial.
   if (on_trial) status = PutOnTrial(mine.id);
-  if (status.ok()) status = (*file)->Commit(place_.PathOf(name));
+  if (status.ok()) status = file->Commit(place_.PathOf(name));
   if (!status.ok()) return status;
   health_[name.number] = Health::kSound;
   return mine;

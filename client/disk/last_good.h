@@ -106,7 +106,7 @@ class LastGood {
     int keep_generations = 3;
     double max_clock_slow = base::kDefaultMaxClockSlow;
     Surroundings surroundings = Surroundings::OfThisMachine();
-    DiskStep before_step = {};  // for tests: client/disk/disk_file.h
+    base::FileStep before_step = {};  // for tests
     // Load takes the newest generation or none.
     bool newest_only = false;
   };

@@ -43,9 +43,11 @@ absl::Status LiveValueFile::Write(const protocol::StoreId& store, const Entry& r
   EncodeEntry(record, /*attributes=*/false, out);
   if (ReadPayload() == out.bytes()) return absl::OkStatus();
   const absl::Status status = file_.Replace({out.Take()});
-  // Another process has renamed the temporary file that both were writing, or the directory was
-  // removed, which the mirror notices by itself.
-  return absl::IsNotFound(status) ? absl::OkStatus() : status;
+  // Another process is writing the same file, or the directory was removed, which the mirror
+  // notices by itself.
+  const bool is_harmless =
+      absl::IsAborted(status) || absl::IsFailedPrecondition(status) || absl::IsNotFound(status);
+  return is_harmless ? absl::OkStatus() : status;
 }
 
 }  // namespace holdfast::internal

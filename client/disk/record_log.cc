@@ -62,15 +62,9 @@ absl::Status RecordLog::Replace(const std::vector<std::string>& records) const {
   if (records.empty()) return Remove();
   ByteEncoder out;
   for (const std::string& record : records) AddLogRecord(record, out);
-  const std::string part = path_ + ".part";
-  const absl::StatusOr<Fd> fd = OpenFile(part, O_WRONLY | O_CREAT | O_TRUNC | O_NOFOLLOW);
-  if (!fd.ok()) return fd.status();
-  absl::Status status = base::WriteAll(fd->get(), part, out.bytes(), DiskError);
-  if (status.ok() && rename(part.c_str(), path_.c_str()) != 0) {
-    status = DiskError("rename", part, errno);
-  }
-  if (!status.ok()) unlink(part.c_str());
-  return status;
+  base::AtomicFileOptions options = LibraryFileOptions();
+  options.is_durable = false;
+  return base::AtomicFile::Replace(path_, path_ + ".part", out.bytes(), std::move(options));
 }
 
 absl::Status RecordLog::Remove() const {

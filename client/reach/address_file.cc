@@ -7,8 +7,8 @@
 
 #include <fmt/format.h>
 
+#include "base/atomic_file.h"
 #include "base/file.h"
-#include "base/rng.h"
 #include "client/disk/cache_directory.h"
 #include "client/disk/disk_file.h"
 
@@ -54,13 +54,8 @@ absl::Status WriteAddressFile(const std::string& dir, const std::string& name,
   if (absl::Status status = MakeDirectories(dir); !status.ok()) return status;
   const std::string path = AddressPath(dir, name);
   // Several processes may share the directory.
-  const auto file = PartFile::Create(fmt::format("{}-{:016x}", path, base::RandomSeed()), nullptr);
-  if (!file.ok()) return file.status();
-  if (absl::Status status = (*file)->Append(AddressLine(name, address)); !status.ok()) {
-    return status;
-  }
-  if (absl::Status status = (*file)->Sync(); !status.ok()) return status;
-  return (*file)->Commit(path);
+  return base::AtomicFile::Replace(path, UniqueName(path), AddressLine(name, address),
+                                   LibraryFileOptions());
 }
 
 }  // namespace holdfast::internal

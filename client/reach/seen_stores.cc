@@ -9,8 +9,8 @@
 
 #include <fmt/format.h>
 
+#include "base/atomic_file.h"
 #include "base/file.h"
-#include "base/rng.h"
 #include "client/disk/disk_file.h"
 #include "protocol/store_family.h"
 #include "protocol/store_order.h"
@@ -236,11 +236,8 @@ void SeenStores::Save() {
   std::string text = fmt::format("{}\n", kStoresFileHead);
   for (const Seen& seen : stores_) text += seen.id.ToText() + "\n";
   if (!MakeDirectories(dir_).ok()) return;
-  const auto file =
-      PartFile::Create(fmt::format("{}/stores-{:016x}", dir_, base::RandomSeed()), nullptr);
-  if (file.ok() && (*file)->Append(text).ok() && (*file)->Sync().ok()) {
-    (*file)->Commit(dir_ + "/stores").IgnoreError();
-  }
+  const std::string path = dir_ + "/stores";
+  base::AtomicFile::Replace(path, UniqueName(path), text, LibraryFileOptions()).IgnoreError();
 }
 
 }  // namespace holdfast::internal

@@ -6,11 +6,13 @@
 #include <cerrno>
 #include <cstdlib>
 #include <filesystem>
+#include <memory>
 #include <string>
 #include <utility>
 
 #include <fmt/format.h>
 
+#include "base/atomic_file.h"
 #include "base/file.h"
 #include "tests/scratch_dir.h"
 
@@ -83,13 +85,56 @@ TEST_F(FileTest, AFailedCreateWriteOrSyncKeepsTheOldContent) {
   std::filesystem::create_directory(temporary_);
   EXPECT_EQ(Replace("new"), Failure("create", temporary_, EISDIR));
   std::filesystem::remove(temporary_);
-  std::filesystem::create_symlink("/dev/full", temporary_);
-  EXPECT_EQ(Replace("new"), Failure("write", temporary_, ENOSPC));
-  std::filesystem::remove(temporary_);
-  // This device accepts writes but no fsync, so the error also proves that fsync is called.
-  std::filesystem::create_symlink("/dev/null", temporary_);
-  EXPECT_EQ(Replace("new"), Failure("sync", temporary_, EINVAL));
+  for (const std::string_view failing : {"create", "write", "sync", "rename"}) {
+    const auto step = [&](std::string_view name) { return name == failing ? EIO : 0; };
+    EXPECT_EQ(
+        AtomicFile::Replace(path_, temporary_, "new", {.to_status = Failure, .before_step = step}),
+        Failure(failing, temporary_, EIO));
+    EXPECT_FALSE(std::filesystem::exists(temporary_));
+  }
   EXPECT_EQ(Read().value(), "old");
+}
+
+TEST_F(FileTest, OnlyADurableFileIsSyncedAndThatBeforeItsRename) {
+  for (const bool is_durable : {true, false}) {
+    std::string steps;
+    const auto step = [&steps](std::string_view name) {
+      steps += fmt::format("{};", name);
+      return 0;
+    };
+    ASSERT_EQ(AtomicFile::Replace(path_, temporary_, "new",
+                                  {.is_durable = is_durable, .before_step = step}),
+              absl::OkStatus());
+    EXPECT_EQ(steps,
+              is_durable ? "create;write;sync;rename;sync directory;" : "create;write;rename;");
+  }
+}
+
+TEST_F(FileTest, ALeftoverLinkIsNotFollowed) {
+  ASSERT_EQ(Replace("old"), absl::OkStatus());
+  std::filesystem::create_symlink(path_, temporary_);
+  ASSERT_EQ(AtomicFile::Replace(dir_ + "/other", temporary_, "new"), absl::OkStatus());
+  EXPECT_EQ(Read().value(), "old");
+}
+
+TEST_F(FileTest, AWriterWhoseNameWasTakenOverNeitherRenamesNorRemovesTheOtherFile) {
+  auto first = std::make_unique<AtomicFile>(AtomicFile::Create(temporary_).value());
+  AtomicFile second = AtomicFile::Create(temporary_).value();
+  ASSERT_EQ(second.Append("second"), absl::OkStatus());
+  EXPECT_TRUE(absl::IsAborted(first->Commit(path_)));
+  first.reset();
+  ASSERT_EQ(second.Commit(path_), absl::OkStatus());
+  EXPECT_EQ(Read().value(), "second");
+}
+
+TEST_F(FileTest, AnExclusiveFileIsNotTakenOver) {
+  const OwnedFd directory = Open(dir_);
+  const AtomicFileOptions options = {.directory = directory.get(), .is_exclusive = true};
+  AtomicFile first = AtomicFile::Create("file.new", options).value();
+  EXPECT_TRUE(absl::IsFailedPrecondition(AtomicFile::Create("file.new", options).status()));
+  ASSERT_EQ(first.Append("first"), absl::OkStatus());
+  ASSERT_EQ(first.Commit("file"), absl::OkStatus());
+  EXPECT_EQ(Read().value(), "first");
 }
 
 TEST_F(FileTest, AFailedRenameIsReported) {

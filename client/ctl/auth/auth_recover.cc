@@ -15,6 +15,7 @@
 
 #include "absl/cleanup/cleanup.h"
 #include "absl/time/clock.h"
+#include "base/atomic_file.h"
 #include "base/file.h"
 #include "base/password.h"
 #include "base/steady.h"
@@ -112,9 +113,8 @@ class MemberDirectory {
 
  private:
   absl::Status WriteRequestFile(const std::string& request);
-  internal::Fd OpenEntry(const char* name, int flags = O_RDONLY) const {
-    return internal::Fd(
-        openat(dir_.get(), name, flags | O_NOFOLLOW | O_NONBLOCK | O_CLOEXEC, 0600));
+  internal::Fd OpenEntry(const char* name) const {
+    return internal::Fd(openat(dir_.get(), name, O_RDONLY | O_NOFOLLOW | O_NONBLOCK | O_CLOEXEC));
   }
   bool Remove(const char* name) const { return unlinkat(dir_.get(), name, 0) == 0; }
 
@@ -159,16 +159,14 @@ absl::Status MemberDirectory::WriteRequestFile(const std::string& request) {
     if (Remove(old) || errno == ENOENT) continue;
     return internal::DiskError("remove", fmt::format("{}/{}", path_, old), errno);
   }
-  const internal::Fd file = OpenEntry(part.c_str(), O_WRONLY | O_CREAT | O_EXCL);
-  if (!file.valid()) return internal::DiskError("write in", path_, errno);
-  const absl::Cleanup tidy = [&] { Remove(part.c_str()); };
-  if (absl::Status status = WriteAll(file.get(), path_, request); !status.ok()) return status;
-  if ((geteuid() != dir_stat_.st_uid &&
-       fchown(file.get(), dir_stat_.st_uid, dir_stat_.st_gid) != 0) ||
-      renameat(dir_.get(), part.c_str(), dir_.get(), protocol::kRecoveryRequestFile) != 0) {
-    return internal::DiskError("submit the request in", path_, errno);
+  auto file = base::AtomicFile::Create(part, {.directory = dir_.get(), .is_durable = false});
+  absl::Status status = file.ok() ? file->Append(request) : file.status();
+  if (status.ok() && geteuid() != dir_stat_.st_uid &&
+      fchown(file->fd(), dir_stat_.st_uid, dir_stat_.st_gid) != 0) {
+    status = internal::DiskError("change the owner of", part, errno);
   }
-  return absl::OkStatus();
+  if (status.ok()) status = file->Commit(protocol::kRecoveryRequestFile);
+  return status.ok() ? status : About(path_, status);
 }
 
 absl::StatusOr<std::string> MemberDirectory::Submit(const std::string& request) {

@@ -3,7 +3,6 @@
 #include <fcntl.h>
 #include <fmt/format.h>
 #include <openssl/evp.h>
-#include <sys/file.h>
 #include <sys/stat.h>
 #include <unistd.h>
 
@@ -49,19 +48,6 @@ std::string Followed(fs::path path) {
     path = path.parent_path() / target;  // an absolute target is the whole of it
   }
   return path.string();
-}
-
-bool HasName(int fd, const std::string& path) {
-  struct stat opened = {};
-  struct stat named = {};
-  return fstat(fd, &opened) == 0 && lstat(path.c_str(), &named) == 0 &&
-         opened.st_dev == named.st_dev && opened.st_ino == named.st_ino;
-}
-
-// Only the process that has locked a temporary file may remove or rename it. Returns false if
-// another one has the lock, or has had it and replaced the file. Some file systems have no locks.
-bool LockName(int fd, const std::string& path) {
-  return (flock(fd, LOCK_EX | LOCK_NB) == 0 || errno != EWOULDBLOCK) && HasName(fd, path);
 }
 
 BackupRules::Record RecordOf(const mvccpb::KeyValue& kv) {
@@ -255,55 +241,24 @@ absl::Status WriteAll(int fd, const std::string& path, std::string_view bytes) {
 
 absl::StatusOr<std::unique_ptr<DurableFile>> DurableFile::Create(const std::string& name) {
   const std::string path = Followed(name);
-  const std::string part = path + ".part";
-  const absl::Status busy = absl::FailedPreconditionError(
-      base::ToAbsl(fmt::format("another process is writing {}: wait until it has finished", part)));
-  // A leftover file is replaced, because it would keep its mode.
-  const base::OwnedFd old(open(part.c_str(), O_RDONLY | O_NOFOLLOW | O_NONBLOCK | O_CLOEXEC));
-  const bool exists = old.valid() || errno != ENOENT;
-  if (old.valid() && !LockName(old.get(), part)) return busy;
-  if (exists) unlink(part.c_str());
-  base::OwnedFd fd(open(part.c_str(), O_WRONLY | O_CREAT | O_EXCL | O_CLOEXEC, 0600));
-  if (!fd.valid()) return exists || errno != EEXIST ? FileError("create", part, errno) : busy;
-  if (!LockName(fd.get(), part)) return busy;
+  auto file =
+      base::AtomicFile::Create(path + ".part", {.to_status = FileError, .is_exclusive = true});
+  if (!file.ok()) return file.status();
   internal::HandleTermination();
-  return std::unique_ptr<DurableFile>(new DurableFile(std::move(fd), path));
-}
-
-DurableFile::~DurableFile() {
-  if (fd_.valid() && HasName(fd_.get(), part_)) unlink(part_.c_str());
-  at_termination_.reset();
-}
-
-absl::Status DurableFile::Write(std::string_view bytes) {
-  if (absl::Status status = WriteAll(fd_.get(), part_, bytes); !status.ok()) return status;
-  // The disk works while more arrives, so the final sync is short, and delays no member's log.
-  constexpr uint64_t kStep = uint64_t{4} << 20;
-  const auto from = static_cast<off_t>(written_ / kStep * kStep);
-  written_ += bytes.size();
-  const auto to = static_cast<off_t>(written_ / kStep * kStep);
-  if (from < to) sync_file_range(fd_.get(), from, to - from, SYNC_FILE_RANGE_WRITE);
-  return absl::OkStatus();
+  return std::unique_ptr<DurableFile>(new DurableFile(*std::move(file), path));
 }
 
 absl::Status DurableFile::Truncate(uint64_t bytes) {
-  return ftruncate(fd_.get(), static_cast<off_t>(bytes)) == 0 ? absl::OkStatus()
-                                                              : FileError("shorten", part_, errno);
+  if (ftruncate(file_.fd(), static_cast<off_t>(bytes)) == 0) return absl::OkStatus();
+  return FileError("shorten", part_path(), errno);
 }
-
-absl::Status DurableFile::Sync() { return base::SyncFile(fd_.get(), part_, FileError); }
 
 absl::Status DurableFile::Commit(const std::string& path) {
   const std::string& to = path.empty() ? path_ : path;
-  KeepOwnerAndMode(fd_.get(), AT_FDCWD, to);
+  KeepOwnerAndMode(file_.fd(), AT_FDCWD, to);
   if (absl::Status status = Sync(); !status.ok()) return status;
   at_termination_.reset();
-  // An earlier release takes no lock, and neither does `rm`.
-  if (!HasName(fd_.get(), part_))
-    return absl::AbortedError(base::ToAbsl(part_ + " was replaced or removed by another process"));
-  if (rename(part_.c_str(), to.c_str()) != 0) return FileError("rename", part_, errno);
-  fd_ = base::OwnedFd();
-  return SyncDirectory(base::DirectoryOf(to));
+  return file_.Commit(to);
 }
 
 bool IsStream(const std::string& path) {

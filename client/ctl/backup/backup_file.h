@@ -25,6 +25,7 @@
 
 #include "absl/status/status.h"
 #include "absl/status/statusor.h"
+#include "base/atomic_file.h"
 #include "base/file.h"
 #include "base/frames.h"
 #include "client/disk/termination.h"
@@ -50,34 +51,31 @@ class Sha256 {
 // All of `bytes`; `path` is for the text of an error.
 absl::Status WriteAll(int fd, const std::string& path, std::string_view bytes);
 
-// A file that is there whole and synced under its name, or not at all: written as NAME.part. A
-// symbolic link is followed, and stays: NAME is what it leads to.
+// A base::AtomicFile for an output that the user has named. It is written as NAME.part, and keeps
+// the owner and mode of what it replaces. A symbolic link is followed, and stays.
 class DurableFile {
  public:
   // Mode 0600. Replaces a NAME.part that is left of an earlier run, and fails if another process is
   // still writing it. SIGINT, SIGTERM and SIGHUP remove the file if they end this process.
   static absl::StatusOr<std::unique_ptr<DurableFile>> Create(const std::string& path);
-  ~DurableFile();  // without Commit: removes NAME.part
   DurableFile(const DurableFile&) = delete;
   DurableFile& operator=(const DurableFile&) = delete;
 
-  absl::Status Write(std::string_view bytes);
+  absl::Status Write(std::string_view bytes) { return file_.Append(bytes); }
   // What was written so far, to be read; it has no other name yet.
-  const std::string& part_path() const { return part_; }
-  absl::Status Sync();
+  const std::string& part_path() const { return file_.temporary(); }
+  absl::Status Sync() { return file_.Sync(); }
   absl::Status Truncate(uint64_t bytes);
   // Sync, rename, sync of the directory. `path`: where to, in the same directory; the one given to
   // Create if empty. Replaces what is there.
   absl::Status Commit(const std::string& path = {});
 
  private:
-  DurableFile(base::OwnedFd fd, std::string path)
-      : fd_(std::move(fd)), path_(std::move(path)), part_(path_ + ".part") {}
-  base::OwnedFd fd_;
+  DurableFile(base::AtomicFile file, std::string path)
+      : file_(std::move(file)), path_(std::move(path)) {}
+  base::AtomicFile file_;
   const std::string path_;
-  const std::string part_;
-  std::optional<internal::RemovedAtTermination> at_termination_{part_};
-  uint64_t written_ = 0;
+  std::optional<internal::RemovedAtTermination> at_termination_{file_.temporary()};
 };
 absl::Status SyncDirectory(const std::string& path);
 

@@ -14,6 +14,7 @@
 #include <nlohmann/json.hpp>
 
 #include "absl/time/time.h"
+#include "base/atomic_file.h"
 #include "base/strings.h"
 #include "client/common/claim.h"
 #include "client/ctl/file_owner.h"
@@ -235,17 +236,16 @@ absl::Status Merge(const CacheArgs& args, Override& content) {
 // service that is not.
 absl::Status WriteOverride(const std::string& dir, const std::string& path,
                            const std::string& text) {
-  auto file = internal::PartFile::Create(fmt::format("{}.part-{}", path, getpid()), nullptr);
+  auto file = base::AtomicFile::Create(fmt::format("{}.part-{}", path, getpid()));
   if (!file.ok()) return file.status();
   struct stat owner;
   if (stat(dir.c_str(), &owner) != 0) return internal::DiskError("examine", dir, errno);
-  if (geteuid() == 0 && fchown((*file)->fd(), owner.st_uid, owner.st_gid) != 0) {
+  if (geteuid() == 0 && fchown(file->fd(), owner.st_uid, owner.st_gid) != 0) {
     return internal::DiskError("change the owner of", path, errno);
   }
-  KeepOwnerAndMode((*file)->fd(), AT_FDCWD, path);
-  absl::Status status = (*file)->Append(text);
-  if (status.ok()) status = (*file)->Sync();
-  return status.ok() ? (*file)->Commit(path) : status;
+  KeepOwnerAndMode(file->fd(), AT_FDCWD, path);
+  const absl::Status status = file->Append(text);
+  return status.ok() ? file->Commit(path) : status;
 }
 
 ExitCode ClearOverride(const std::string& path, const CacheArgs& args, Io io) {

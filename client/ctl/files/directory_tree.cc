@@ -14,7 +14,9 @@
 
 #include <fmt/format.h>
 
+#include "base/atomic_file.h"
 #include "base/file.h"
+#include "base/strings.h"
 #include "base/user_text.h"
 #include "client/ctl/file_owner.h"
 #include "client/files/key_files.h"
@@ -151,19 +153,19 @@ absl::Status ReplaceFileIn(const base::OwnedFd& parent, const TreePath& path,
   struct stat old = {};
   const bool replaces = fstatat(parent.get(), name.c_str(), &old, 0) == 0 && S_ISREG(old.st_mode);
   const mode_t mode = replaces ? S_IRUSR | S_IWUSR : DEFFILEMODE;
-  const base::OwnedFd file(
-      openat(parent.get(), temporary.c_str(), O_WRONLY | O_CREAT | O_EXCL | O_CLOEXEC, mode));
-  if (!file.valid()) return TreeError("write", path, errno);
-  ++changes->written;
-  if (!KeepOwnerAndMode(file.get(), parent.get(), name)) changes->owner_changed.push_back(path);
-  absl::Status status = base::WriteAll(file.get(), path, bytes, TreeError);
-  if (status.ok() && sync && fsync(file.get()) != 0) status = TreeError("sync", path, errno);
-  if (status.ok() && renameat(parent.get(), temporary.c_str(), parent.get(), name.c_str()) != 0) {
-    status = TreeError("replace", path, errno);
+  auto file = base::AtomicFile::Create(
+      temporary,
+      {.to_status = TreeError, .directory = parent.get(), .mode = mode, .is_durable = sync});
+  absl::Status status = file.status();
+  if (status.ok()) {
+    ++changes->written;
+    if (!KeepOwnerAndMode(file->fd(), parent.get(), name)) changes->owner_changed.push_back(path);
+    status = file->Append(bytes);
   }
-  if (!status.ok()) unlinkat(parent.get(), temporary.c_str(), 0);
-  if (status.ok() && sync && fsync(parent.get()) != 0) status = TreeError("sync", path, errno);
-  return status;
+  if (status.ok()) status = file->Commit(name);
+  if (status.ok()) return status;
+  return absl::FailedPreconditionError(
+      fmt::format("{}: {}", base::EscapeForMessage(path.string()), base::Message(status)));
 }
 
 // Removes a file or a symbolic link, and the directories that this leaves empty. If the file is

@@ -279,6 +279,9 @@ int remove(const char* path) noexcept {
 int rename(const char* from, const char* to) noexcept {
   return IsReadOnly() ? Fail(EROFS) : Real(SYS_rename, from, to);
 }
+int renameat(int from_directory, const char* from, int to_directory, const char* to) noexcept {
+  return IsReadOnly() ? Fail(EROFS) : Real(SYS_renameat, from_directory, from, to_directory, to);
+}
 
 ssize_t pread(int fd, void* into, size_t size, off_t offset) {
   const Process* const owner = OwnerOf(fd);
