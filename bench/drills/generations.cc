@@ -71,9 +71,9 @@ int WriteGenerations(const std::string& dir, const std::function<void(const std:
             if (!visit(view)) return;
           }
         },
-        info, false);
+        info, false, {.urgency = internal::Urgency::kLastChance});
     if (!written.ok()) return 1;
-    if ((*disk)->writes()) tell(fmt::format("V {}", number));
+    tell(fmt::format("V {}", number));
   }
 }
 

@@ -77,6 +77,8 @@ absl::StatusOr<CacheFiles> ListCacheFiles(const std::string& dir, std::string_vi
       files.beginnings.emplace_back(name);
     } else if (rest.starts_with("live-")) {
       files.live_values.emplace_back(name);
+    } else if (rest == "part" || rest.starts_with("part-")) {
+      files.parts.emplace_back(name);
     } else if (auto generation = ParseGeneration(name.substr(0, dot), rest)) {
       files.generations.push_back(*std::move(generation));
     }
@@ -96,7 +98,7 @@ absl::Status RemoveGenerations(const std::string& dir, std::string_view stem) {
     if (unlink(path.c_str()) != 0 && errno != ENOENT)
       status.Update(DiskError("remove", path, errno));
   };
-  remove(fmt::format("{}.part", stem));
+  for (const std::string& name : files->parts) remove(name);
   for (const std::string& name : files->live_values) remove(name);
   for (GenerationName name : files->generations) {
     // Another process may end its probation meanwhile.

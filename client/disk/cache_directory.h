@@ -3,8 +3,8 @@
 //   STEM.000000000012.good       a generation; .unproven until its probation is over
 //   STEM.claim                   the newest claim for the newest generation
 //   STEM.live-HASH               the last valid record of one live value
-//   STEM.lock                    whose holder writes generations and claims
-//   STEM.part                    a generation that is being written
+//   STEM.lock                    locked during each write
+//   STEM.part-TOKEN              a generation that is being written
 //   STEM.trial-TOKEN             what the process TOKEN has on trial; locked while it lives
 //   STEM.begin-TOKEN             the same, on its way to that name
 //   STEM.override.json           the operator's
@@ -29,11 +29,20 @@ struct GenerationName {
 };
 std::string FileNameOf(const GenerationName& name);
 
+// Where the files of one prefix are.
+struct CachePlace {
+  std::string dir;
+  std::string stem;
+  std::string PathOf(const GenerationName& name) const { return dir + "/" + FileNameOf(name); }
+  std::string PathOf(const char* ending) const { return dir + "/" + stem + "." + ending; }
+};
+
 struct CacheFiles {
   std::vector<GenerationName> generations;  // newest first; by stem before that
   std::vector<std::string> trials;          // file names
   std::vector<std::string> beginnings;
   std::vector<std::string> live_values;
+  std::vector<std::string> parts;  // Includes STEM.part, which releases up to 0.15.0 write.
 };
 // `stem` empty: of all prefixes. Errors: the directory's.
 absl::StatusOr<CacheFiles> ListCacheFiles(const std::string& dir, std::string_view stem);

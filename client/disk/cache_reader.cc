@@ -1,48 +1,16 @@
 #include "client/disk/cache_reader.h"
 
-#include <fcntl.h>
-
 #include <algorithm>
 #include <utility>
 
 #include "client/disk/live_value_file.h"
-#include "client/disk/slot_file.h"
 
 namespace holdfast::internal {
-namespace {
-
-constexpr uint8_t kClaimFormat = 1;
-
-std::optional<SideRecord> ReadSide(const std::string& dir, const std::string& stem) {
-  const auto fd = OpenFile(ClaimPath(dir, stem), O_RDONLY | O_NONBLOCK);
-  if (!fd.ok()) return std::nullopt;
-  const auto record = ReadSlots(fd->get(), kClaimSlotBytes);
-  if (!record.has_value()) return std::nullopt;
-  ByteDecoder in(record->bytes);
-  if (in.U8() != kClaimFormat) return std::nullopt;
-  SideRecord side;
-  side.generation.number = in.U64();
-  side.generation.digest = in.Digest();
-  side.claim = DecodeStoredClaim(in);
-  if (!in.ok()) return std::nullopt;
-  return side;
-}
-
-}  // namespace
-
-std::string EncodeSide(const SideRecord& side) {
-  ByteEncoder out;
-  out.U8(kClaimFormat);
-  out.U64(side.generation.number);
-  out.Digest(side.generation.digest);
-  Encode(side.claim, out);
-  return out.Take();
-}
 
 CacheReader::CacheReader(const std::string& dir, const std::vector<GenerationName>& files,
                          Surroundings surroundings, double max_clock_slow)
     : surroundings_(std::move(surroundings)), max_clock_slow_(max_clock_slow) {
-  if (!files.empty()) side_ = ReadSide(dir, files.front().stem);
+  if (!files.empty()) side_ = ReadClaimFile({dir, files.front().stem});
   if (side_.has_value()) latest_wall_ = side_->claim.wall.now;
   for (const GenerationName& name : files) {
     const auto header = ReadGenerationHeader(dir + "/" + FileNameOf(name));

@@ -7,23 +7,12 @@
 #include <vector>
 
 #include "client/disk/cache_directory.h"
+#include "client/disk/claim_file.h"
 #include "client/disk/generation_file.h"
 #include "client/disk/last_good.h"
 #include "client/disk/stored_claim.h"
 
 namespace holdfast::internal {
-
-inline constexpr size_t kClaimSlotBytes = 1024;
-
-// The record of the claim file, which holds the newest claim for one cache file.
-struct SideRecord {
-  TrialGeneration generation = {};
-  StoredClaim claim = {};
-};
-std::string EncodeSide(const SideRecord& side);
-inline std::string ClaimPath(const std::string& dir, const std::string& stem) {
-  return dir + "/" + stem + ".claim";
-}
 
 class CacheReader {
  public:

@@ -56,13 +56,6 @@ void DiskKeeper::SaveLiveValues(size_t slot, const protocol::StoreId& store,
   wake_.notify_one();
 }
 
-void DiskKeeper::SetFollowsStore(size_t slot, bool follows_store) {
-  const std::lock_guard lock(mutex_);
-  if (!std::exchange(slots_[slot]->follows_store, follows_store) || follows_store) return;
-  work_ = true;
-  wake_.notify_one();
-}
-
 void DiskKeeper::PollOverridesIfDue() {
   const std::lock_guard lock(mutex_);
   if (scheduler_->Now() < next_poll_) return;
@@ -94,17 +87,18 @@ void DiskKeeper::RemoveAll(size_t slot) {
   wake_.notify_one();
 }
 
-void DiskKeeper::Flush() {
+void DiskKeeper::Flush(Urgency urgency) {
   if (!thread_.joinable()) return;
   std::unique_lock lock(mutex_);
   const uint64_t mine = ++flushes_asked_;
+  urgency_ = std::max(urgency_, urgency);
   work_ = true;
   wake_.notify_one();
   flushed_.wait(lock, [&] { return flushes_done_ >= mine; });
 }
 
 std::unique_lock<std::mutex> DiskKeeper::FlushAndHold() {
-  Flush();
+  Flush(Urgency::kFlush);
   std::unique_lock lock(mutex_);
   flushed_.wait(lock, [this] { return is_idle_; });
   return lock;
@@ -117,7 +111,8 @@ void DiskKeeper::Loop() {
     // The last round begins after the end was asked for: what came during the one before is in it.
     const bool last = stop_;
     const uint64_t flushes = flushes_asked_;
-    for (const auto& slot : slots_) Serve(*slot, lock, /*all=*/last || flushes > flushes_done_);
+    const Urgency urgency = std::exchange(urgency_, Urgency::kNormal);
+    for (const auto& slot : slots_) Serve(*slot, lock, last ? Urgency::kLastChance : urgency);
     if (std::exchange(flushes_done_, flushes) != flushes) flushed_.notify_all();
     if (last) return;
     if (stop_) continue;
@@ -139,7 +134,8 @@ void DiskKeeper::Loop() {
   }
 }
 
-void DiskKeeper::Serve(Slot& slot, std::unique_lock<std::mutex>& lock, bool all) {
+void DiskKeeper::Serve(Slot& slot, std::unique_lock<std::mutex>& lock, Urgency urgency) {
+  const bool all = urgency != Urgency::kNormal;
   while (std::exchange(slot.remove_all, false)) {
     lock.unlock();
     if (const absl::Status status = slot.files->RemoveAll(); !status.ok()) {
@@ -147,37 +143,38 @@ void DiskKeeper::Serve(Slot& slot, std::unique_lock<std::mutex>& lock, bool all)
     }
     lock.lock();
   }
-  if (slot.generation.has_value() && (all || scheduler_->Now() >= slot.next_write)) {
-    Generation generation = *std::exchange(slot.generation, std::nullopt);
-    lock.unlock();
-    const absl::Duration begun = scheduler_->Now();
-    absl::Status status = slot.files->WriteRecords(
-        [&](RecordVisitor visit) { generation.records.ScanFrom("", visit); }, generation.info,
-        generation.on_trial);
-    if (status.ok() && !slot.files->writes()) {
-      status = absl::AlreadyExistsError("another process writes the disk cache of this prefix");
-    }
-    const absl::Duration now = scheduler_->Now();
-    slot.next_write = now + std::max(kWriteEvery, (now - begun) * kWriteShare);
-    scheduler_->Post([events = slot.events, build = generation.build,
-                      revision = generation.info.revision,
-                      status = std::move(status)] { events->written(build, revision, status); });
-    generation = {};  // its records go outside the lock
-    lock.lock();
-  }
+  if (slot.generation.has_value() && (all || scheduler_->Now() >= slot.next_write))
+    WriteRecords(slot, lock, urgency);
   if (!slot.live_values.empty() && (all || scheduler_->Now() >= slot.next_live_write))
     WriteLiveValues(slot, lock);
   const auto claim = std::exchange(slot.claim, std::nullopt);
   const auto good = std::exchange(slot.good, std::nullopt);
   const bool forget = std::exchange(slot.forget_suspects, false);
-  const bool keeps_lock = slot.follows_store;
-  if (!claim.has_value() && !good.has_value() && !forget && keeps_lock) return;
+  if (!claim.has_value() && !good.has_value() && !forget) return;
   lock.unlock();
   // A failure shows at the next Write, which is told.
   if (claim.has_value()) slot.files->NoteClaim(*claim).IgnoreError();
   if (good.has_value()) slot.files->MarkGood(*good).IgnoreError();
   if (forget) slot.files->ForgetSuspects().IgnoreError();
-  if (!keeps_lock) slot.files->ReleaseLock();
+  lock.lock();
+}
+
+void DiskKeeper::WriteRecords(Slot& slot, std::unique_lock<std::mutex>& lock, Urgency urgency) {
+  Generation generation = *std::exchange(slot.generation, std::nullopt);
+  lock.unlock();
+  absl::Status status = slot.files->WriteRecords(
+      [&](RecordVisitor visit) { generation.records.ScanFrom("", visit); }, generation.info,
+      generation.on_trial, {.urgency = urgency, .digest = generation.records.Digest()});
+  slot.next_write = scheduler_->Now() + kWriteEvery;
+  if (absl::IsAborted(status)) {
+    lock.lock();
+    if (!slot.generation.has_value() && !slot.remove_all) slot.generation = std::move(generation);
+    return;
+  }
+  scheduler_->Post([events = slot.events, build = generation.build,
+                    revision = generation.info.revision,
+                    status = std::move(status)] { events->written(build, revision, status); });
+  generation = {};  // its records go outside the lock
   lock.lock();
 }
 

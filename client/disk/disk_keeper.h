@@ -26,13 +26,11 @@ namespace holdfast::internal {
 
 class DiskKeeper {
  public:
-  // A generation is written at most so often, and its writing takes at most a twentieth of the
-  // time.
+  // The cache of a prefix is written at most so often.
   static constexpr absl::Duration kWriteEvery = absl::Seconds(1);
-  static constexpr int kWriteShare = 20;
   static constexpr absl::Duration kPollOverrideEvery = absl::Milliseconds(500);
 
-  // Told on the scheduler's thread. `written` with ALREADY_EXISTS: another process is the writer.
+  // Told on the scheduler's thread. `written` with ALREADY_EXISTS: the cache has newer data.
   struct Events {
     absl::AnyInvocable<void(uint64_t build, uint64_t revision, const absl::Status&)> written;
     absl::AnyInvocable<void(absl::StatusOr<LastGood::Override>)> override_changed;
@@ -57,9 +55,6 @@ class DiskKeeper {
   void NoteClaim(size_t slot, GenerationInfo info);
   // Saves the last valid records of live values. Like cache files, they are written at intervals.
   void SaveLiveValues(size_t slot, const protocol::StoreId& store, std::vector<Entry> records);
-  // A mirror that does not follow the store keeps the writer's lock only while it writes, because
-  // other processes may have newer data.
-  void SetFollowsStore(size_t slot, bool follows_store);
   // The caller supplies the timer, so that an idle client has only one.
   void PollOverridesIfDue();
   void MarkGood(size_t slot, uint64_t revision);
@@ -67,7 +62,7 @@ class DiskKeeper {
   // With what waits to be written. A failure is told as `written`, of build 0.
   void RemoveAll(size_t slot);
   // Blocks until all that was asked for has been tried, due or not. From any thread but its own.
-  void Flush();
+  void Flush(Urgency urgency = Urgency::kLastChance);
   // Flushes, and keeps the thread idle for as long as the result exists.
   std::unique_lock<std::mutex> FlushAndHold();
 
@@ -82,14 +77,14 @@ class DiskKeeper {
     protocol::StoreId store_of_live_values;
     bool forget_suspects = false;
     bool remove_all = false;
-    bool follows_store = true;
     // The thread's own.
     absl::Duration next_write;
     absl::Duration next_live_write;
   };
   void Loop();
-  // What is due of a slot; `all`: whether it is due or not.
-  void Serve(Slot& slot, std::unique_lock<std::mutex>& lock, bool all);
+  // What is due of a slot; if it is urgent, whether it is due or not.
+  void Serve(Slot& slot, std::unique_lock<std::mutex>& lock, Urgency urgency);
+  void WriteRecords(Slot& slot, std::unique_lock<std::mutex>& lock, Urgency urgency);
   void WriteLiveValues(Slot& slot, std::unique_lock<std::mutex>& lock);
   void PollOverride(Slot& slot);
 
@@ -102,6 +97,7 @@ class DiskKeeper {
   absl::Duration next_poll_;
   bool is_idle_ = true;
   std::condition_variable flushed_;
+  Urgency urgency_ = Urgency::kNormal;  // Of the next round.
   uint64_t flushes_asked_ = 0;
   uint64_t flushes_done_ = 0;
   std::vector<std::unique_ptr<Slot>> slots_;

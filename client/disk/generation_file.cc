@@ -2,6 +2,7 @@
 
 #include <fcntl.h>
 #include <sys/stat.h>
+#include <unistd.h>
 
 #include <algorithm>
 #include <optional>
@@ -132,14 +133,14 @@ class Tally {
 };
 
 // The end names the header too: header and records are of one writing.
-std::string EncodeEnd(const GenerationContent& content, uint32_t header_crc) {
+std::string EncodeEnd(const GenerationContent& content) {
   ByteEncoder out;
   out.U8(kEnd);
   out.U64(content.records);
   out.U64(content.bytes);
   out.Digest(content.digest);
   out.Digest(content.content);
-  out.U32(header_crc);
+  out.U32(content.header_crc);
   return out.Take();
 }
 
@@ -155,16 +156,25 @@ absl::Status ReadRecords(std::string_view block, bool attributes, bool keep, Tal
   return absl::OkStatus();
 }
 
-absl::StatusOr<GenerationContent> ReadFrames(base::FrameReader& reader, bool with_entries) {
+absl::StatusOr<GenerationContent> ReadHeaderFrame(base::FrameReader& reader) {
   std::string frame;
-  auto more = reader.Next(&frame);
+  const auto more = reader.Next(&frame);
   if (!more.ok()) return more.status();
   if (!*more) return absl::DataLossError("truncated: it is empty");
   auto header = DecodeHeader(frame);
   if (!header.ok()) return header.status();
   GenerationContent content;
   content.header = *std::move(header);
-  const uint32_t header_crc = base::Crc32c(frame);
+  content.header_crc = base::Crc32c(frame);
+  return content;
+}
+
+absl::StatusOr<GenerationContent> ReadFrames(base::FrameReader& reader, bool with_entries) {
+  absl::StatusOr<GenerationContent> begun = ReadHeaderFrame(reader);
+  if (!begun.ok()) return begun;
+  GenerationContent content = *std::move(begun);
+  std::string frame;
+  absl::StatusOr<bool> more;
   Tally tally(content.header.prefix, &content);
   for (;;) {
     more = reader.Next(&frame);
@@ -179,7 +189,7 @@ absl::StatusOr<GenerationContent> ReadFrames(base::FrameReader& reader, bool wit
                                       tally, content.entries);
     if (!status.ok()) return status;
   }
-  if (frame != EncodeEnd(content, header_crc)) {
+  if (frame != EncodeEnd(content)) {
     return Damaged("its records do not match its digest");
   }
   more = reader.Next(&frame);
@@ -217,6 +227,7 @@ absl::StatusOr<GenerationContent> WriteGeneration(const GenerationHeader& header
     return !content.header.attributes;
   });
   const std::string head = EncodeHeader(content.header);
+  content.header_crc = base::Crc32c(head);
   absl::Status status = writer.Write(head);
   if (!status.ok()) return status;
   Tally tally(header.prefix, &content);
@@ -235,7 +246,7 @@ absl::StatusOr<GenerationContent> WriteGeneration(const GenerationHeader& header
     return status.ok();
   });
   if (status.ok()) write_block();
-  if (status.ok()) status = writer.Write(EncodeEnd(content, base::Crc32c(head)));
+  if (status.ok()) status = writer.Write(EncodeEnd(content));
   if (!status.ok()) return status;
   content.file_bytes = writer.bytes();
   return content;
@@ -245,11 +256,38 @@ absl::StatusOr<GenerationHeader> ReadGenerationHeader(const std::string& path) {
   const auto file = OpenGeneration(path);
   if (!file.ok()) return file.status();
   base::FrameReader reader(base::SourceOf(file->fd.get(), file->bytes));
+  absl::StatusOr<GenerationContent> content = ReadHeaderFrame(reader);
+  if (!content.ok()) return content.status();
+  return std::move(content->header);
+}
+
+absl::StatusOr<GenerationContent> ReadGenerationOutline(const std::string& path) {
+  const auto file = OpenGeneration(path);
+  if (!file.ok()) return file.status();
+  base::FrameReader reader(base::SourceOf(file->fd.get(), file->bytes));
+  absl::StatusOr<GenerationContent> content = ReadHeaderFrame(reader);
+  if (!content.ok()) return content;
+  // The end has a fixed size. Behind the magic, it reads like a sequence of one frame.
+  const size_t size = base::kFrameHeadBytes + EncodeEnd(*content).size();
+  std::string end = std::string(base::kFramesMagic) + std::string(size, '\0');
+  if (file->bytes < reader.offset() + size ||
+      std::cmp_not_equal(pread(file->fd.get(), end.data() + base::kFramesMagic.size(), size,
+                               static_cast<off_t>(file->bytes - size)),
+                         size)) {
+    return absl::DataLossError("truncated: its end is missing");
+  }
   std::string frame;
-  const auto more = reader.Next(&frame);
-  if (!more.ok()) return more.status();
-  if (!*more) return absl::DataLossError("truncated: it is empty");
-  return DecodeHeader(frame);
+  if (const auto more = base::FrameReader(base::SourceOf(end)).Next(&frame); !more.ok())
+    return more.status();
+  ByteDecoder in(frame);
+  in.U8();
+  content->records = in.U64();
+  content->bytes = in.U64();
+  content->digest = in.Digest();
+  content->content = in.Digest();
+  content->file_bytes = file->bytes;
+  if (frame != EncodeEnd(*content)) return Damaged("its end does not match its header");
+  return content;
 }
 
 absl::StatusOr<GenerationContent> ReadGenerationContent(const std::string& path,

@@ -48,6 +48,7 @@ struct GenerationContent {
   protocol::RecordDigest digest;   // of the records, as VersionStore::RecordsDigest
   protocol::RecordDigest content;  // of keys and values, as VersionStore::ContentDigest
   uint64_t file_bytes = 0;
+  uint32_t header_crc = 0;  // Differs between two writes of the same records.
 };
 
 // Writes it all to `file`; the caller syncs and commits. Returns what a reader will find, without
@@ -58,6 +59,8 @@ absl::StatusOr<GenerationContent> WriteGeneration(const GenerationHeader& header
 
 // NotFound: it is not there (any more).
 absl::StatusOr<GenerationHeader> ReadGenerationHeader(const std::string& path);
+// Reads only the header and the end, so it does not notice damage among the records.
+absl::StatusOr<GenerationContent> ReadGenerationOutline(const std::string& path);
 absl::StatusOr<GenerationContent> ReadGenerationContent(const std::string& path, bool with_entries);
 
 }  // namespace holdfast::internal

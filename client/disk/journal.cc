@@ -116,20 +116,33 @@ absl::StatusOr<std::vector<JournalChange>> Journal::ChangesAfter(
   const absl::StatusOr<RecordLog::Content> content = log_.Read();
   if (!content.ok()) return content.status();
   if (content->damaged) return absl::DataLossError("the journal of its later changes is damaged");
+  is_torn_ = !content->intact;
   return PathFrom(cache_file, content->records);
 }
 
-absl::Status Journal::Trim(const JournalPosition& cache_file) {
+absl::Status Journal::Trim(const JournalPosition& cache_file, absl::FunctionRef<bool()> is_newest) {
+  if (!log_.Exists()) return absl::OkStatus();
   const std::lock_guard lock(mutex_);
-  if (log_.IsInvalidated()) return log_.Remove();
-  const absl::StatusOr<RecordLog::Content> content = log_.Read();
-  if (!content.ok()) return content.status();
-  std::vector<std::string> kept;
-  for (const JournalChange& change : PathFrom(cache_file, content->records)) {
-    kept.push_back(EncodeChange(change));
-  }
-  if (content->intact && kept.size() == content->records.size()) return absl::OkStatus();
-  return log_.Replace(kept);
+  return log_.Rewrite([&]() -> std::optional<std::vector<std::string>> {
+    const absl::StatusOr<RecordLog::Content> content =
+        log_.IsInvalidated() ? RecordLog::Content{.records = {}, .intact = false} : log_.Read();
+    if (!content.ok() || !is_newest()) return std::nullopt;
+    std::vector<std::string> kept;
+    for (const JournalChange& change : PathFrom(cache_file, content->records))
+      kept.push_back(EncodeChange(change));
+    if (content->intact && kept.size() == content->records.size()) return std::nullopt;
+    return kept;
+  });
+}
+
+absl::Status Journal::DropTornTail() {
+  const std::lock_guard lock(mutex_);
+  if (!std::exchange(is_torn_, false)) return absl::OkStatus();
+  return log_.Rewrite([this]() -> std::optional<std::vector<std::string>> {
+    absl::StatusOr<RecordLog::Content> content = log_.Read();
+    if (!content.ok() || content->intact || content->damaged) return std::nullopt;
+    return std::move(content->records);
+  });
 }
 
 absl::Status Journal::Remove() {

@@ -16,6 +16,7 @@
 #include <string_view>
 #include <vector>
 
+#include "absl/functional/function_ref.h"
 #include "absl/status/status.h"
 #include "absl/status/statusor.h"
 #include "client/disk/record_log.h"
@@ -65,8 +66,14 @@ class Journal {
   // file counts as empty, and a truncated last change is ignored. Returns DataLoss if the file is
   // corrupt before its end.
   absl::StatusOr<std::vector<JournalChange>> ChangesAfter(const JournalPosition& cache_file);
-  // Keeps only the changes that ChangesAfter returns, and drops a damaged tail.
-  absl::Status Trim(const JournalPosition& cache_file);
+  // Keeps only the changes that ChangesAfter returns, and drops a damaged tail. It does nothing
+  // unless `is_newest` confirms that no newer cache file exists, whose changes would be lost.
+  absl::Status Trim(const JournalPosition& cache_file, absl::FunctionRef<bool()> is_newest);
+  // Makes the Trim of another process fail, if one has begun.
+  void StopTrims() const { log_.StopRewrites(); }
+  // Drops the truncated last change that ChangesAfter has found, if it has. What is appended behind
+  // one would never be read.
+  absl::Status DropTornTail();
   // Removes the file. A missing file is not an error.
   absl::Status Remove();
   // Makes all cache files unusable until the next Trim or Remove, even without a free descriptor.
@@ -75,6 +82,7 @@ class Journal {
  private:
   std::mutex mutex_;
   const RecordLog log_;
+  bool is_torn_ = false;
 };
 
 // Applies the changes to `entries`, which must be sorted by key and stays sorted.

@@ -11,9 +11,8 @@
 // fsynced; a torn or damaged file is never read as data (CRC32C by block, digest of the whole),
 // only passed over. The trial is on disk, in the kernel's cache at least, before the data is
 // served: a crash of the process keeps it, a power cut may lose it. Sharing: any number of
-// processes read; one of those that mirror the same prefix, whoever gets the lock first, writes,
-// and another takes over at its next Write or NoteClaim once that one has ended. The trial is each
-// process's own; what a dead process had on trial is suspect to all.
+// processes read and write, and none of them ever waits for another (client/disk/write_turn.h). The
+// trial is each process's own; what a dead process had on trial is suspect to all.
 //
 // Threads: one at a time, and calls block on the disk: not for the thread that feeds the mirror.
 // The exceptions are NoteTrial and NoteChange: a few microseconds, and from any thread, beside the
@@ -77,6 +76,20 @@ struct GenerationInfo {
 using RecordVisitor = absl::FunctionRef<bool(const EntryView&)>;
 using RecordScan = absl::FunctionRef<void(RecordVisitor visit)>;
 
+// How much a write may wait for.
+enum class Urgency {
+  kNormal,
+  kFlush,       // It does not wait for the pause between two cache files.
+  kLastChance,  // Nor does it wait for other processes, because it will not be tried again.
+};
+
+// What a write can use to save work.
+struct WriteHints {
+  Urgency urgency = Urgency::kNormal;
+  // The digest of the records. With it, nothing is written if another process has written them.
+  std::optional<protocol::RecordDigest> digest = std::nullopt;
+};
+
 struct Loaded {
   // The claim as Freshness 7 has it now: proven, estimated or unknown, of Source::kDisk. Its
   // revision may be later than info.revision: up to there no record of the prefix changed.
@@ -127,16 +140,12 @@ class LastGood {
   // Writes a new generation with these records; afterwards at most keep_generations sound ones are
   // there. While this one is on trial up to three are, for the newest good one is always among
   // them, and one whose probation ends before this one's. A generation written while `on_trial`
-  // counts as good only once MarkGood said so. OK and nothing written: another process has the
-  // writer's part (see writes()), or has written a revision that this one has yet to receive.
+  // counts as good only once MarkGood said so. OK: the cache has these records.
+  // Aborted: the write is postponed, as for another process that is writing; try again soon.
+  // AlreadyExists: another process has written a revision that this one has yet to receive.
   // ResourceExhausted: the disk is full; others: it failed. Older generations are then untouched.
-  virtual absl::Status WriteRecords(RecordScan records, const GenerationInfo& info,
-                                    bool on_trial) = 0;
-  // True: this process has the writer's part, as of its last Write or NoteClaim.
-  virtual bool writes() const = 0;
-  // Lets another process become the writer. The next Write or NoteClaim competes for the lock
-  // again.
-  virtual void ReleaseLock() = 0;
+  virtual absl::Status WriteRecords(RecordScan records, const GenerationInfo& info, bool on_trial,
+                                    const WriteHints& hints) = 0;
 
   // The newest claim for the newest written or loaded generation; info.revision is that
   // generation's, or nothing happens. info.claim.revision may be later, if no record of the prefix
@@ -166,7 +175,7 @@ class LastGood {
   // The agent's override, as a serialized LoadHead.Override. Empty: there is none. Any one thread.
   virtual absl::Status NoteOverrideOfAgent(const std::string& bytes) = 0;
   virtual absl::StatusOr<std::string> ReadOverrideOfAgent() const = 0;
-  // Saves the last valid record of a live value, whether or not this process is the writer.
+  // Saves the last valid record of a live value.
   virtual absl::Status SaveLiveValue(const protocol::StoreId& store, const Entry& record) = 0;
   // Returns all records of `key` from this store that the directory has, the newest first. Any
   // thread may call it, beside the other methods.
@@ -183,8 +192,7 @@ class LastGood {
 
   // The operator's override (R17), if it changed since the last call; nullopt: as before. Not OK:
   // it is there and cannot be used; what was in force stays. The same trouble is told once.
-  // A stat, mostly. Format: client/disk/override_file.h, docs/internals/disk-cache.md. Besides, the
-  // writer's part is left to others after 10 s in which there was nothing to write.
+  // A stat, mostly. Format: client/disk/override_file.h, docs/internals/disk-cache.md.
   using Override = internal::Override;
   virtual absl::StatusOr<std::optional<Override>> PollOverride() = 0;
 };

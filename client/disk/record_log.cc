@@ -59,16 +59,27 @@ absl::Status RecordLog::Append(std::string_view record) const {
 }
 
 absl::Status RecordLog::Replace(const std::vector<std::string>& records) const {
-  if (records.empty()) return Remove();
-  ByteEncoder out;
-  for (const std::string& record : records) AddLogRecord(record, out);
-  base::AtomicFileOptions options = LibraryFileOptions();
-  options.is_durable = false;
-  return base::AtomicFile::Replace(path_, path_ + ".part", out.bytes(), std::move(options));
+  return records.empty() ? Remove() : Rewrite([&records] { return records; });
 }
 
+absl::Status RecordLog::Rewrite(
+    absl::FunctionRef<std::optional<std::vector<std::string>>()> choose) const {
+  base::AtomicFileOptions options = LibraryFileOptions();
+  options.is_durable = false;
+  auto file = base::AtomicFile::Create(path_ + ".part", std::move(options));
+  if (!file.ok()) return file.status();
+  const std::optional<std::vector<std::string>> records = choose();
+  if (!records.has_value()) return absl::OkStatus();
+  ByteEncoder out;
+  for (const std::string& record : *records) AddLogRecord(record, out);
+  const absl::Status status = file->Append(out.bytes());
+  return status.ok() ? file->Commit(path_) : status;
+}
+
+void RecordLog::StopRewrites() const { unlink((path_ + ".part").c_str()); }
+
 absl::Status RecordLog::Remove() const {
-  unlink((path_ + ".part").c_str());
+  StopRewrites();
   if (unlink(path_.c_str()) == 0 || errno == ENOENT) return absl::OkStatus();
   return DiskError("remove", path_, errno);
 }
@@ -78,6 +89,11 @@ void RecordLog::Invalidate() const {
   unlink(part.c_str());
   if (symlink("outdated", part.c_str()) == 0 && rename(part.c_str(), path_.c_str()) != 0)
     unlink(part.c_str());
+}
+
+bool RecordLog::Exists() const {
+  struct stat info = {};
+  return lstat(path_.c_str(), &info) == 0;
 }
 
 bool RecordLog::IsInvalidated() const {

@@ -10,11 +10,13 @@
 #pragma once
 
 #include <cstddef>
+#include <optional>
 #include <string>
 #include <string_view>
 #include <utility>
 #include <vector>
 
+#include "absl/functional/function_ref.h"
 #include "absl/status/status.h"
 #include "absl/status/statusor.h"
 
@@ -40,12 +42,18 @@ class RecordLog {
   absl::Status Append(std::string_view record) const;
   // Replaces the contents atomically. Without records, it removes the file. It does not sync.
   absl::Status Replace(const std::vector<std::string>& records) const;
+  // Replaces the contents by what `choose` returns, which may read them, unless that is nullopt.
+  // Returns Aborted if another process has called Rewrite, Replace or StopRewrites since before
+  // `choose` began.
+  absl::Status Rewrite(absl::FunctionRef<std::optional<std::vector<std::string>>()> choose) const;
+  void StopRewrites() const;
   // Both succeed if the file is missing. Sync syncs the file and its directory.
   absl::Status Remove() const;
   absl::Status Sync() const;
   // Replaces the file by a symbolic link, on which Read and Append fail. This needs no descriptor.
   void Invalidate() const;
   bool IsInvalidated() const;
+  bool Exists() const;
 
  private:
   const std::string path_;

@@ -87,10 +87,6 @@ void MirrorImpl::Run(const effect::RemoveCache&) {
   if (keeper_ != nullptr) keeper_->RemoveAll(slot_);
 }
 
-void MirrorImpl::SetFollowsStore(bool follows_store) {
-  if (keeper_ != nullptr) keeper_->SetFollowsStore(slot_, follows_store);
-}
-
 void MirrorImpl::WriteCacheFile() {
   if (keeper_ == nullptr) return;
   if (std::optional<MirrorCore::CacheFile> file = core_.TakeCacheFile()) {
@@ -116,7 +112,7 @@ void MirrorImpl::SetCacheLost(bool is_lost) {
 }
 
 void MirrorImpl::OnWritten(uint64_t build, uint64_t revision, const absl::Status& status) {
-  if (absl::IsAlreadyExists(status)) return;  // Another process writes, and Tick tries again.
+  if (absl::IsAlreadyExists(status)) return;  // Tick tries again.
   SetDiskFailure(status);
   Step([&] { status.ok() ? core_.OnWritten(build, revision) : core_.OnWriteFailed(); });
   if (status.ok() && options_.observer != nullptr)

@@ -150,7 +150,6 @@ class MirrorImpl : public MirrorReader, public std::enable_shared_from_this<Mirr
   void WriteSoon(bool at_served_revision = false);
   // If the cache files are gone, reports that and has them written again.
   void SetCacheLost(bool is_lost);
-  void SetFollowsStore(bool follows_store);
   // The last write. Call ReleaseDisk when the disk's thread has finished it.
   void Close();
   void ReleaseDisk() { files_.reset(); }

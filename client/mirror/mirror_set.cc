@@ -740,7 +740,6 @@ void MirrorSet::UpdateLinks(absl::Duration now, const absl::Status& why) {
     } else if (watching && silence < timing.jeopardy_after) {
       link = has_data ? Link::kRecovering : Link::kConnecting;
     }
-    feed.mirror->SetFollowsStore(link == Link::kLive);
     // A connection that is replaced for a fork is no news, as long as the data stays fresh.
     if ((is_suspended_ || now < resumed_at_ + timing.jeopardy_after) &&
         feed.mirror->link() == Link::kLive &&

@@ -156,7 +156,7 @@ TEST_F(CacheCtlTest, ExportPassesDamageOverAndAsksForAPrefix) {
   auto other = options();
   other.prefix = "/auth/";
   auto records = [](internal::RecordVisitor visit) { visit({.key = "/auth/u"}); };
-  ASSERT_TRUE(Open(other)->WriteRecords(records, InfoAt(5), false).ok());
+  ASSERT_TRUE(Open(other)->WriteRecords(records, InfoAt(5), false, {}).ok());
   EXPECT_EQ(Export(), kUsage);
   EXPECT_THAT(err_.str(), AllOf(HasSubstr("--prefix"), HasSubstr("/auth/")));
   args_.prefix = "/auth/";

@@ -23,6 +23,7 @@
 #include "base/check.h"
 #include "base/clock.h"
 #include "client/disk/last_good.h"
+#include "client/versions/store_records.h"
 #include "tests/scratch_dir.h"
 
 namespace holdfast::test {
@@ -130,21 +131,26 @@ class CacheTest : public testing::Test {
                       .revision = revision}};
   }
   static absl::Status Write(internal::LastGood& last_good, const Records& records,
-                            const internal::GenerationInfo& info, bool on_trial = false) {
-    return last_good.WriteRecords(
-        [&](internal::RecordVisitor visit) {
-          for (const auto& [key, value] : records) {
-            if (!visit({.key = key,
-                        .value = value,
-                        .create_revision = 1,
-                        .mod_revision = info.revision,
-                        .version = 3,
-                        .lease = 0})) {
-              return;
-            }
-          }
-        },
-        info, on_trial);
+                            const internal::GenerationInfo& info, bool on_trial = false,
+                            internal::Urgency urgency = internal::Urgency::kLastChance) {
+    const auto scan = [&](internal::RecordVisitor visit) {
+      for (const auto& [key, value] : records) {
+        if (!visit({.key = key,
+                    .value = value,
+                    .create_revision = 1,
+                    .mod_revision = info.revision,
+                    .version = 3,
+                    .lease = 0})) {
+          return;
+        }
+      }
+    };
+    protocol::RecordDigest digest;
+    scan([&digest](const EntryView& entry) {
+      digest.Add(internal::DigestOfEntry(entry));
+      return true;
+    });
+    return last_good.WriteRecords(scan, info, on_trial, {.urgency = urgency, .digest = digest});
   }
   static Records RecordsOf(const internal::Loaded& loaded) {
     Records records;

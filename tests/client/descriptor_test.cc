@@ -73,24 +73,21 @@ class DescriptorTest : public CacheTest {};
 TEST_F(DescriptorTest, TheWriterLockIsReleasedThoughAHelperSurvives) {
   const Helpers helpers;
   EXPECT_EQ(InChild([&] {
-              auto writer = Open();
-              if (!Write(*writer, kOld, InfoAt(10)).ok() || !writer->writes()) return 1;
-              helpers.Fork();
-              // Of two running processes, only one may write.
-              if (InChild([&] {
-                    auto other = Open();
-                    return Write(*other, kNew, InfoAt(15)).ok() && other->writes() ? 1 : 0;
-                  }) != 0) {
-                return 2;
-              }
-              kill(getpid(), SIGKILL);
-              return 3;
+              LastGood::Options dying = options();
+              dying.before_step = [&](std::string_view) {
+                helpers.Fork();
+                // Of two running processes, only one writes.
+                const int other = InChild([&] {
+                  return absl::IsAborted(Write(*Open(), kNew, InfoAt(15), false, Urgency::kNormal));
+                });
+                return other == 1 ? kill(getpid(), SIGKILL) : EIO;
+              };
+              return Write(*Open(dying), kOld, InfoAt(10)).ok() ? 1 : 2;
             }),
             -SIGKILL);
   helpers.Await(1);
   auto successor = Open();
-  ASSERT_TRUE(Write(*successor, kNew, InfoAt(20)).ok());
-  EXPECT_TRUE(successor->writes());
+  ASSERT_TRUE(Write(*successor, kNew, InfoAt(20), false, Urgency::kNormal).ok());
   EXPECT_EQ(Open()->Load(nullptr)->info.revision, 20U);
 }
 

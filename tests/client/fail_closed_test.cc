@@ -99,7 +99,7 @@ TEST_F(FailClosedTest, ACrashUndoesNoServedChangeAndBlocksNoLaterOne) {
   Commit({{"/a/ann", ""}});
   EXPECT_EQ(Values(), "none disabled none");
   WriteCopies();
-  EXPECT_FALSE(fs::exists(FileOfPrefix(".journal"))) << "a generation holds it all";
+  EXPECT_EQ(fs::file_size(FileOfPrefix(".journal")), 0U) << "a generation holds it all";
 }
 
 TEST_F(FailClosedTest, NeitherAnImportNorAMassRevocationIsRejected) {
@@ -300,7 +300,7 @@ TEST_F(FailClosedTest, AJournalMayBeTruncatedAnywhereButNotDamaged) {
     ASSERT_EQ(Replayed(journal, 1), "3");
     fs::resize_file(path, cut);
     ASSERT_EQ(Replayed(journal, 1), "2");
-    ASSERT_TRUE(journal.Trim(Step(0, 1).after).ok());
+    ASSERT_TRUE(journal.DropTornTail().ok());
   }
   ASSERT_TRUE(journal.Append(Step(2, 3)).ok());
   std::fstream(path).seekp(20).put('!');

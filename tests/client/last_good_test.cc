@@ -180,7 +180,7 @@ TEST_F(LastGoodTest, KeysOutOfOrderOrOfAnotherPrefixAreRefused) {
   const auto twice = [](RecordVisitor visit) {
     if (visit({.key = "/config/a"})) visit({.key = "/config/a"});
   };
-  EXPECT_TRUE(absl::IsInvalidArgument(last_good->WriteRecords(twice, InfoAt(10), false)));
+  EXPECT_TRUE(absl::IsInvalidArgument(last_good->WriteRecords(twice, InfoAt(10), false, {})));
   EXPECT_THAT(Generations(), IsEmpty());
 }
 
@@ -880,7 +880,9 @@ TEST_F(TrialTest, EndingAtAnyStepOfWritingOnTrialIsACrashOnTrial) {
         return 0;
       };
       auto last_good = CacheTest::Open(dying);
-      return Write(*last_good, kOld, InfoAt(30), true).ok() ? 0 : 2;
+      // Each attempt has other records, because a crash blames every file that has the same ones.
+      return Write(*last_good, {{"/config/a", std::to_string(last)}}, InfoAt(30), true).ok() ? 0
+                                                                                             : 2;
     });
     ASSERT_NE(code, 2);
     EXPECT_EQ(Load()->info.revision, code == 0 ? 30U : 20U) << "step " << last;
@@ -1055,13 +1057,12 @@ TEST_F(TrialTest, ATrialIsNotedInAChildOfItsOwn) {
   ASSERT_TRUE(Write(*parent, kOld, InfoAt(30)).ok());
   EXPECT_EQ(InChild([&] {
               if (!parent->NoteTrial({Put("/config/a", "child")}, {}).ok()) return 1;
-              if (!Write(*parent, kNew, InfoAt(40)).ok() || parent->writes()) return 2;
+              if (!Write(*parent, kNew, InfoAt(40)).ok()) return 2;
               return 3;
             }),
             3);
-  EXPECT_TRUE(parent->writes());
   const auto loaded = Load();
-  EXPECT_EQ(loaded->info.revision, 30U);
+  EXPECT_EQ(loaded->info.revision, 40U);
   EXPECT_THAT(Suspects(), ElementsAre(Put("/config/a", "child")));
 }
 
@@ -1125,61 +1126,12 @@ TEST_F(LastGoodTest, OneThatNobodyWillProveDoesNotTakeTheRoom) {
                                          HasSubstr("007.unproven")));
 }
 
-TEST_F(LastGoodTest, OneOfTwoProcessesWritesAndTheOtherTakesOver) {
-  auto a = Open();
-  auto b = Open();
-  ASSERT_TRUE(Write(*a, kOld, InfoAt(10)).ok());
-  ASSERT_TRUE(b->Load(nullptr).ok());
-  EXPECT_TRUE(Write(*b, kNew, InfoAt(20)).ok()) << "that is no trouble";
-  EXPECT_TRUE(a->writes());
-  EXPECT_FALSE(b->writes());
-  EXPECT_EQ(Load()->info.revision, 10U);
-  EXPECT_THAT(Generations(), SizeIs(1));
-  a.reset();
-  ASSERT_TRUE(Write(*b, kNew, InfoAt(20)).ok());
-  EXPECT_TRUE(b->writes());
-  EXPECT_EQ(Load()->info.revision, 20U);
-  EXPECT_EQ(Load()->generation, 2U);
-}
-
-// It may be cut off from a store that the other one can reach.
-TEST_F(LastGoodTest, AWriterThatHasNothingToWriteLeavesItsPart) {
-  auto a = Open();
-  auto b = Open();
-  ASSERT_TRUE(Write(*a, kOld, InfoAt(10)).ok());
-  machine_.Advance(absl::Seconds(9));
-  ASSERT_TRUE(a->NoteClaim(InfoAt(10)).ok());
-  machine_.Advance(absl::Milliseconds(500));
-  ASSERT_TRUE(a->NoteClaim(InfoAt(10)).ok());  // too soon to be written
-  machine_.Advance(absl::Seconds(9));
-  ASSERT_TRUE(a->PollOverride().ok());
-  ASSERT_TRUE(Write(*b, kNew, InfoAt(20)).ok());
-  EXPECT_FALSE(b->writes()) << "claims show that it is alive";
-  machine_.Advance(absl::Seconds(2));
-  ASSERT_TRUE(a->PollOverride().ok());
-  EXPECT_FALSE(a->writes());
-  EXPECT_LT(AgeOf(Load()->info.claim), absl::Seconds(12)) << "the last claim is written";
-  ASSERT_TRUE(Write(*b, kNew, InfoAt(20)).ok());
-  EXPECT_TRUE(b->writes());
-  machine_.Advance(absl::Seconds(2));
-  ASSERT_TRUE(b->NoteClaim(InfoAt(20)).ok());
-  // The first one comes back, with what is no longer the newest, and then with what is.
-  ASSERT_TRUE(a->NoteClaim(InfoAt(10)).ok());
-  b.reset();
-  ASSERT_TRUE(a->NoteClaim(InfoAt(10)).ok());
-  EXPECT_LT(AgeOf(Load()->info.claim), absl::Seconds(1)) << "b's claim stands";
-  ASSERT_TRUE(Write(*a, kOld, InfoAt(30)).ok());
-  ASSERT_TRUE(a->NoteClaim(InfoAt(30)).ok());
-  EXPECT_EQ(Load()->info.revision, 30U);
-}
-
 TEST_F(LastGoodTest, AProcessThatLagsDoesNotReplaceNewerData) {
   const GenerationInfo lagging = InfoAt(10);
   machine_.Advance(absl::Seconds(1));
   ASSERT_TRUE(Write(*Open(), kNew, InfoAt(20)).ok());
   auto late = Open();
-  ASSERT_TRUE(Write(*late, kOld, lagging).ok());
-  EXPECT_FALSE(late->writes());
+  EXPECT_TRUE(absl::IsAlreadyExists(Write(*late, kOld, lagging)));
   EXPECT_EQ(RecordsOf(*Load()), kNew);
 }
 
@@ -1201,15 +1153,15 @@ TEST_F(LastGoodTest, ARevisionThatTheStoreHasLostIsReplaced) {
 
 TEST_F(LastGoodTest, AKilledWritersPartIsFreeAtOnce) {
   EXPECT_EQ(InChild([&] {
-              auto last_good = Open();
-              if (!Write(*last_good, kOld, InfoAt(10)).ok()) return 1;
-              kill(getpid(), SIGKILL);
-              return 2;
+              LastGood::Options dying = options();
+              dying.before_step = [](std::string_view step) {
+                return step == "rename" ? kill(getpid(), SIGKILL) : 0;
+              };
+              return Write(*CacheTest::Open(dying), kOld, InfoAt(10)).ok() ? 1 : 2;
             }),
             -SIGKILL);
   auto last_good = Open();
-  ASSERT_TRUE(Write(*last_good, kNew, InfoAt(20)).ok());
-  EXPECT_TRUE(last_good->writes());
+  ASSERT_TRUE(Write(*last_good, kNew, InfoAt(20), false, Urgency::kNormal).ok());
   EXPECT_EQ(Load()->info.revision, 20U);
 }
 
@@ -1240,7 +1192,9 @@ TEST_F(LastGoodTest, TwoProcessesAtOnce) {
     for (uint64_t r = 1; r <= 100; ++r) {
       auto last_good = Open();
       const Records all = {{"/config/a", std::to_string(r)}, {"/config/b", std::to_string(r)}};
-      if (!Write(*last_good, all, InfoAt(r), r % 2 == 0).ok()) _exit(1);
+      const absl::Status written = Write(*last_good, all, InfoAt(r), r % 2 == 0);
+      if (absl::IsAborted(written)) continue;  // The other one was faster.
+      if (!written.ok()) _exit(1);
       if (!last_good->MarkGood(r).ok()) _exit(2);
       const auto loaded = last_good->Load(nullptr);
       if (loaded.ok()) {

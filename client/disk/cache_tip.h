@@ -1,0 +1,45 @@
+// Finds out cheaply which data is the newest in the cache of one prefix, whichever process wrote
+// it. It reads no records. Only one thread at a time may use it.
+#pragma once
+
+#include <cstdint>
+#include <optional>
+#include <string>
+#include <utility>
+#include <vector>
+
+#include "absl/status/status.h"
+#include "client/disk/cache_directory.h"
+#include "client/disk/generation_file.h"
+#include "client/disk/trial_file.h"
+
+namespace holdfast::internal {
+
+class CacheTip {
+ public:
+  CacheTip(CachePlace place, std::string prefix)
+      : place_(std::move(place)), prefix_(std::move(prefix)) {}
+
+  // Looks at the directory. The other methods return what the last call has found.
+  absl::Status Refresh();
+
+  // Returns the name of the newest cache file, whose number is 0 if there is none.
+  const GenerationName& name() const { return name_; }
+  // Returns the header and the end of that file, or nullopt if they are not usable.
+  const std::optional<GenerationContent>& file() const { return file_; }
+  // Identifies the newest data. The digest is zero if the file is not usable.
+  TrialGeneration id() const {
+    return {name_.number, file_.has_value() ? file_->digest : protocol::RecordDigest()};
+  }
+  // Returns the names of the temporary files, which are being written or are left over.
+  const std::vector<std::string>& parts() const { return parts_; }
+
+ private:
+  const CachePlace place_;
+  const std::string prefix_;
+  GenerationName name_;
+  std::optional<GenerationContent> file_;
+  std::vector<std::string> parts_;
+};
+
+}  // namespace holdfast::internal

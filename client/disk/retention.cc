@@ -1,0 +1,105 @@
+#include "client/disk/retention.h"
+
+#include <unistd.h>
+
+#include <algorithm>
+#include <utility>
+
+#include "client/disk/generation_file.h"
+
+namespace holdfast::internal {
+namespace {
+
+// While data is in probation: the newest file, the one whose probation ends next, and the newest
+// good one.
+constexpr size_t kFilesInProbation = 3;
+
+}  // namespace
+
+Retention::Retention(CachePlace place, std::string prefix, int files_max,
+                     base::FileStep before_step)
+    : place_(std::move(place)),
+      prefix_(std::move(prefix)),
+      files_max_(static_cast<size_t>(files_max)),
+      before_step_(std::move(before_step)) {}
+
+std::vector<GenerationName> Retention::List() const {
+  return ListCacheFiles(place_.dir, place_.stem).value_or(CacheFiles()).generations;
+}
+
+void Retention::Remove(const GenerationName& name) {
+  if (before_step_ && before_step_("remove") != 0) return;
+  unlink(place_.PathOf(name).c_str());
+  health_.erase(name.number);
+}
+
+Retention::Health Retention::HealthOf(const GenerationName& name) {
+  const auto known = health_.find(name.number);
+  if (known != health_.end()) return known->second;
+  const auto content = ReadGenerationContent(place_.PathOf(name), /*with_entries=*/false);
+  // Another process has just renamed or removed it.
+  if (absl::IsNotFound(content.status())) return Health::kNotOurs;
+  Health health = Health::kIntact;
+  if (!content.ok()) {
+    // Nothing is known about a file of a later release, except that it must stay.
+    health = absl::IsUnimplemented(content.status()) ? Health::kNotOurs : Health::kDamaged;
+  } else if (content->header.prefix != prefix_) {
+    health = Health::kNotOurs;
+  }
+  health_[name.number] = health;
+  return health;
+}
+
+// The newest file and the newest good one always stay. The next place goes to the oldest one that
+// this process has in probation: where data changes all the time, the newest files never live to
+// see the end of theirs.
+std::set<uint64_t> Retention::ChooseKept(const std::vector<GenerationName>& intact,
+                                         const std::set<uint64_t>& in_probation) const {
+  std::set<uint64_t> kept = {intact.front().number};
+  const auto good = std::ranges::find_if(intact, &GenerationName::good);
+  const uint64_t newest_good = good == intact.end() ? 0 : good->number;
+  size_t room = files_max_;
+  if (newest_good != intact.front().number) {
+    room = std::max(room, kFilesInProbation);
+    if (newest_good != 0) kept.insert(newest_good);
+    const auto next = std::find_if(intact.rbegin(), intact.rend(), [&](const GenerationName& name) {
+      return name.number > newest_good && in_probation.contains(name.number);
+    });
+    if (next != intact.rend()) kept.insert(next->number);
+  }
+  for (const GenerationName& name : intact) {
+    if (kept.size() < room) kept.insert(name.number);
+  }
+  return kept;
+}
+
+// Only intact files count, so that damaged ones displace nothing. A damaged one is removed when it
+// is older than all that are kept.
+void Retention::Prune(const std::set<uint64_t>& in_probation) {
+  const std::vector<GenerationName> files = List();
+  std::vector<GenerationName> intact;
+  for (const GenerationName& name : files) {
+    if (HealthOf(name) == Health::kIntact) intact.push_back(name);
+  }
+  if (intact.empty()) return;
+  const std::set<uint64_t> kept = ChooseKept(intact, in_probation);
+  for (const GenerationName& name : files) {
+    const Health health = HealthOf(name);
+    if (health == Health::kIntact ? !kept.contains(name.number)
+                                  : health == Health::kDamaged && name.number < *kept.begin()) {
+      Remove(name);
+    }
+  }
+  // Other processes remove files too.
+  health_.erase(health_.begin(), health_.lower_bound(files.back().number));
+}
+
+void Retention::RemoveReplaced() {
+  bool is_replaced = false;
+  for (const GenerationName& name : List()) {
+    if (is_replaced && !name.good && HealthOf(name) == Health::kIntact) Remove(name);
+    is_replaced = is_replaced || name.good;
+  }
+}
+
+}  // namespace holdfast::internal
