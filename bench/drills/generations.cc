@@ -82,7 +82,7 @@ absl::StatusOr<uint64_t> NewestGeneration(const std::string& dir) {
   if (!disk.ok()) return disk.status();
   const auto loaded = (*disk)->Load(nullptr);
   if (!loaded.ok()) return loaded.status();
-  return WhichGeneration(loaded->entries);
+  return WhichGeneration(loaded->entries.ToEntries());
 }
 
 }  // namespace holdfast::bench

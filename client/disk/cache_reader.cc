@@ -58,8 +58,7 @@ std::vector<Entry> CachedRecordsOf(const std::string& dir, const std::string& pr
   for (const GenerationName& name : files.generations) {
     const auto file = ReadGenerationContent(dir + "/" + FileNameOf(name), /*with_entries=*/true);
     if (!file.ok() || file->header.store != store) continue;
-    const auto found = std::ranges::find(file->entries, key, &Entry::key);
-    if (found != file->entries.end()) records.push_back(*found);
+    if (const EntryView* const found = file->entries.Find(key)) records.push_back(found->ToEntry());
   }
   if (std::optional<Entry> saved = LiveValueFile(dir, CacheStem(prefix), key).Read(store))
     InsertByRevision(*std::move(saved), &records);

@@ -22,6 +22,8 @@ namespace {
 constexpr std::string_view kHeader = "last-good";  // then u32 format
 constexpr uint8_t kRecords = 'R';
 constexpr uint8_t kEnd = 'E';
+// Two lengths and four numbers.
+constexpr size_t kRecordBytesMin = 40;
 
 void EncodeHeld(const std::vector<SnapshotSummary>& sets, ByteEncoder& out) {
   out.U32(static_cast<uint32_t>(sets.size()));
@@ -145,13 +147,13 @@ std::string EncodeEnd(const GenerationContent& content) {
 }
 
 absl::Status ReadRecords(std::string_view block, bool attributes, bool keep, Tally& tally,
-                         std::vector<Entry>& entries) {
-  ByteDecoder in(block);
+                         CachedRecords& entries) {
+  ByteDecoder in(keep ? entries.Keep(block) : block);
   while (!in.at_end()) {
     const EntryView entry = DecodeEntry(in, attributes);
     if (!in.ok()) return Damaged("a record extends beyond its block");
     if (absl::Status status = tally.Add(entry); !status.ok()) return Damaged(base::Message(status));
-    if (keep) entries.push_back(entry.ToEntry());
+    if (keep) entries.Add(entry);
   }
   return absl::OkStatus();
 }
@@ -169,10 +171,12 @@ absl::StatusOr<GenerationContent> ReadHeaderFrame(base::FrameReader& reader) {
   return content;
 }
 
-absl::StatusOr<GenerationContent> ReadFrames(base::FrameReader& reader, bool with_entries) {
+absl::StatusOr<GenerationContent> ReadFrames(base::FrameReader& reader, bool with_entries,
+                                             CachedRecords entries) {
   absl::StatusOr<GenerationContent> begun = ReadHeaderFrame(reader);
   if (!begun.ok()) return begun;
   GenerationContent content = *std::move(begun);
+  content.entries = std::move(entries);
   std::string frame;
   absl::StatusOr<bool> more;
   Tally tally(content.header.prefix, &content);
@@ -295,7 +299,14 @@ absl::StatusOr<GenerationContent> ReadGenerationContent(const std::string& path,
   const auto file = OpenGeneration(path);
   if (!file.ok()) return file.status();
   base::FrameReader reader(base::SourceOf(file->fd.get(), file->bytes));
-  return ReadFrames(reader, with_entries);
+  CachedRecords entries;
+  if (with_entries) {
+    const uint64_t records = ReadGenerationOutline(path).value_or(GenerationContent()).records;
+    // The count is not verified yet. The spare room is for keys that later changes add.
+    const uint64_t plausible = std::min(records, file->bytes / kRecordBytesMin);
+    if (plausible > 0) entries.Reserve(plausible + plausible / 4, file->bytes);
+  }
+  return ReadFrames(reader, with_entries, std::move(entries));
 }
 
 }  // namespace holdfast::internal

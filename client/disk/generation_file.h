@@ -15,6 +15,7 @@
 #include "absl/functional/function_ref.h"
 #include "absl/status/status.h"
 #include "absl/status/statusor.h"
+#include "client/disk/cached_records.h"
 #include "client/disk/disk_file.h"
 #include "client/disk/last_good.h"
 #include "client/disk/stored_claim.h"
@@ -42,7 +43,7 @@ struct GenerationHeader {
 
 struct GenerationContent {
   GenerationHeader header;
-  std::vector<Entry> entries;  // by key; empty if they were not asked for
+  CachedRecords entries;  // empty if they were not asked for
   size_t records = 0;
   size_t bytes = 0;                // of keys and values
   protocol::RecordDigest digest;   // of the records, as VersionStore::RecordsDigest

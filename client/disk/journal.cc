@@ -9,6 +9,7 @@
 
 #include "client/disk/byte_codec.h"
 #include "client/disk/entry_codec.h"
+#include "client/versions/store_records.h"
 
 namespace holdfast::internal {
 namespace {
@@ -155,19 +156,13 @@ void Journal::Invalidate() {
   log_.Invalidate();
 }
 
-void ApplyChanges(const std::vector<JournalChange>& changes, std::vector<Entry>* entries) {
-  std::map<std::string_view, const Entry*> newest;  // Null if the key is deleted.
+void ApplyChanges(const std::vector<JournalChange>& changes, CachedRecords* entries) {
+  RecordChanges newest;
   for (const JournalChange& change : changes) {
-    for (const Entry& entry : change.put) newest[entry.key] = &entry;
-    for (const std::string& key : change.deleted) newest[key] = nullptr;
+    for (const Entry& entry : change.put) newest[entry.key] = entries->Keep(ToView(entry));
+    for (const std::string& key : change.deleted) newest[key] = std::nullopt;
   }
-  std::erase_if(*entries, [&](const Entry& entry) { return newest.contains(entry.key); });
-  const auto unchanged = std::ssize(*entries);
-  for (const auto& [key, entry] : newest) {
-    if (entry != nullptr) entries->push_back(*entry);
-  }
-  std::inplace_merge(entries->begin(), entries->begin() + unchanged, entries->end(),
-                     [](const Entry& a, const Entry& b) { return a.key < b.key; });
+  entries->Apply(newest, [](const EntryView&) {});
 }
 
 }  // namespace holdfast::internal

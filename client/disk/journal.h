@@ -19,6 +19,7 @@
 #include "absl/functional/function_ref.h"
 #include "absl/status/status.h"
 #include "absl/status/statusor.h"
+#include "client/disk/cached_records.h"
 #include "client/disk/record_log.h"
 #include "holdfast/entry.h"
 #include "protocol/record_digest.h"
@@ -85,7 +86,7 @@ class Journal {
   bool is_torn_ = false;
 };
 
-// Applies the changes to `entries`, which must be sorted by key and stays sorted.
-void ApplyChanges(const std::vector<JournalChange>& changes, std::vector<Entry>* entries);
+// Applies the changes in order.
+void ApplyChanges(const std::vector<JournalChange>& changes, CachedRecords* entries);
 
 }  // namespace holdfast::internal

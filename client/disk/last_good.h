@@ -33,6 +33,7 @@
 #include "absl/time/time.h"
 #include "base/clock.h"
 #include "client/common/claim.h"
+#include "client/disk/cached_records.h"
 #include "client/disk/decision_file.h"
 #include "client/disk/disk_file.h"
 #include "client/disk/journal.h"
@@ -94,8 +95,8 @@ struct Loaded {
   // The claim as Freshness 7 has it now: proven, estimated or unknown, of Source::kDisk. Its
   // revision may be later than info.revision: up to there no record of the prefix changed.
   GenerationInfo info;
-  uint64_t generation = 0;         // its number
-  std::vector<Entry> entries;      // by key
+  uint64_t generation = 0;  // its number
+  CachedRecords entries;
   bool good = false;               // past its probation
   protocol::RecordDigest digest;   // of the file's records
   protocol::RecordDigest content;  // of their keys and values

@@ -124,7 +124,7 @@ void MirrorImpl::Succeed(const MirrorImpl& predecessor) {
   copy.info = {.store = old.info.store, .revision = old.info.revision, .claim = old.info.claim};
   copy.has_journal = true;  // No cache file holds this data.
   old.records.ScanFrom("", [&copy](const EntryView& record) {
-    copy.entries.push_back(record.ToEntry());
+    copy.entries.Add(copy.entries.Keep(record));
     return true;
   });
   // A worker that runs as another user than its parent cannot read the override file.

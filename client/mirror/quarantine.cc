@@ -56,10 +56,9 @@ struct Quarantine::Candidate {
       return (reviewed == nullptr || !reviewed->Names(blamed.key)) &&
              ContentOf(version->records, blamed.key) == blamed.content;
     }
-    const auto at = std::ranges::lower_bound(file->entries, blamed.key, {}, &Entry::key);
-    const bool exists = at != file->entries.end() && at->key == blamed.key;
-    return blamed.content ==
-           (exists ? protocol::DigestOfContent(at->key, at->value) : protocol::RecordDigest());
+    const EntryView* const at = file->entries.Find(blamed.key);
+    return blamed.content == (at != nullptr ? protocol::DigestOfContent(at->key, at->value)
+                                            : protocol::RecordDigest());
   }
 
   bool IsBlamedAsAWhole(const Trial& blame) const {

@@ -154,7 +154,7 @@ class CacheTest : public testing::Test {
   }
   static Records RecordsOf(const internal::Loaded& loaded) {
     Records records;
-    for (const Entry& entry : loaded.entries) records[entry.key] = entry.value;
+    for (const Entry& entry : loaded.entries.ToEntries()) records[entry.key] = entry.value;
     return records;
   }
   absl::Duration AgeOf(const internal::Claim& claim) const {

@@ -268,9 +268,10 @@ internal::JournalChange Step(uint64_t from, uint64_t to) {
 std::string Replayed(internal::Journal& journal, uint64_t cache_file) {
   const auto changes = journal.ChangesAfter(Step(0, cache_file).after);
   if (!changes.ok()) return "error";
-  std::vector<Entry> entries = {{.key = "k", .value = std::to_string(cache_file)}};
+  internal::CachedRecords entries;
+  entries.Add({.key = "k", .value = entries.Keep(std::to_string(cache_file))});
   internal::ApplyChanges(*changes, &entries);
-  return entries.front().value;
+  return std::string(entries[0].value);
 }
 
 TEST_F(FailClosedTest, TheJournalReplaysToTheNewestDataOfAnyProcess) {

@@ -349,11 +349,11 @@ ExitCode CacheExport(const Common& common, const CacheArgs& args, const Surround
   if (common.json) {
     RangeResult range;
     range.count = static_cast<int64_t>(loaded->entries.size());
-    range.entries = std::move(loaded->entries);
+    range.entries = loaded->entries.ToEntries();
     io.out << GetJson(range, fresh, {});
     return kOk;
   }
-  for (const Entry& entry : loaded->entries) io.out << EntryJson(entry);
+  for (const EntryView& entry : loaded->entries) io.out << EntryJson(entry.ToEntry());
   return kOk;
 }
 

@@ -31,7 +31,7 @@ Versions::Versions(VersionStore* store, const std::vector<Entry>* defaults)
 void Versions::BeginWith(const Loaded& copy) {
   overlay_.SetOverride({}, head_.records);
   overlay_.Clear();
-  for (const Entry& entry : copy.entries) overlay_.Put(ToView(entry));
+  for (const EntryView& entry : copy.entries) overlay_.Put(entry);
   head_ = {.records = store_->Build(copy.info.revision),
            .build = head_.build + 1,
            .revision = std::max(copy.info.revision, copy.info.claim.revision),
@@ -52,7 +52,7 @@ void Versions::ReplaceRecords(const v1::LoadHead& load, std::vector<v1::LoadResp
 
 void Versions::ReplaceRecords(const v1::LoadHead& load, const Loaded& copy) {
   ReplaceRecords(load, std::vector<v1::LoadResponse>());
-  for (const Entry& entry : copy.entries) overlay_.Put(ToView(entry));
+  for (const EntryView& entry : copy.entries) overlay_.Put(entry);
   head_.from_disk = true;
 }
 
