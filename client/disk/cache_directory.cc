@@ -19,6 +19,7 @@ namespace holdfast::internal {
 namespace {
 
 constexpr size_t kReadableBytes = 40;
+constexpr std::string_view kChangeLogEnding = ".changes";
 // Numbers beyond are nobody's: there must be room for the next one.
 constexpr uint64_t kNumberMax = uint64_t{1} << 62;
 
@@ -57,6 +58,10 @@ std::string FileNameOf(const GenerationName& name) {
   return fmt::format("{}.{:012}.{}", name.stem, name.number, name.good ? "good" : "unproven");
 }
 
+std::string ChangeLogPathOf(const std::string& file_path) {
+  return file_path.substr(0, file_path.rfind('.')).append(kChangeLogEnding);
+}
+
 absl::StatusOr<CacheFiles> ListCacheFiles(const std::string& dir, std::string_view stem) {
   const std::unique_ptr<DIR, int (*)(DIR*)> listing(opendir(dir.c_str()), closedir);
   if (listing == nullptr) return DiskError("read directory", dir, errno);
@@ -79,6 +84,10 @@ absl::StatusOr<CacheFiles> ListCacheFiles(const std::string& dir, std::string_vi
       files.live_values.emplace_back(name);
     } else if (rest == "part" || rest.starts_with("part-")) {
       files.parts.emplace_back(name);
+    } else if (rest.ends_with(kChangeLogEnding)) {
+      const std::string_view number = rest.substr(0, rest.size() - kChangeLogEnding.size());
+      if (auto file = ParseGeneration(name.substr(0, dot), fmt::format("{}.good", number)))
+        files.change_logs.push_back(*std::move(file));
     } else if (auto generation = ParseGeneration(name.substr(0, dot), rest)) {
       files.generations.push_back(*std::move(generation));
     }
@@ -106,6 +115,10 @@ absl::Status RemoveGenerations(const std::string& dir, std::string_view stem) {
       name.good = good;
       remove(FileNameOf(name));
     }
+  }
+  // A file that is left must keep its changes.
+  for (const GenerationName& name : files->change_logs) {
+    if (status.ok()) remove(ChangeLogPathOf(FileNameOf(name)));
   }
   status.Update(SyncDirectory(dir));
   return status;

@@ -1,6 +1,7 @@
 // The names of the files in a cache directory. STEM is of the prefix:
 //
 //   STEM.000000000012.good       a generation; .unproven until its probation is over
+//   STEM.000000000012.changes    its change log
 //   STEM.claim                   the newest claim for the newest generation
 //   STEM.live-HASH               the last valid record of one live value
 //   STEM.lock                    locked during each write
@@ -29,6 +30,9 @@ struct GenerationName {
 };
 std::string FileNameOf(const GenerationName& name);
 
+// Returns the path of the change log that belongs to the cache file at `file_path`.
+std::string ChangeLogPathOf(const std::string& file_path);
+
 // Where the files of one prefix are.
 struct CachePlace {
   std::string dir;
@@ -42,12 +46,13 @@ struct CacheFiles {
   std::vector<std::string> trials;          // file names
   std::vector<std::string> beginnings;
   std::vector<std::string> live_values;
+  std::vector<GenerationName> change_logs;  // The cache files that they belong to, if those exist.
   std::vector<std::string> parts;  // Includes STEM.part, which releases up to 0.15.0 write.
 };
 // `stem` empty: of all prefixes. Errors: the directory's.
 absl::StatusOr<CacheFiles> ListCacheFiles(const std::string& dir, std::string_view stem);
-// Removes all cache files, even damaged or incomplete ones, and the files of live values. Returns
-// an error if one is left.
+// Removes all cache files, even damaged or incomplete ones, their change logs, and the files of
+// live values. Returns an error if one is left.
 absl::Status RemoveGenerations(const std::string& dir, std::string_view stem);
 
 }  // namespace holdfast::internal

@@ -1,11 +1,62 @@
 #include "client/disk/cache_reader.h"
 
 #include <algorithm>
+#include <deque>
 #include <utility>
 
 #include "client/disk/live_value_file.h"
 
 namespace holdfast::internal {
+
+namespace {
+
+// A live value tries this many of its records in each change log.
+constexpr size_t kLoggedRecordsMax = 3;
+
+// Adds a record to the digests and sizes of `content`, or takes it out.
+void CountRecord(const EntryView& record, bool is_added, GenerationContent& content) {
+  const protocol::RecordDigest of_content =
+      protocol::DigestOfContent(record.key, record.value, record.expires, record.metadata);
+  const protocol::RecordDigest of_record = protocol::DigestOfRecord(
+      of_content, record.create_revision, record.mod_revision, record.version, record.lease);
+  const size_t bytes = record.key.size() + record.value.size() + record.metadata.size();
+  is_added ? content.content.Add(of_content) : content.content.Remove(of_content);
+  is_added ? content.digest.Add(of_record) : content.digest.Remove(of_record);
+  content.bytes = is_added ? content.bytes + bytes : content.bytes - bytes;
+}
+
+}  // namespace
+
+absl::StatusOr<CachedData> ReadCachedData(const std::string& path, uint32_t last_step) {
+  absl::StatusOr<GenerationContent> file = ReadGenerationContent(path, /*with_entries=*/true);
+  if (!file.ok()) return file.status();
+  auto log = std::make_unique<ChangeLog>(path, *file);
+  CachedRecords& entries = file->entries;
+  RecordChanges changes;
+  log->ReadOn(last_step, [&](std::string_view key, const EntryView* record) {
+    const std::optional<EntryView> kept =
+        record != nullptr ? std::optional(entries.Keep(*record)) : std::nullopt;
+    changes[kept.has_value() ? kept->key : entries.Keep(key)] = kept;
+  });
+  entries.Apply(changes, [&](const EntryView& old) { CountRecord(old, false, *file); });
+  for (const auto& [key, record] : changes) {
+    if (record.has_value()) CountRecord(*record, true, *file);
+  }
+  file->records = entries.size();
+  if (file->digest != log->newest().id.digest)
+    return absl::DataLossError("damaged: its changes do not lead to their digest");
+  return CachedData{*std::move(file), std::move(log)};
+}
+
+// Trying every step would let a service crash on each of them in turn.
+std::vector<uint32_t> CachedData::FallbackSteps() const {
+  const uint32_t newest = log->newest().id.step;
+  std::vector<uint32_t> steps;
+  for (const uint32_t step : {newest - 1, log->newest_good(), 0U}) {
+    if (step < (steps.empty() ? newest : steps.back())) steps.push_back(step);
+  }
+  return steps;
+}
 
 CacheReader::CacheReader(const std::string& dir, const std::vector<GenerationName>& files,
                          Surroundings surroundings, double max_clock_slow)
@@ -15,36 +66,54 @@ CacheReader::CacheReader(const std::string& dir, const std::vector<GenerationNam
   for (const GenerationName& name : files) {
     const auto header = ReadGenerationHeader(dir + "/" + FileNameOf(name));
     if (header.ok()) latest_wall_ = std::max(latest_wall_, header->claim.wall.now);
-    if (header.ok() && header->claim.wall.synchronized && !dated_) dated_ = *header;
+    if (!header.ok() || !header->claim.wall.synchronized || dated_.has_value()) continue;
+    dated_ = *header;
+    dated_path_ = dir + "/" + FileNameOf(name);
   }
 }
 
-Loaded CacheReader::Describe(GenerationContent content, bool is_good) const {
-  const GenerationHeader& header = content.header;
-  const bool has_side =
-      side_ && side_->generation == TrialGeneration{header.number, content.digest};
-  // A file that was written just after a boot has no usable time, but is as fresh as an earlier
-  // one.
-  const bool inherits = !header.claim.wall.synchronized && dated_ &&
-                        dated_->store == header.store && dated_->number < header.number &&
-                        std::max(dated_->revision, dated_->claim.claim.revision) <= header.revision;
+// Data that was written just after a boot has no usable time, but is as fresh as earlier data.
+std::optional<StoredClaim> CacheReader::EarlierDatedClaim(const CachedData& data) const {
+  const CachedStep& own = data.log->newest();
+  if (own.claim.wall.synchronized) return std::nullopt;
+  const auto applies = [&own](const StoredClaim* claim, uint64_t revision) {
+    return claim != nullptr && std::max(revision, claim->claim.revision) <= own.revision;
+  };
+  if (applies(data.log->dated_claim(), own.revision)) return *data.log->dated_claim();
+  if (!dated_.has_value() || dated_->store != data.content.header.store ||
+      dated_->number >= own.id.number || !applies(&dated_->claim, dated_->revision)) {
+    return std::nullopt;
+  }
+  const absl::StatusOr<GenerationContent> file = ReadGenerationOutline(dated_path_);
+  if (!file.ok()) return dated_->claim;
+  ChangeLog log(dated_path_, *file);
+  log.ReadOn();
+  return applies(log.dated_claim(), log.newest().revision) ? *log.dated_claim() : dated_->claim;
+}
+
+Loaded CacheReader::Describe(CachedData data, bool is_file_good) {
+  GenerationContent& content = data.content;
+  const CachedStep& own = data.log->newest();
+  const bool has_side = side_ && side_->generation == own.id.InClaimFile();
+  latest_wall_ = std::max(latest_wall_, data.log->latest_wall());
   Loaded loaded;
-  loaded.claim_now = [*this, inherits, own = header.claim,
-                      side = has_side ? side_->claim : header.claim, revision = header.revision] {
-    const Claim older = ClaimNow(own, surroundings_, max_clock_slow_, latest_wall_);
+  loaded.claim_now = [*this, dated = EarlierDatedClaim(data), written = own.claim,
+                      side = has_side ? side_->claim : own.claim, revision = own.revision] {
+    const Claim older = ClaimNow(written, surroundings_, max_clock_slow_, latest_wall_);
     const Claim newer = ClaimNow(side, surroundings_, max_clock_slow_, latest_wall_);
     Claim claim = Better(newer, older, surroundings_.clock->Sample(), max_clock_slow_);
-    if (claim.proof == Proof::kUnknown && inherits)
-      claim = ClaimNow(dated_->claim, surroundings_, max_clock_slow_, latest_wall_);
+    if (claim.proof == Proof::kUnknown && dated.has_value())
+      claim = ClaimNow(*dated, surroundings_, max_clock_slow_, latest_wall_);
     claim.revision = std::max(claim.revision, revision);
     claim.superseded = side.claim.superseded;
     return claim;
   };
-  loaded.info = {header.store, header.revision, loaded.claim_now(), header.held_before};
-  const absl::Duration since = SinceWritten(header.claim, surroundings_, max_clock_slow_);
+  loaded.info = {content.header.store, own.revision, loaded.claim_now(), own.held_before};
+  const absl::Duration since = SinceWritten(own.claim, surroundings_, max_clock_slow_);
   for (SnapshotSummary& set : loaded.info.held_before) set.ago += since;
-  loaded.generation = header.number;
-  loaded.good = is_good;
+  loaded.generation = own.id.number;
+  loaded.step = own.id.step;
+  loaded.good = loaded.step == 0 ? is_file_good : data.log->IsGood(loaded.step);
   loaded.digest = content.digest;
   loaded.content = content.content;
   loaded.entries = std::move(content.entries);
@@ -56,8 +125,16 @@ std::vector<Entry> CachedRecordsOf(const std::string& dir, const std::string& pr
   std::vector<Entry> records;
   const CacheFiles files = ListCacheFiles(dir, CacheStem(prefix)).value_or(CacheFiles());
   for (const GenerationName& name : files.generations) {
-    const auto file = ReadGenerationContent(dir + "/" + FileNameOf(name), /*with_entries=*/true);
+    const std::string path = dir + "/" + FileNameOf(name);
+    const auto file = ReadGenerationContent(path, /*with_entries=*/true);
     if (!file.ok() || file->header.store != store) continue;
+    std::deque<Entry> logged;  // The newest comes first.
+    ChangeLog(path, *file).ReadOn(ChangeLog::kAllSteps, [&](auto changed, const EntryView* record) {
+      if (changed != key || record == nullptr) return;
+      logged.push_front(record->ToEntry());
+      if (logged.size() > kLoggedRecordsMax) logged.pop_back();
+    });
+    records.insert(records.end(), logged.begin(), logged.end());
     if (const EntryView* const found = file->entries.Find(key)) records.push_back(found->ToEntry());
   }
   if (std::optional<Entry> saved = LiveValueFile(dir, CacheStem(prefix), key).Read(store))

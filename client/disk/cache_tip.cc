@@ -7,15 +7,21 @@ absl::Status CacheTip::Refresh() {
   if (!files.ok()) return files.status();
   parts_ = std::move(files->parts);
   name_ = files->generations.empty() ? GenerationName() : files->generations.front();
-  file_.reset();
+  const std::optional<GenerationContent> before = std::exchange(file_, std::nullopt);
   if (name_.number == 0) return absl::OkStatus();
   absl::StatusOr<GenerationContent> file = ReadGenerationOutline(place_.PathOf(name_));
   if (absl::IsNotFound(file.status()) && !name_.good) {
     name_.good = true;  // Its probation has ended in between.
     file = ReadGenerationOutline(place_.PathOf(name_));
   }
-  if (file.ok() && file->header.prefix == prefix_ && file->header.number == name_.number)
-    file_ = *std::move(file);
+  if (!file.ok() || file->header.prefix != prefix_ || file->header.number != name_.number)
+    return absl::OkStatus();
+  file_ = *std::move(file);
+  if (!before.has_value() || before->header.number != name_.number ||
+      before->header_crc != file_->header_crc) {
+    log_.emplace(place_.PathOf(name_), *file_);
+  }
+  log_->ReadOn();
   return absl::OkStatus();
 }
 

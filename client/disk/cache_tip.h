@@ -1,5 +1,6 @@
 // Finds out cheaply which data is the newest in the cache of one prefix, whichever process wrote
-// it. It reads no records. Only one thread at a time may use it.
+// it. It reads no records of a cache file, and each step of a change log once. Only one thread at a
+// time may use it.
 #pragma once
 
 #include <cstdint>
@@ -10,8 +11,8 @@
 
 #include "absl/status/status.h"
 #include "client/disk/cache_directory.h"
+#include "client/disk/change_log.h"
 #include "client/disk/generation_file.h"
-#include "client/disk/trial_file.h"
 
 namespace holdfast::internal {
 
@@ -27,10 +28,12 @@ class CacheTip {
   const GenerationName& name() const { return name_; }
   // Returns the header and the end of that file, or nullopt if they are not usable.
   const std::optional<GenerationContent>& file() const { return file_; }
+  // REQUIRES: file() has a value.
+  const ChangeLog& log() const { return *log_; }
   // Identifies the newest data. The digest is zero if the file is not usable.
-  TrialGeneration id() const {
-    return {name_.number, file_.has_value() ? file_->digest : protocol::RecordDigest()};
-  }
+  CachedId id() const { return file_.has_value() ? log_->newest().id : CachedId{name_.number}; }
+  // Returns true if that data has passed its probation.
+  bool IsGood() const { return id().step == 0 ? name_.good : log_->IsGood(id().step); }
   // Returns the names of the temporary files, which are being written or are left over.
   const std::vector<std::string>& parts() const { return parts_; }
 
@@ -39,6 +42,7 @@ class CacheTip {
   const std::string prefix_;
   GenerationName name_;
   std::optional<GenerationContent> file_;
+  std::optional<ChangeLog> log_;
   std::vector<std::string> parts_;
 };
 

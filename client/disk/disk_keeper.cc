@@ -32,6 +32,7 @@ void DiskKeeper::Start() {
 
 void DiskKeeper::Write(size_t slot, Generation generation) {
   std::lock_guard lock(mutex_);
+  slots_[slot]->unwritten.Extend(std::exchange(generation.changed, ChangedKeys()));
   slots_[slot]->generation = std::move(generation);
   work_ = true;
   wake_.notify_one();
@@ -81,6 +82,7 @@ void DiskKeeper::ForgetSuspects(size_t slot) {
 void DiskKeeper::RemoveAll(size_t slot) {
   std::lock_guard lock(mutex_);
   slots_[slot]->generation.reset();
+  slots_[slot]->unwritten = ChangedKeys();
   slots_[slot]->live_values.clear();
   slots_[slot]->remove_all = true;
   work_ = true;
@@ -161,20 +163,33 @@ void DiskKeeper::Serve(Slot& slot, std::unique_lock<std::mutex>& lock, Urgency u
 
 void DiskKeeper::WriteRecords(Slot& slot, std::unique_lock<std::mutex>& lock, Urgency urgency) {
   Generation generation = *std::exchange(slot.generation, std::nullopt);
+  const protocol::RecordDigest digest = generation.records.Digest();
+  ChangedKeys changed = std::exchange(slot.unwritten, ChangedKeys(digest));
   lock.unlock();
   absl::Status status = slot.files->WriteRecords(
       [&](RecordVisitor visit) { generation.records.ScanFrom("", visit); }, generation.info,
-      generation.on_trial, {.urgency = urgency, .digest = generation.records.Digest()});
+      generation.on_trial,
+      {.urgency = urgency,
+       .digest = digest,
+       .changed = &changed,
+       .find = [&](std::string_view key) { return generation.records.Find(key); },
+       .is_journaled = generation.is_journaled});
   slot.next_write = scheduler_->Now() + kWriteEvery;
-  if (absl::IsAborted(status)) {
+  if (!status.ok()) {
     lock.lock();
-    if (!slot.generation.has_value() && !slot.remove_all) slot.generation = std::move(generation);
-    return;
+    changed.Extend(std::move(slot.unwritten));
+    slot.unwritten = std::move(changed);
+    if (absl::IsAborted(status)) {
+      if (!slot.generation.has_value() && !slot.remove_all) slot.generation = std::move(generation);
+      return;
+    }
+    lock.unlock();
   }
   scheduler_->Post([events = slot.events, build = generation.build,
                     revision = generation.info.revision,
                     status = std::move(status)] { events->written(build, revision, status); });
   generation = {};  // its records go outside the lock
+  changed = ChangedKeys();
   lock.lock();
 }
 

@@ -50,6 +50,8 @@ class DiskKeeper {
     StoreRecords records;
     GenerationInfo info;
     bool on_trial = false;
+    bool is_journaled = false;
+    ChangedKeys changed = ChangedKeys();  // since the previous Write
   };
   void Write(size_t slot, Generation generation);
   void NoteClaim(size_t slot, GenerationInfo info);
@@ -71,6 +73,7 @@ class DiskKeeper {
     LastGood* files = nullptr;
     std::shared_ptr<Events> events;
     std::optional<Generation> generation;
+    ChangedKeys unwritten;  // since the last write that succeeded or is in progress
     std::optional<GenerationInfo> claim;
     std::optional<uint64_t> good;
     std::map<std::string, Entry> live_values;  // By key.

@@ -25,6 +25,8 @@ constexpr uint8_t kEnd = 'E';
 // Two lengths and four numbers.
 constexpr size_t kRecordBytesMin = 40;
 
+}  // namespace
+
 void EncodeHeld(const std::vector<SnapshotSummary>& sets, ByteEncoder& out) {
   out.U32(static_cast<uint32_t>(sets.size()));
   for (const SnapshotSummary& set : sets) {
@@ -56,6 +58,8 @@ std::vector<SnapshotSummary> DecodeHeld(ByteDecoder& in) {
   }
   return sets;
 }
+
+namespace {
 
 std::string EncodeHeader(const GenerationHeader& header) {
   ByteEncoder out;
@@ -227,7 +231,7 @@ absl::StatusOr<GenerationContent> WriteGeneration(const GenerationHeader& header
   GenerationContent content;
   content.header = header;
   records([&](const EntryView& entry) {
-    content.header.attributes = HasAttributes(entry);
+    content.header.attributes |= HasAttributes(entry);
     return !content.header.attributes;
   });
   const std::string head = EncodeHeader(content.header);

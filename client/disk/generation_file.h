@@ -26,7 +26,8 @@
 namespace holdfast::internal {
 
 inline constexpr uint32_t kGenerationFormat = 1;
-// The newest format. It is written only if a record has an expiry or metadata.
+// The newest format. It is written if a record has an expiry or metadata, or if the writer asks for
+// it to keep the file from releases that know no journal.
 inline constexpr uint32_t kGenerationFormatWithAttributes = 2;
 // Of keys and values in one block, which has its own CRC; one record more may come on top.
 inline constexpr size_t kGenerationBlockBytes = size_t{128} << 10;
@@ -38,7 +39,7 @@ struct GenerationHeader {
   std::string prefix = {};
   StoredClaim claim = {};
   std::vector<SnapshotSummary> held_before = {};  // `ago`: when the file was written
-  bool attributes = false;  // kGenerationFormatWithAttributes; WriteGeneration decides that
+  bool attributes = false;  // kGenerationFormatWithAttributes; WriteGeneration may set it
 };
 
 struct GenerationContent {
@@ -51,6 +52,10 @@ struct GenerationContent {
   uint64_t file_bytes = 0;
   uint32_t header_crc = 0;  // Differs between two writes of the same records.
 };
+
+// The remembered snapshots, as a header has them. DecodeHeld returns none if they are malformed.
+void EncodeHeld(const std::vector<SnapshotSummary>& sets, ByteEncoder& out);
+std::vector<SnapshotSummary> DecodeHeld(ByteDecoder& in);
 
 // Writes it all to `file`; the caller syncs and commits. Returns what a reader will find, without
 // the entries. InvalidArgument: the records are not in key order, not all of the prefix, or one is

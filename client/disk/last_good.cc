@@ -1,5 +1,7 @@
 #include "client/disk/last_good.h"
 
+#include <algorithm>
+#include <iterator>
 #include <utility>
 
 #include <fmt/format.h>
@@ -74,8 +76,19 @@ class LastGoodImpl : public LastGood {
   absl::StatusOr<std::optional<Override>> PollOverride() override { return override_.Poll(); }
 
  private:
+  // The state of one pass over the cache files.
+  struct Search {
+    CacheReader reader;
+    std::vector<std::string> passed_over = {};
+    bool has_passed_good = false;
+    bool is_file_gone = false;
+  };
+
   // Of the prefix, whole, and sound. NotFound: it is gone.
-  absl::StatusOr<GenerationContent> ReadOurs(const GenerationName& name) const;
+  absl::StatusOr<CachedData> ReadOurs(const GenerationName& name, uint32_t last_step) const;
+  void PassOver(const GenerationName& name, uint32_t step, const absl::Status& why, Search& search);
+  std::optional<Loaded> LoadFrom(const GenerationName& name, const Rejected& rejected,
+                                 Search& search);
   absl::Status Take(const Rejected& rejected, Loaded* loaded);
 
   const Options options_;
@@ -87,24 +100,26 @@ class LastGoodImpl : public LastGood {
   CacheWriter writer_{&options_, &probation_, &journal_};
 };
 
-absl::StatusOr<GenerationContent> LastGoodImpl::ReadOurs(const GenerationName& name) const {
-  auto content = ReadGenerationContent(place_.PathOf(name), /*with_entries=*/true);
-  if (absl::IsNotFound(content.status()) && !name.good) {
+absl::StatusOr<CachedData> LastGoodImpl::ReadOurs(const GenerationName& name,
+                                                  uint32_t last_step) const {
+  auto data = ReadCachedData(place_.PathOf(name), last_step);
+  if (absl::IsNotFound(data.status()) && !name.good) {
     // Its probation ended in between.
     GenerationName good = name;
     good.good = true;
-    content = ReadGenerationContent(place_.PathOf(good), /*with_entries=*/true);
+    data = ReadCachedData(place_.PathOf(good), last_step);
   }
-  if (!content.ok()) return content.status();
-  if (content->header.prefix != options_.prefix) {
-    return absl::FailedPreconditionError(base::ToAbsl(
-        fmt::format("it belongs to the prefix {}", base::Printable(content->header.prefix))));
+  if (!data.ok()) return data.status();
+  const GenerationHeader& header = data->content.header;
+  if (header.prefix != options_.prefix) {
+    return absl::FailedPreconditionError(
+        base::ToAbsl(fmt::format("it belongs to the prefix {}", base::Printable(header.prefix))));
   }
-  if (content->header.number != name.number) {
-    return absl::DataLossError(base::ToAbsl(fmt::format(
-        "it is cache file {}, but its name has another number", content->header.number)));
+  if (header.number != name.number) {
+    return absl::DataLossError(base::ToAbsl(
+        fmt::format("it is cache file {}, but its name has another number", header.number)));
   }
-  return content;
+  return data;
 }
 
 absl::Status LastGoodImpl::Take(const Rejected& rejected, Loaded* loaded) {
@@ -112,14 +127,50 @@ absl::Status LastGoodImpl::Take(const Rejected& rejected, Loaded* loaded) {
   if (status.ok() && rejected) status = rejected(*loaded);
   if (!status.ok()) return status;
   journal_.DropTornTail().IgnoreError();
-  const TrialGeneration id = {loaded->generation, loaded->digest};
-  writer_.NoteLoaded(*loaded, id);
+  writer_.NoteLoaded(*loaded);
   if (loaded->good) return absl::OkStatus();
   probation_.ResumeDecision(loaded->info);
   // If this cannot be noted, a crash of this process goes unseen: served all the same, for data
   // of yesterday is better than none.
-  probation_.NoteCached(id).IgnoreError();
+  probation_.NoteCached(TrialGeneration{loaded->generation, loaded->digest}).IgnoreError();
   return absl::OkStatus();
+}
+
+void LastGoodImpl::PassOver(const GenerationName& name, uint32_t step, const absl::Status& why,
+                            Search& search) {
+  if (search.passed_over.empty()) writer_.NoteSkipped(name.number);
+  const std::string at = step == 0 ? "" : fmt::format(" at step {}", step);
+  search.passed_over.push_back(fmt::format("{}{}: {}", FileNameOf(name), at, base::Message(why)));
+}
+
+// Tries the newest step of one cache file, and then those that it falls back to.
+std::optional<Loaded> LastGoodImpl::LoadFrom(const GenerationName& name, const Rejected& rejected,
+                                             Search& search) {
+  std::vector<uint32_t> steps = {ChangeLog::kAllSteps};
+  for (size_t i = 0; i < steps.size(); ++i) {
+    absl::StatusOr<CachedData> data = ReadOurs(name, steps[i]);
+    if (!data.ok()) {
+      search.is_file_gone |= absl::IsNotFound(data.status());
+      PassOver(name, 0, data.status(), search);
+      break;
+    }
+    if (i == 0 && !data->log->health().ok()) {
+      PassOver(name, data->log->newest().id.step + 1, data->log->health(), search);
+      if (options_.newest_only) break;
+    }
+    if (i == 0) std::ranges::copy(data->FallbackSteps(), std::back_inserter(steps));
+    Loaded loaded = search.reader.Describe(*std::move(data), name.good);
+    // A step cannot be removed like a file, once good data has replaced it and its crash is
+    // forgotten.
+    if (search.has_passed_good && !loaded.good && steps.size() > 1) continue;
+    loaded.passed_over = search.passed_over;
+    const absl::Status status = Take(rejected, &loaded);
+    if (status.ok()) return loaded;
+    PassOver(name, loaded.step, status, search);
+    search.has_passed_good |= loaded.good;
+    if (options_.newest_only) break;
+  }
+  return std::nullopt;
 }
 
 absl::StatusOr<Loaded> LastGoodImpl::Load(const Rejected& rejected) {
@@ -128,27 +179,17 @@ absl::StatusOr<Loaded> LastGoodImpl::Load(const Rejected& rejected) {
   for (int i = 0; i < kListTries; ++i) {
     const auto files = ListCacheFiles(place_.dir, place_.stem);
     if (!files.ok()) return files.status();
-    const CacheReader reader(place_.dir, files->generations, options_.surroundings,
-                             options_.max_clock_slow);
-    passed_over.clear();
+    Search search = {
+        {place_.dir, files->generations, options_.surroundings, options_.max_clock_slow}};
     writer_.NoteSkipped(0);
-    // A directory that is read while a file in it gets another name may show neither of the two.
-    bool gone = files->generations.empty();
     for (const GenerationName& name : files->generations) {
-      auto content = ReadOurs(name);
-      absl::Status status = content.status();
-      gone |= absl::IsNotFound(status);
-      if (status.ok()) {
-        Loaded loaded = reader.Describe(*std::move(content), name.good);
-        loaded.passed_over = passed_over;
-        status = Take(rejected, &loaded);
-        if (status.ok()) return loaded;
-      }
-      if (passed_over.empty()) writer_.NoteSkipped(name.number);
-      passed_over.push_back(fmt::format("{}: {}", FileNameOf(name), base::Message(status)));
+      if (std::optional<Loaded> loaded = LoadFrom(name, rejected, search))
+        return *std::move(loaded);
       if (options_.newest_only) break;
     }
-    if (!gone) break;
+    passed_over = std::move(search.passed_over);
+    // A directory that is read while a file in it gets another name may show neither of the two.
+    if (!search.is_file_gone && !files->generations.empty()) break;
   }
   std::string text = fmt::format("no usable disk cache of {} in {}",
                                  base::Printable(options_.prefix), options_.dir);

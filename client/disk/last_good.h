@@ -1,9 +1,10 @@
 // Last-known-good copies of one prefix on disk: written while all is well, read when nothing else
 // is there. Format and rules: docs/internals/disk-cache.md; Freshness 7.
 //
-// A generation is one file with all records at one revision. Beside it a small side record holds
-// the newest claim for it, and each process's *trial*: what it has begun to serve and has not yet
-// proven good. This class only stores them. client/mirror/quarantine.h decides what a crash means.
+// A generation is one file with all records at one revision. Later versions are appended to its
+// change log, as steps. Beside it a small side record holds the newest claim for the newest data,
+// and each process's *trial*: what it has begun to serve and has not yet proven good. This class
+// only stores them. client/mirror/quarantine.h decides what a crash means.
 // A LastGood that is destroyed in an orderly way, or whose process exits with code 0, takes its
 // trial back: that is no crash. Another exit code, kill -9 and a power cut are.
 //
@@ -34,6 +35,7 @@
 #include "base/clock.h"
 #include "client/common/claim.h"
 #include "client/disk/cached_records.h"
+#include "client/disk/changed_keys.h"
 #include "client/disk/decision_file.h"
 #include "client/disk/disk_file.h"
 #include "client/disk/journal.h"
@@ -77,6 +79,9 @@ struct GenerationInfo {
 using RecordVisitor = absl::FunctionRef<bool(const EntryView&)>;
 using RecordScan = absl::FunctionRef<void(RecordVisitor visit)>;
 
+// Returns the record of a key, or nullopt if there is none.
+using RecordFinder = std::function<std::optional<EntryView>(std::string_view key)>;
+
 // How much a write may wait for.
 enum class Urgency {
   kNormal,
@@ -89,6 +94,12 @@ struct WriteHints {
   Urgency urgency = Urgency::kNormal;
   // The digest of the records. With it, nothing is written if another process has written them.
   std::optional<protocol::RecordDigest> digest = std::nullopt;
+  // With these two and the digest, only the changed records are appended, if the cache has the
+  // snapshot that the changes begin with.
+  const ChangedKeys* changed = nullptr;
+  RecordFinder find = nullptr;
+  // True if the mirror calls NoteChange for its changes, because they may be revocations.
+  bool is_journaled = false;
 };
 
 struct Loaded {
@@ -96,9 +107,10 @@ struct Loaded {
   // revision may be later than info.revision: up to there no record of the prefix changed.
   GenerationInfo info;
   uint64_t generation = 0;  // its number
+  uint32_t step = 0;        // of its change log; 0: the file alone
   CachedRecords entries;
   bool good = false;               // past its probation
-  protocol::RecordDigest digest;   // of the file's records
+  protocol::RecordDigest digest;   // of the records, without the journal
   protocol::RecordDigest content;  // of their keys and values
   // What is wrong with the files that were passed over, for people.
   std::vector<std::string> passed_over;
@@ -110,6 +122,10 @@ struct Loaded {
   uint64_t withdrawn_until = 0;
   // Computes info.claim again, which helps once the wall clock is synchronized. May be null.
   std::function<Claim()> claim_now;
+
+  bool WasWrittenAfter(const Loaded& other) const {
+    return generation != other.generation ? generation > other.generation : step > other.step;
+  }
 };
 
 class LastGood {
@@ -138,13 +154,14 @@ class LastGood {
   using Rejected = std::function<absl::Status(const Loaded&)>;
   virtual absl::StatusOr<Loaded> Load(const Rejected& rejected) = 0;
 
-  // Writes a new generation with these records; afterwards at most keep_generations sound ones are
-  // there. While this one is on trial up to three are, for the newest good one is always among
-  // them, and one whose probation ends before this one's. A generation written while `on_trial`
-  // counts as good only once MarkGood said so. OK: the cache has these records.
-  // Aborted: the write is postponed, as for another process that is writing; try again soon.
-  // AlreadyExists: another process has written a revision that this one has yet to receive.
-  // ResourceExhausted: the disk is full; others: it failed. Older generations are then untouched.
+  // Appends these records' changes if the hints allow that, or else writes a new generation;
+  // afterwards at most keep_generations sound ones are there. While this one is on trial up to
+  // three are, for the newest good one is always among them, and one whose probation ends before
+  // this one's. A generation written while `on_trial` counts as good only once MarkGood said so.
+  // OK: the cache has these records. Aborted: the write is postponed, as for another process that
+  // is writing; try again soon. AlreadyExists: another process has written a revision that this one
+  // has yet to receive. ResourceExhausted: the disk is full; others: it failed. Older generations
+  // are then untouched.
   virtual absl::Status WriteRecords(RecordScan records, const GenerationInfo& info, bool on_trial,
                                     const WriteHints& hints) = 0;
 

@@ -24,14 +24,21 @@ void AddLogRecord(std::string_view record, ByteEncoder& out) {
 
 }  // namespace
 
-absl::StatusOr<RecordLog::Content> RecordLog::Read() const {
+absl::StatusOr<RecordLog::Content> RecordLog::Read(uint64_t offset) const {
   const absl::StatusOr<Fd> fd = OpenFile(path_, O_RDONLY | O_NOFOLLOW | O_NONBLOCK);
-  if (absl::IsNotFound(fd.status())) return Content();
+  if (absl::IsNotFound(fd.status())) return Content{.records = {}, .intact = offset == 0};
   if (!fd.ok()) return fd.status();
+  struct stat info = {};
+  if (fstat(fd->get(), &info) != 0 ||
+      (offset > 0 && lseek(fd->get(), static_cast<off_t>(offset), SEEK_SET) < 0)) {
+    return DiskError("read", path_, errno);
+  }
   // Processes that append at the same moment may exceed the limit together.
   const auto bytes = base::ReadAll(fd->get(), path_, 2 * bytes_max_, DiskError);
   if (!bytes.ok()) return bytes.status();
   Content content;
+  content.inode = info.st_ino;
+  content.intact = std::cmp_less_equal(offset, info.st_size);
   for (ByteDecoder in(*bytes); content.intact && !in.at_end();) {
     const uint32_t size = in.U32();
     const uint32_t crc = in.U32();
@@ -91,9 +98,9 @@ void RecordLog::Invalidate() const {
     unlink(part.c_str());
 }
 
-bool RecordLog::Exists() const {
+uint64_t RecordLog::Bytes() const {
   struct stat info = {};
-  return lstat(path_.c_str(), &info) == 0;
+  return lstat(path_.c_str(), &info) == 0 ? static_cast<uint64_t>(info.st_size) : 0;
 }
 
 bool RecordLog::IsInvalidated() const {

@@ -10,6 +10,7 @@
 #pragma once
 
 #include <cstddef>
+#include <cstdint>
 #include <optional>
 #include <string>
 #include <string_view>
@@ -26,6 +27,8 @@ inline constexpr size_t kRecordLogBytesMax = size_t{64} << 20;
 
 class RecordLog {
  public:
+  static constexpr size_t kHeadBytes = 8;  // The bytes in front of each record.
+
   explicit RecordLog(std::string path, size_t bytes_max = kRecordLogBytesMax)
       : path_(std::move(path)), bytes_max_(bytes_max) {}
 
@@ -34,9 +37,13 @@ class RecordLog {
     // If false, records that are appended later cannot be read until Replace is called.
     bool intact = true;
     bool damaged = false;  // True if the file is corrupt, and not just truncated.
+    uint64_t inode = 0;    // Changes when the file is replaced.
   };
-  // Reads all records. A missing file counts as empty.
-  absl::StatusOr<Content> Read() const;
+  // Reads the records from `offset` on, where one must begin. A missing file counts as empty. A
+  // file that ends before `offset` is not intact.
+  absl::StatusOr<Content> Read(uint64_t offset = 0) const;
+  // Returns the size of the file, which is 0 if it is missing.
+  uint64_t Bytes() const;
   // Creates the file if necessary. `record` must not be empty, because Read stops at an empty one.
   // Returns ResourceExhausted if the file would exceed `bytes_max`.
   absl::Status Append(std::string_view record) const;
@@ -53,7 +60,6 @@ class RecordLog {
   // Replaces the file by a symbolic link, on which Read and Append fail. This needs no descriptor.
   void Invalidate() const;
   bool IsInvalidated() const;
-  bool Exists() const;
 
  private:
   const std::string path_;

@@ -3,8 +3,10 @@
 #include <unistd.h>
 
 #include <algorithm>
+#include <cerrno>
 #include <utility>
 
+#include "client/disk/change_log.h"
 #include "client/disk/generation_file.h"
 
 namespace holdfast::internal {
@@ -27,10 +29,35 @@ std::vector<GenerationName> Retention::List() const {
   return ListCacheFiles(place_.dir, place_.stem).value_or(CacheFiles()).generations;
 }
 
-void Retention::Remove(const GenerationName& name) {
-  if (before_step_ && before_step_("remove") != 0) return;
-  unlink(place_.PathOf(name).c_str());
+bool Retention::Remove(const GenerationName& name) {
+  if (before_step_ && before_step_("remove") != 0) return false;
+  const std::string path = place_.PathOf(name);
+  if (unlink(path.c_str()) != 0) return false;
+  unlink(ChangeLogPathOf(path).c_str());
   health_.erase(name.number);
+  return true;
+}
+
+// A crash leaves such logs, and so does an earlier release that removes a cache file.
+void Retention::RemoveOrphanedLogs() const {
+  const CacheFiles files = ListCacheFiles(place_.dir, place_.stem).value_or(CacheFiles());
+  for (GenerationName name : files.change_logs) {
+    const auto is_missing = [&](bool good) {
+      name.good = good;
+      return access(place_.PathOf(name).c_str(), F_OK) != 0 && errno == ENOENT;
+    };
+    // In this order, a file whose probation ends meanwhile is found.
+    if (is_missing(false) && is_missing(true)) unlink(ChangeLogPathOf(place_.PathOf(name)).c_str());
+  }
+}
+
+bool Retention::HasGoodData(const GenerationName& name) const {
+  if (name.good) return true;
+  const absl::StatusOr<GenerationContent> file = ReadGenerationOutline(place_.PathOf(name));
+  if (!file.ok()) return false;
+  ChangeLog log(place_.PathOf(name), *file);
+  log.ReadOn();
+  return log.newest_good() != 0;
 }
 
 Retention::Health Retention::HealthOf(const GenerationName& name) {
@@ -56,7 +83,8 @@ Retention::Health Retention::HealthOf(const GenerationName& name) {
 std::set<uint64_t> Retention::ChooseKept(const std::vector<GenerationName>& intact,
                                          const std::set<uint64_t>& in_probation) const {
   std::set<uint64_t> kept = {intact.front().number};
-  const auto good = std::ranges::find_if(intact, &GenerationName::good);
+  const auto good = std::ranges::find_if(
+      intact, [this](const GenerationName& name) { return HasGoodData(name); });
   const uint64_t newest_good = good == intact.end() ? 0 : good->number;
   size_t room = files_max_;
   if (newest_good != intact.front().number) {
@@ -92,14 +120,23 @@ void Retention::Prune(const std::set<uint64_t>& in_probation) {
   }
   // Other processes remove files too.
   health_.erase(health_.begin(), health_.lower_bound(files.back().number));
+  RemoveOrphanedLogs();
 }
 
 void Retention::RemoveReplaced() {
   bool is_replaced = false;
   for (const GenerationName& name : List()) {
-    if (is_replaced && !name.good && HealthOf(name) == Health::kIntact) Remove(name);
-    is_replaced = is_replaced || name.good;
+    const bool is_good = HasGoodData(name);
+    if (is_replaced && !is_good && HealthOf(name) == Health::kIntact) Remove(name);
+    is_replaced = is_replaced || is_good;
   }
+}
+
+bool Retention::RemoveFirstFormat() {
+  return std::ranges::all_of(List(), [this](const GenerationName& name) {
+    const absl::StatusOr<GenerationHeader> header = ReadGenerationHeader(place_.PathOf(name));
+    return !header.ok() || header->attributes || header->prefix != prefix_ || Remove(name);
+  });
 }
 
 }  // namespace holdfast::internal

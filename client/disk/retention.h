@@ -24,11 +24,13 @@ class Retention {
   // Forgets what is known about the files, because their numbers may be used again.
   void Reset() { health_.clear(); }
 
-  // Removes the files beyond the limit. `in_probation` has the numbers of the files that this
-  // process is going to mark as good.
+  // Removes the files beyond the limit, with their change logs. `in_probation` has the numbers of
+  // the files that this process is going to mark as good.
   void Prune(const std::set<uint64_t>& in_probation);
   // Removes the unproven files that a good one has replaced.
   void RemoveReplaced();
+  // Removes the files that releases without a journal can read. Returns false if one is left.
+  bool RemoveFirstFormat();
 
  private:
   enum class Health { kIntact, kDamaged, kNotOurs };
@@ -37,7 +39,9 @@ class Retention {
   std::set<uint64_t> ChooseKept(const std::vector<GenerationName>& intact,
                                 const std::set<uint64_t>& in_probation) const;
   std::vector<GenerationName> List() const;
-  void Remove(const GenerationName& name);
+  bool HasGoodData(const GenerationName& name) const;
+  bool Remove(const GenerationName& name);
+  void RemoveOrphanedLogs() const;
 
   const CachePlace place_;
   const std::string prefix_;

@@ -90,8 +90,8 @@ void MirrorImpl::Run(const effect::RemoveCache&) {
 void MirrorImpl::WriteCacheFile() {
   if (keeper_ == nullptr) return;
   if (std::optional<MirrorCore::CacheFile> file = core_.TakeCacheFile()) {
-    keeper_->Write(
-        slot_, {file->build, std::move(file->records), std::move(file->info), file->in_probation});
+    keeper_->Write(slot_, {file->build, std::move(file->records), std::move(file->info),
+                           file->in_probation, file->is_journaled, std::move(file->changed)});
   }
 }
 

@@ -1,6 +1,8 @@
 #include "client/status/cache_listing.h"
 
 #include <map>
+#include <memory>
+#include <optional>
 #include <utility>
 
 #include "client/disk/cache_reader.h"
@@ -9,27 +11,38 @@
 namespace holdfast::internal {
 namespace {
 
-GenerationListing ListingOf(const std::string& dir, const GenerationName& name,
-                            const CacheReader& reader, const Quarantine& quarantine) {
+// `fallback` receives the step to list next, if there is one.
+GenerationListing ListingOf(const std::string& dir, const GenerationName& name, uint32_t last_step,
+                            CacheReader& reader, const Quarantine& quarantine,
+                            std::optional<uint32_t>* fallback) {
   GenerationListing listing{
       .file = dir + "/" + FileNameOf(name), .generation = name.number, .good = name.good};
-  auto content = ReadGenerationContent(listing.file, /*with_entries=*/true);
-  listing.health = content.status();
-  if (!content.ok()) {
+  auto data = ReadCachedData(listing.file, last_step);
+  listing.health = data.status();
+  if (!data.ok()) {
     const auto header = ReadGenerationHeader(listing.file);
     if (!header.ok()) return listing;
-    content.emplace().header = *header;
-  } else if (CacheStem(content->header.prefix) != name.stem) {
+    data.emplace().content.header = *header;
+    data->log = std::make_unique<ChangeLog>(listing.file, data->content);
+  } else if (CacheStem(data->content.header.prefix) != name.stem) {
     listing.health = absl::FailedPreconditionError("its file name belongs to another prefix");
-  } else if (content->header.number != name.number) {
+  } else if (data->content.header.number != name.number) {
     listing.health = absl::DataLossError("its file name has the wrong number");
+  } else if (last_step == ChangeLog::kAllSteps) {
+    const uint32_t step = data->log->newest().id.step;
+    const uint32_t good = data->log->newest_good();
+    listing.health = data->log->health();
+    if (good != step && (good != 0 || name.good)) *fallback = good;
+    if (!listing.health.ok()) *fallback = step;
   }
-  listing.prefix = content->header.prefix;
-  listing.written = content->header.claim.wall.now;
-  listing.records = content->records;
-  listing.bytes = content->bytes;
-  const Loaded loaded = reader.Describe(*std::move(content), name.good);
+  listing.prefix = data->content.header.prefix;
+  listing.written = data->log->newest().claim.wall.now;
+  listing.records = data->content.records;
+  listing.bytes = data->content.bytes;
+  const Loaded loaded = reader.Describe(*std::move(data), name.good);
   listing.info = loaded.info;
+  listing.step = loaded.step;
+  listing.good = loaded.good;
   if (listing.health.ok()) listing.crashes = quarantine.CrashesOn(loaded, {});
   return listing;
 }
@@ -50,21 +63,25 @@ absl::StatusOr<std::vector<GenerationListing>> ListGenerations(const std::string
     for (DeadTrial& crash : crashes) crash.trial.decision = 0;
     Quarantine quarantine(&strictest);
     quarantine.AddCrashes(crashes, surroundings.wall().now, {});
-    const CacheReader reader(dir, names, surroundings, base::kDefaultMaxClockSlow);
+    CacheReader reader(dir, names, surroundings, base::kDefaultMaxClockSlow);
     for (const GenerationName& name : names) {
-      GenerationListing listing = ListingOf(dir, name, reader, quarantine);
-      if (!absl::IsNotFound(listing.health)) all.push_back(std::move(listing));
+      for (std::optional<uint32_t> next = ChangeLog::kAllSteps; next.has_value();) {
+        const uint32_t step = *std::exchange(next, std::nullopt);
+        GenerationListing listing = ListingOf(dir, name, step, reader, quarantine, &next);
+        if (!absl::IsNotFound(listing.health)) all.push_back(std::move(listing));
+      }
     }
   }
   return all;
 }
 
-absl::StatusOr<Loaded> ReadGeneration(const std::string& file, const Surroundings& surroundings) {
-  auto content = ReadGenerationContent(file, /*with_entries=*/true);
-  if (!content.ok()) return content.status();
-  Journal journal(base::DirectoryOf(file), CacheStem(content->header.prefix));
-  const CacheReader reader("", {}, surroundings, base::kDefaultMaxClockSlow);
-  Loaded loaded = reader.Describe(*std::move(content), file.ends_with(".good"));
+absl::StatusOr<Loaded> ReadGeneration(const std::string& file, const Surroundings& surroundings,
+                                      uint32_t last_step) {
+  auto data = ReadCachedData(file, last_step);
+  if (!data.ok()) return data.status();
+  Journal journal(base::DirectoryOf(file), CacheStem(data->content.header.prefix));
+  CacheReader reader("", {}, surroundings, base::kDefaultMaxClockSlow);
+  Loaded loaded = reader.Describe(*std::move(data), file.ends_with(".good"));
   if (absl::Status status = ApplyJournal(journal, &loaded); !status.ok()) return status;
   return loaded;
 }

@@ -1,18 +1,21 @@
 // Lists and reads the cache files of a directory, for `holdfastctl cache`.
 #pragma once
 
+#include <cstdint>
 #include <string>
 #include <vector>
 
+#include "client/disk/change_log.h"
 #include "client/disk/last_good.h"
 
 namespace holdfast::internal {
 
-// Describes one cache file.
+// Describes one cache file, after some steps of its change log.
 struct GenerationListing {
   std::string file;         // path
   std::string prefix = {};  // "" if it cannot be read
   uint64_t generation = 0;
+  uint32_t step = 0;
   GenerationInfo info = {};  // claim as of now
   absl::Time written = absl::InfinitePast();
   size_t records = 0;
@@ -21,10 +24,12 @@ struct GenerationListing {
   int crashes = 0;           // that blame it, even if its quarantine is over
   absl::Status health = {};  // not OK: damaged, and how; Unimplemented: of a later version
 };
-// By prefix, newest first.
+// By prefix, newest first. A file is listed with its newest step, and again with the step that a
+// service would fall back to: the newest good one, or the last intact one of a damaged change log.
 absl::StatusOr<std::vector<GenerationListing>> ListGenerations(const std::string& dir,
                                                                const Surroundings& surroundings);
-// Reads one file whole, with the journal's changes.
-absl::StatusOr<Loaded> ReadGeneration(const std::string& file, const Surroundings& surroundings);
+// Reads one file whole, with its change log up to `last_step` and the journal's changes.
+absl::StatusOr<Loaded> ReadGeneration(const std::string& file, const Surroundings& surroundings,
+                                      uint32_t last_step = ChangeLog::kAllSteps);
 
 }  // namespace holdfast::internal

@@ -7,6 +7,7 @@
 #include <system_error>
 
 #include "client/disk/cache_directory.h"
+#include "client/disk/cache_reader.h"
 #include "client/disk/journal.h"
 #include "tests/client/guarded_fixture.h"
 
@@ -100,6 +101,43 @@ TEST_F(FailClosedTest, ACrashUndoesNoServedChangeAndBlocksNoLaterOne) {
   EXPECT_EQ(Values(), "none disabled none");
   WriteCopies();
   EXPECT_EQ(fs::file_size(FileOfPrefix(".journal")), 0U) << "a generation holds it all";
+}
+
+TEST_F(FailClosedTest, ALargeMirrorAppendsItsChangesUnderEveryPolicy) {
+  for (const auto& [key, value] : Keys(0, 100, ValueOfSize(1000))) store_[key] = value;
+  for (const Policy& policy : {Closed(), Policy::Latest(), Policy::FailStatic()}) {
+    EnableDiskCache();
+    Start(policy);
+    for (const char* const value : {"disabled", "", "ok"}) {
+      Change({{"/a/bob", value}});
+      Change({{"/a/eve", value}});
+      RunUntil([&] { return ServesNewest(); });
+      WriteCopies();
+    }
+    Close();
+    const auto files = internal::ListCacheFiles(dir_, "");
+    ASSERT_EQ(files->generations.size(), 1U);
+    const auto cached = internal::ReadCachedData(dir_ + "/" + FileNameOf(files->generations[0]));
+    EXPECT_GE(cached->log->newest().id.step, 3U);
+    EXPECT_EQ(cached->content.entries.Find("/a/eve")->mod_revision, revision_);
+  }
+}
+
+TEST_F(FailClosedTest, ALargeMirrorKeepsItsRevocationsAndWithdrawalsAcrossCrashes) {
+  for (const auto& [key, value] : Keys(0, 100, ValueOfSize(1000))) store_[key] = value;
+  Start(Closed().HoldIfDeletes(0.3));
+  Change({{"/a/eve", ""}});
+  WriteCopies();
+  Change({{"/a/bob", "disabled"}});
+  Commit(Keys(0, 100, ""));
+  Commit({{"/a/ann", "disabled"}});
+  for (int crashes = 0; crashes < 2; ++crashes) {
+    WriteCopies();
+    CrashInAnOutage();
+    EXPECT_EQ(Values(), "error disabled none");
+    uplinks_->on_load = on_load_;
+  }
+  EXPECT_EQ(internal::ListCacheFiles(dir_, "")->change_logs.size(), 1U);
 }
 
 TEST_F(FailClosedTest, NeitherAnImportNorAMassRevocationIsRejected) {

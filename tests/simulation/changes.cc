@@ -25,8 +25,13 @@ const State kRolledBack("a rollback succeeds");
 
 std::string AppKey(uint64_t number) { return fmt::format("{}k{}", kAppConfig, number); }
 
+// A disk cache of this size appends a few changes, and then writes a new file.
+constexpr size_t kPaddingBytes = size_t{17} << 10;
+
 std::string LargeValue(World& world) {
-  return world.NewValue("large") + std::string(2 * Policy::kGrowthGuardFloor, '.');
+  const size_t bytes =
+      world.settings.large_prefixes ? 8 * kPaddingBytes : 2 * Policy::kGrowthGuardFloor;
+  return world.NewValue("large") + std::string(bytes, '.');
 }
 
 int64_t RolloutIdInOutput(const CommandResult& result) {
@@ -154,6 +159,13 @@ void AwaitEndOfRollouts(World& world) {
 }  // namespace
 
 void SetUpConfiguration(World& world) {
+  for (const char* const prefix : {kConfig, kCredentials}) {
+    if (!world.settings.large_prefixes) break;
+    const std::string value = "padding" + std::string(kPaddingBytes, '.');
+    world.Require("the padding", [&] {
+      return world.RunQuietly({"put", fmt::format("{}padding", prefix), value}).ok();
+    });
+  }
   world.repository.push_back(
       {{AppKey(0), world.NewValue("good")}, {AppKey(1), world.NewValue("good")}});
   world.Require("the first configuration", [&] {

@@ -92,6 +92,7 @@ class Planner {
     s.harm_kind =
         dice_.Pick({HarmKind::kCrash, HarmKind::kHang, HarmKind::kErrors, HarmKind::kInvalid});
     s.probation = absl::Seconds(dice_.Pick({5, 60}));
+    s.large_prefixes = dice_.OneIn(2);
   }
 
   void AddMixture() {
@@ -331,6 +332,7 @@ const std::map<std::string_view, bool Settings::*>& SettingFlags() {
       {"fleet", &Settings::fleet},
       {"has_spare_host", &Settings::has_spare_host},
       {"keeps_format", &Settings::keeps_format},
+      {"large_prefixes", &Settings::large_prefixes},
       {"limits_guest", &Settings::limits_guest},
       {"plain_clients", &Settings::plain_clients},
       {"small_limits", &Settings::small_limits},

@@ -56,6 +56,8 @@ struct Settings {
   bool accounts = false;       // Whether the store has the accounts that login services check.
   bool plain_clients = false;  // Whether the agent has the setting of that name.
   bool fleet = false;          // Whether the store has the configuration of the fleet (fleet.h).
+  // Whether the configuration and the credentials are so large that disk caches append changes.
+  bool large_prefixes = false;
   // Whether the members' threads may also switch before they take a free lock.
   bool switches_at_locks = false;
   // Sets the members' caches, transfer rates and concurrent loads far below their defaults.

@@ -10,6 +10,7 @@
 #include <utility>
 
 #include "base/strings.h"
+#include "client/disk/cache_directory.h"
 #include "client/disk/orderly_exit.h"
 #include "holdfast/client.h"
 #include "tests/simulation/steps.h"
@@ -43,6 +44,7 @@ constexpr char kOverriddenKey[] = "/config/free/k0";
 
 const State kTrialServed("a mirror serves a trial");
 const State kOverrideServed("a mirror serves an override");
+const State kStartsFromChangeLog("a service starts from a disk cache with a change log");
 const State kStartsFromDisk("a service starts from its disk cache");
 const State kUpdateRejected("a mirror holds back an update");
 const State kGoesBack("a mirror goes back after MarkBad");
@@ -151,6 +153,9 @@ class ServiceProcess {
     if (first_read_at_ == kNever) {
       first_read_at_ = Now();
       loads_at_first_read_ = mirror.status().loads;
+      const auto files = internal::ListCacheFiles(name_ + "/cache", internal::CacheStem(kConfig));
+      if (read->fresh.source() == Source::kDisk && files.ok() && !files->change_logs.empty())
+        kStartsFromChangeLog.Reach();
     }
     ObservedRead reading = ReadingOf(kConfig, kConfig, read->fresh);
     for (const Entry& entry : read->value.Entries())

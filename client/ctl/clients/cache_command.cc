@@ -126,6 +126,7 @@ ordered_json ToJson(const GenerationListing& one, const Surroundings& surroundin
   if (!one.health.ok()) out["problem"] = std::string(base::Message(one.health));
   SetId(out, "clusterId", one.info.store.cluster_id);
   SetId(out, "incarnation", one.info.store.incarnation);
+  out["step"] = one.step;
   out["revision"] = one.info.revision;
   out["records"] = one.records;
   out["bytes"] = one.bytes;
@@ -342,7 +343,7 @@ ExitCode CacheExport(const Common& common, const CacheArgs& args, const Surround
                     args.dir, args.dir))),
                 io);
   }
-  auto loaded = internal::ReadGeneration(chosen->file, surroundings);
+  auto loaded = internal::ReadGeneration(chosen->file, surroundings, chosen->step);
   if (!loaded.ok()) return Fail(loaded.status(), io);
   const Freshness fresh = FreshnessOf(chosen->info.claim, surroundings);
   io.err << chosen->file << " " << FreshnessText(fresh) << "\n";

@@ -5,9 +5,11 @@
 
 #include <algorithm>
 #include <cstdint>
+#include <string_view>
 #include <utility>
 
 #include "absl/time/time.h"
+#include "client/disk/changed_keys.h"
 #include "client/disk/last_good.h"
 #include "client/mirror/version.h"
 
@@ -50,12 +52,39 @@ class CacheProgress {
   // Makes Holds false, so that the served version is written again.
   void NoteOutdated() { build_ = 0; }
 
+  // Records that the mirror is about to serve `next` in place of `served`.
+  void NoteChange(const Version& served, const Version& next) {
+    const StoreRecords before = served.store_records();
+    const StoreRecords after = next.store_records();
+    ChangedKeys change(next.SameHistory(served) ? before.Digest() : after.Digest(), after.Digest());
+    if (change.before() != change.after())
+      before.ForEachChangedKey(after, [&change](std::string_view key) { change.Add(key); });
+    changed_.Extend(std::move(change));
+  }
+  // Returns the keys that have changed since the last call. If the mirror has come to `served` in
+  // another way than NoteChange, as by going back, the result begins at `served`.
+  ChangedKeys TakeChangedKeys(const Version& served) {
+    const ChangedKeys none(served.store_records().Digest());
+    changed_.Extend(none);
+    return std::exchange(changed_, none);
+  }
+  // Records that the mirror journals its changes from now on. What it has written so far is written
+  // again, because earlier releases find appended changes only in the journal.
+  void NoteJournalBegins() {
+    if (!std::exchange(has_written_without_journal_, false)) return;
+    NoteOutdated();
+    RequestWrite();
+  }
+
   // TakeWriteRequest returns true once after any number of requests.
   void RequestWrite() { write_requested_ = true; }
   bool TakeWriteRequest() { return std::exchange(write_requested_, false); }
   // Records that a write begins. MayRetry is then false for kRetryEvery. `now` is
   // MirrorCore::Environment::now, the clock that measures waits.
-  void NoteAttempt(absl::Duration now) { retry_at_ = now + kRetryEvery; }
+  void NoteAttempt(absl::Duration now, bool is_journaled) {
+    retry_at_ = now + kRetryEvery;
+    has_written_without_journal_ = !is_journaled;
+  }
   bool MayRetry(absl::Duration now) const { return now >= retry_at_; }
 
   // Records that the cache files could not be deleted. TakeFailedRemoval then returns true once.
@@ -66,6 +95,8 @@ class CacheProgress {
   uint64_t build_ = 0;
   uint64_t revision_ = 0;
   uint64_t loaded_revision_ = 0;
+  ChangedKeys changed_;
+  bool has_written_without_journal_ = false;
   bool write_requested_ = false;
   absl::Duration retry_at_;
   bool removal_failed_ = false;

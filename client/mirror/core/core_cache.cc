@@ -24,8 +24,7 @@ void MirrorCore::RemoveCrashRecords(std::vector<std::string> paths) {
 }
 
 void MirrorCore::NoteSkippedCacheFile(const Loaded& file) {
-  if (!skipped_file_.has_value() || skipped_file_->generation < file.generation)
-    skipped_file_ = file;
+  if (!skipped_file_.has_value() || file.WasWrittenAfter(*skipped_file_)) skipped_file_ = file;
 }
 
 void MirrorCore::OnClusterUnavailable() {
@@ -73,7 +72,7 @@ void MirrorCore::StartWithCacheFile(const Loaded& copy, const Version& bare) {
   state_ = State::kServing;
   cached_revision_ = copy.info.revision;
   const auto is_newer = [&copy](const Loaded& file) {
-    return file.generation > copy.generation &&
+    return file.WasWrittenAfter(copy) &&
            (file.info.store != copy.info.store || file.info.revision > copy.info.revision);
   };
   if (skipped_file_.has_value() && !is_newer(*skipped_file_)) skipped_file_.reset();
@@ -172,8 +171,7 @@ void MirrorCore::Enforce(uint64_t revision, std::vector<std::string> keys) {
 }
 
 bool MirrorCore::JournalChangeTo(const Version& next) {
-  return has_cache_ && has_records() &&
-         (KeepsRevocations() || KeepsDeletions() || options_.journals_deletions) &&
+  return has_cache_ && has_records() && JournalsChanges() &&
          Journal(JournalChangeBetween(served(), next));
 }
 
@@ -196,14 +194,15 @@ std::optional<MirrorCore::CacheFile> MirrorCore::TakeCacheFile() {
       startup_.cached.has_value()) {
     return std::nullopt;
   }
-  cache_.NoteAttempt(env_.now);
+  cache_.NoteAttempt(env_.now, JournalsChanges());
   GenerationInfo info = DescribeServed();
   info.received_revision = head().revision;
   info.held_before = guards_.snapshot_history().Summaries(env_.now);
   // A trial pauses the probation, but must not start one for a mirror that has none.
   const bool is_good = ServesGoodRecords() || (served().trial != nullptr && SkipsProbation());
-  return CacheFile{served().build, served().store_records(), std::move(info),
-                   !KeepsRevocations() && !is_good};
+  return CacheFile{served().build,    served().store_records(),
+                   std::move(info),   !KeepsRevocations() && !is_good,
+                   JournalsChanges(), cache_.TakeChangedKeys(served())};
 }
 
 // The newest freshness proof also applies to the cache file, if that has the served records.

@@ -96,6 +96,7 @@ void MirrorCore::Adopt(Guard rule, TakesEffect takes_effect) {
   } else if (startup_.cached.has_value() && !KeepsDeletions()) {
     Journal(JournalChangeBetween(*startup_.cached, served()));
   }
+  cache_.NoteJournalBegins();
   if (quarantine_.Clear()) Emit(effect::ForgetCrashes{});
   EndProbation();
   if (rejection_.is_active()) validation_.ExamineAgain();

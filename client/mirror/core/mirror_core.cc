@@ -283,6 +283,7 @@ void MirrorCore::Accept(const Version& version) {
     startup_.cached_claim = proofs_.served();
   }
   const bool is_journaled = JournalChangeTo(version);
+  if (MayCacheServed()) cache_.NoteChange(served(), version);
   // The start and the end of a trial need no new cache file.
   if (!is_another_history && (!changes_content || version.trial != nullptr) &&
       served().layer == nullptr && version.layer == nullptr &&

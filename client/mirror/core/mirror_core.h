@@ -112,6 +112,8 @@ class MirrorCore {
     StoreRecords records;
     GenerationInfo info;
     bool in_probation = false;
+    bool is_journaled = false;
+    ChangedKeys changed = ChangedKeys();  // Since the previous CacheFile.
   };
 
   explicit MirrorCore(const Options& options);
@@ -345,6 +347,9 @@ class MirrorCore {
   // reader of an adopted mirror decides that for itself.
   bool WithdrawsKeys() const { return KeepsDeletions() && !guards_.is_adopted() && has_records(); }
   bool TracksDeletions() const { return options_.serves_other_programs && !guards_.is_adopted(); }
+  bool JournalsChanges() const {
+    return KeepsRevocations() || KeepsDeletions() || options_.journals_deletions;
+  }
   bool SkipsProbation() const {
     return FailsClosed() || policy().probation() == absl::ZeroDuration();
   }
