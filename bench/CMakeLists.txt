@@ -50,7 +50,7 @@ add_library(holdfast_bench_lib STATIC
   suites/compaction.cc suites/compare.cc suites/compare_report.cc suites/failover.cc suites/lease.cc
   suites/members.cc suites/mirror.cc suites/scale.cc suites/sites.cc suites/watch.cc
   suites/agent_http.cc suites/expiring_keys.cc suites/write_path.cc
-  suites/agent_files.cc suites/changes_apply.cc suites/mirror_python.cc
+  suites/agent_files.cc suites/changes_apply.cc suites/mirror_cache.cc suites/mirror_python.cc
   harness/existing_cluster.cc harness/fleet.cc harness/fleet_client.cc harness/light_connection.cc
   harness/options_parse.cc harness/own_keys.cc suites/mirror_fleet.cc suites/scale_recovery.cc
   scaling/exchange_load.cc scaling/fan_out_model.cc scaling/model_command.cc scaling/scale_model.cc

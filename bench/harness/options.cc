@@ -458,10 +458,18 @@ void AddMirror(CLI::App& app, Options& o) {
       ->add_option("--python", o.mirror.python,
                    "also measure callbacks in this Python, which must find the module holdfast")
       ->type_name("PROGRAM");
+  CLI::Option* const cache_writes =
+      command
+          ->add_option("--cache-writes", o.mirror.cache_keys,
+                       "instead, measure what a change writes to the disk cache of this many keys")
+          ->delimiter(',')
+          ->type_name("N,...")
+          ->excludes("--python", "--large", "--disk-bytes", "--keys", "--mirrors");
   command
       ->add_option("--fleet", o.mirror.fleet,
                    "instead, measure fleets of this many light clients; the defaults are "
                    "then\n--mirrors 10 --keys 100 --many-rate 1 --warmup 7s")
+      ->excludes(cache_writes)
       ->delimiter(',')
       ->type_name("N,...")
       ->excludes("--python", "--large", "--disk-bytes", "--idle-rate", "--rate");

@@ -144,6 +144,8 @@ struct MirrorOptions {
   uint64_t large_keys = 1'000'000;  // 0: no large mirror
   uint64_t disk_bytes = uint64_t{10} << 20;  // 0: no start from disk
   std::string python;                        // empty: no phase in Python
+  // Sizes of one mirror, in keys. If not empty, only the writes to its disk cache are measured.
+  std::vector<uint64_t> cache_keys;
 };
 
 // Linux has some 28,000 ports for connections from one address to another.

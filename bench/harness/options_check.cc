@@ -347,6 +347,14 @@ absl::Status ValidateMirror(const Options& o) {
   if (!m.python.empty() && (!o.endpoints.empty() || o.tls)) {
     return absl::InvalidArgumentError("--python needs --local, without --tls");
   }
+  for (const uint64_t keys : m.cache_keys) {
+    if (keys < 1 || keys > kMaxMirrorKeys || std::ranges::count(m.cache_keys, keys) > 1) {
+      return OutOfRange("--cache-writes",
+                        fmt::format("distinct numbers from 1 to {}", kMaxMirrorKeys));
+    }
+    if (!o.endpoints.empty() || o.tls)
+      return absl::InvalidArgumentError("--cache-writes needs --local, without --tls");
+  }
   if (m.disk_bytes > uint64_t{1} << 30) return OutOfRange("--disk-bytes", "at most 1G");
   if (o.value_size < kStampBytes) {
     return OutOfRange("--value-size", fmt::format("at least {} for this command", kStampBytes));

@@ -27,6 +27,10 @@ absl::StatusOr<BenchReport> MirrorBench(const Options& options, const std::atomi
 absl::StatusOr<BenchReport> MirrorFleetBench(const Options& options,
                                              const std::atomic<bool>& cancelled);
 
+// With --cache-writes.
+absl::StatusOr<BenchReport> MirrorCacheBench(const Options& options,
+                                             const std::atomic<bool>& cancelled);
+
 // The phase "python". REQUIRES: the servers are local, and have the keys of --keys.
 absl::Status MeasurePythonCallbacks(const Options& options, const Servers& servers, Turn& turn);
 std::vector<SuiteGoal> PythonCallbackGoals(const Options& options);

@@ -41,6 +41,7 @@ COMMANDS = {
     "watch": f"{BOTH} --watchers 40 --streams 4 --fan-out 2 --rate 200",
     "watch prefix": f"{ONE} --watch prefix --streams 5 --rate 100",
     "mirror": f"{ONE} --runs 1 {MIRROR} --python {sys.executable}",
+    "mirror cache": f"{ONE} --runs 1 --cache-writes 100",
     "mirror fleet": f"{BOTH} --fleet 98 --mirrors 2 --tls",
     "lease": f"{BOTH} --leases 300 --expire 100 --expire-ttl 1s --revoke 50 --rate 100",
     "lease ttl": f"{ONE} --ttl-keys 3000 --rate 100 --expire-ttl 20s --runs 1 --goals",
