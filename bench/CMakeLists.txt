@@ -30,8 +30,8 @@ add_library(holdfast_bench_core STATIC
   load/histogram.cc load/keys.cc load/operation.cc load/proc_stats.cc load/run_stats.cc
   load/time_series.cc load/workload.cc
   harness/account_set.cc harness/agent_process.cc harness/auth_calls.cc harness/drill_load.cc
-  harness/http_client.cc harness/interrupts.cc harness/metrics_page.cc harness/plot.cc
-  harness/raw_calls.cc harness/report.cc harness/run_program.cc)
+  harness/http_client.cc harness/interrupts.cc harness/line_process.cc harness/metrics_page.cc
+  harness/plot.cc harness/raw_calls.cc harness/report.cc harness/run_program.cc)
 target_link_libraries(holdfast_bench_core
   PUBLIC holdfast_local_cluster holdfast_crypto nlohmann_json::nlohmann_json OpenSSL::Crypto
          Threads::Threads
@@ -49,6 +49,7 @@ add_library(holdfast_bench_lib STATIC
   suites/catchup.cc suites/changes.cc suites/changes_metadata.cc suites/client_port.cc
   suites/compaction.cc suites/compare.cc suites/compare_report.cc suites/failover.cc suites/lease.cc
   suites/members.cc suites/mirror.cc suites/scale.cc suites/sites.cc suites/watch.cc
+  suites/mirror_open.cc suites/mirror_process.cc
   suites/agent_http.cc suites/expiring_keys.cc suites/write_path.cc
   suites/agent_files.cc suites/changes_apply.cc suites/mirror_cache.cc suites/mirror_python.cc
   harness/existing_cluster.cc harness/fleet.cc harness/fleet_client.cc harness/light_connection.cc
@@ -79,7 +80,7 @@ add_library(holdfast_drills_core STATIC
   drills/auth_store.cc drills/drill_oracle.cc drills/drill_run.cc drills/drills.cc
   drills/etcd_reader.cc drills/june_12.cc drills/june_12_agent.cc drills/june_12_etcd.cc
   drills/june_12_logins.cc drills/june_12_people.cc drills/june_12_report.cc
-  drills/june_12_worker.cc drills/line_process.cc drills/load.cc drills/login_process.cc
+  drills/june_12_worker.cc drills/load.cc drills/login_process.cc
   drills/login_service_pair.cc drills/request_rate.cc drills/standard.cc drills/store.cc drills/timeline.cc
   ${CMAKE_CURRENT_BINARY_DIR}/service_scripts.cc)
 add_dependencies(holdfast_drills_core holdfast_bench_scripts)

@@ -33,6 +33,8 @@
 #include "bench/suites/lease.h"
 #include "bench/suites/members.h"
 #include "bench/suites/mirror.h"
+#include "bench/suites/mirror_open.h"
+#include "bench/suites/mirror_process.h"
 #include "bench/suites/scale.h"
 #include "bench/suites/sites.h"
 #include "bench/suites/watch.h"
@@ -168,7 +170,8 @@ absl::StatusOr<BenchReport> RunCommand(const Options& options, const std::atomic
     case Command::kLease:
       return LeaseBench(options, cancelled);
     case Command::kMirror:
-      return MirrorBench(options, cancelled);
+      return options.mirror.open_keys.empty() ? MirrorBench(options, cancelled)
+                                              : MirrorOpenBench(options, cancelled);
     case Command::kGoClient:
     case Command::kTls:
     case Command::kIdle:
@@ -207,6 +210,9 @@ int Main(int argc, char** argv) {
   // A service that a drill plays in a process of its own; not for people.
   if (argc > 1 && std::string_view(argv[1]) == kServiceCommand) {
     return RunService(std::vector<std::string>(argv + 2, argv + argc));
+  }
+  if (argc > 1 && std::string_view(argv[1]) == kMirrorProcessCommand) {
+    return RunMirrorProcess(std::vector<std::string>(argv + 2, argv + argc));
   }
   const ParseResult parsed = ParseCommandLine(std::vector<std::string>(argv + 1, argv + argc));
   if (!parsed.run) {

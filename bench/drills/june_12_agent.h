@@ -25,10 +25,10 @@
 #include <vector>
 
 #include "absl/status/statusor.h"
-#include "bench/drills/line_process.h"
 #include "bench/drills/load.h"
 #include "bench/drills/store.h"
 #include "bench/harness/agent_process.h"
+#include "bench/harness/line_process.h"
 #include "holdfast/client.h"
 
 namespace holdfast::bench {

@@ -7,7 +7,7 @@
 #include <vector>
 
 #include "absl/status/statusor.h"
-#include "bench/drills/line_process.h"
+#include "bench/harness/line_process.h"
 
 namespace holdfast::bench {
 

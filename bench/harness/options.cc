@@ -473,6 +473,12 @@ void AddMirror(CLI::App& app, Options& o) {
       ->delimiter(',')
       ->type_name("N,...")
       ->excludes("--python", "--large", "--disk-bytes", "--idle-rate", "--rate");
+  command
+      ->add_option("--open", o.mirror.open_keys,
+                   "instead, measure the starts and the memory of one mirror of this many keys")
+      ->delimiter(',')
+      ->type_name("N,...")
+      ->excludes("--fleet", "--python", "--large", "--disk-bytes", "--keys", "--mirrors");
 }
 
 // Of the suites that measure beside etcd unless they are told otherwise.

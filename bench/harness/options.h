@@ -102,6 +102,7 @@ inline constexpr uint64_t kMaxLeases = 50'000'000;
 inline constexpr uint32_t kMaxMirrors = 10'000;  // a client with a thread each
 inline constexpr uint32_t kMaxFleet = 1'000'000;
 inline constexpr uint64_t kMaxMirrorKeys = 100'000'000;
+inline constexpr uint64_t kMaxOpenKeys = 5'000'000;  // A start may take at most 25 s.
 
 struct WatchOptions {
   uint64_t watchers = 10'000;
@@ -138,6 +139,8 @@ struct LeaseOptions {
 struct MirrorOptions {
   uint64_t keys = 10'000;       // of the mirrors whose propagation is measured
   std::vector<uint32_t> fleet;  // Numbers of light clients. If not empty, only fleets are measured.
+  // Sizes of one mirror, in keys. If not empty, only its starts and its memory are measured.
+  std::vector<uint64_t> open_keys;
   uint32_t mirrors = 200;
   double idle_rate = 20;
   double many_rate = 100;           // with all mirrors: each put is delivered to each of them

@@ -344,6 +344,13 @@ absl::Status ValidateMirror(const Options& o) {
     if (size < 1 || size > kMaxFleet || std::ranges::count(m.fleet, size) > 1)
       return OutOfRange("--fleet", fmt::format("distinct numbers from 1 to {}", kMaxFleet));
   }
+  for (const uint64_t keys : m.open_keys) {
+    if (keys < 1 || keys > kMaxOpenKeys || std::ranges::count(m.open_keys, keys) > 1)
+      return OutOfRange("--open", fmt::format("distinct numbers from 1 to {}", kMaxOpenKeys));
+  }
+  if (!m.open_keys.empty() && (!o.endpoints.empty() || o.tls)) {
+    return absl::InvalidArgumentError("--open needs --local, without --tls");
+  }
   if (!m.python.empty() && (!o.endpoints.empty() || o.tls)) {
     return absl::InvalidArgumentError("--python needs --local, without --tls");
   }

@@ -64,7 +64,7 @@ void FillSuiteDefaults(Options& o) {
   } else if (o.command == Command::kLease) {
     o.key_space = o.lease.leases + o.lease.expire + 2 * o.lease.ttl_keys + kDefaultKeySpace;
   } else if (o.command == Command::kMirror) {
-    o.key_space = o.mirror.keys;
+    o.key_space = o.mirror.open_keys.empty() ? o.mirror.keys : std::ranges::max(o.mirror.open_keys);
   }
   const bool open_loop = o.command != Command::kScale;
   if (open_loop && !o.closed && o.rate == 0) o.rate = kSuiteRate;

@@ -49,7 +49,8 @@ absl::StatusOr<ProcessUsage> ReadProcessUsage(pid_t pid) {
   const std::string status_path = fmt::format("/proc/{}/status", pid);
   return ProcessUsage{.cpu_seconds = double(used.tv_sec) + double(used.tv_nsec) * 1e-9,
                       .rss_bytes = KilobytesOf(status_path, "VmRSS"),
-                      .rss_anon_bytes = KilobytesOf(status_path, "RssAnon")};
+                      .rss_anon_bytes = KilobytesOf(status_path, "RssAnon"),
+                      .rss_peak_bytes = KilobytesOf(status_path, "VmHWM")};
 }
 
 ProcessUsage ReadOwnUsage() {

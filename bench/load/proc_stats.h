@@ -14,6 +14,7 @@ struct ProcessUsage {
   double cpu_seconds = 0;       // user and system, all threads, since its start
   uint64_t rss_bytes = 0;       // all resident pages, those of mapped files too
   uint64_t rss_anon_bytes = 0;  // resident pages that no file backs: heap and stacks
+  uint64_t rss_peak_bytes = 0;  // The largest rss_bytes since the process started.
 };
 
 // NotFound if there is no such process.

@@ -43,6 +43,7 @@ COMMANDS = {
     "mirror": f"{ONE} --runs 1 {MIRROR} --python {sys.executable}",
     "mirror cache": f"{ONE} --runs 1 --cache-writes 100",
     "mirror fleet": f"{BOTH} --fleet 98 --mirrors 2 --tls",
+    "mirror open": f"{ONE} --runs 1 --open 300",
     "lease": f"{BOTH} --leases 300 --expire 100 --expire-ttl 1s --revoke 50 --rate 100",
     "lease ttl": f"{ONE} --ttl-keys 3000 --rate 100 --expire-ttl 20s --runs 1 --goals",
     "compaction": f"{ONE} --revisions 1000 --rate 100 --before {BIN}/holdfastd --goals",

@@ -1,4 +1,4 @@
-#include "bench/drills/line_process.h"
+#include "bench/harness/line_process.h"
 
 #include <fmt/format.h>
 #include <signal.h>
