@@ -209,9 +209,9 @@ void MirrorImpl::NoteCaughtUp() {
   Step([this] { core_.NoteCaughtUp(); });
 }
 
-void MirrorImpl::TakeSnapshot(const v1::LoadHead& head, std::vector<v1::LoadResponse> parts) {
+void MirrorImpl::TakeSnapshot(const v1::LoadHead& head, RecordBatch records) {
   if (options_.tap != nullptr) options_.tap->OnLoaded(head);
-  Step([&] { core_.OnSnapshot(head, std::move(parts)); });
+  Step([&] { core_.OnSnapshot(head, std::move(records)); });
 }
 
 void MirrorImpl::TakeUnchanged(const v1::LoadHead& head) {

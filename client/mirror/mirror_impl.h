@@ -111,7 +111,7 @@ class MirrorImpl : public MirrorReader, public std::enable_shared_from_this<Mirr
   void Opened();
   void NoteCaughtUp();
   void TakeOverrideOfAgent(const v1::LoadHead::Override& told);
-  void TakeSnapshot(const v1::LoadHead& head, std::vector<v1::LoadResponse> parts);
+  void TakeSnapshot(const v1::LoadHead& head, RecordBatch records);
   void TakeUnchanged(const v1::LoadHead& head);
   void TakeTooLarge(const v1::LoadHead& head, size_t bytes);
   void NoteResumed(const v1::LoadHead& head);

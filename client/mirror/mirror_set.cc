@@ -158,7 +158,7 @@ ReconnectSchedule::EndReason MirrorSet::HowItEnded(const absl::Status& why,
 
 void MirrorSet::Feed::Idle() {
   phase = Phase::kIdle;
-  parts.clear();
+  records = {};
   head.reset();
   last = false;
   bytes = 0;
@@ -263,7 +263,7 @@ void MirrorSet::LoadNext() {
     feed.phase = Feed::Phase::kLoading;
     feed.head.reset();
     feed.last = false;
-    feed.parts.clear();
+    feed.records = {};
     feed.bytes = 0;
     feed.asked = options_.clock->Sample();
     uplink_->Load(IndexOf(feed), request, feed.mirror->policy().class_name());
@@ -293,10 +293,10 @@ void MirrorSet::OnLoadPart(uint64_t connection, size_t index, v1::LoadResponse p
   }
   if (feed.bytes > feed.mirror->policy().max_bytes()) {
     // Kept to itself: the rest of the connection is well.
-    feed.parts.clear();
+    feed.records = {};
     return;
   }
-  feed.parts.push_back(std::move(part));
+  for (const mvccpb::KeyValue& kv : part.records()) feed.records.Add(ToView(kv));
 }
 
 void MirrorSet::OnLoadEnd(uint64_t connection, size_t index, const LoadEnd& end) {
@@ -311,6 +311,7 @@ void MirrorSet::OnLoadEnd(uint64_t connection, size_t index, const LoadEnd& end)
     return LoadNext();
   }
   feed.phase = Feed::Phase::kIdle;
+  feed.records = {};
   if (base::Message(status).starts_with(protocol::kOtherStoreText)) {
     if (!stores_.OnError(endpoint_, base::Message(status)))
       return Shun(absl::FailedPreconditionError(status.message()));
@@ -352,7 +353,7 @@ void MirrorSet::FinishLoad(Feed& feed, std::optional<absl::Duration> age) {
     RecordCacheEndpoints(feed.mirror->policy().disk_dir().value_or(options_.disk_dir),
                          head.incarnation(), options_.endpoints);
   }
-  std::vector<v1::LoadResponse> parts = std::exchange(feed.parts, {});
+  RecordBatch records = std::exchange(feed.records, {});
   const MirrorImpl::Position position = feed.mirror->position();
   feed.mirror->TakeOverrideOfAgent(head.agent_override());
   if (head.kind() != v1::LoadHead::RESUME) feed.wants_opening = true;
@@ -376,7 +377,7 @@ void MirrorSet::FinishLoad(Feed& feed, std::optional<absl::Duration> age) {
             base::ToAbsl(fmt::format("the member is at revision {}, behind this mirror's {}",
                                      head.revision(), position.revision))));
       }
-      feed.mirror->TakeSnapshot(head, std::move(parts));
+      feed.mirror->TakeSnapshot(head, std::move(records));
     }
   }
   if (age.has_value() && head.kind() != v1::LoadHead::RESUME) {

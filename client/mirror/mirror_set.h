@@ -157,7 +157,7 @@ class MirrorSet : public UplinkSink, public std::enable_shared_from_this<MirrorS
     absl::Duration load_after;  // not before; the server's push-back
     int load_failures = 0;      // in a row
     base::ClockSample asked;    // before the load was
-    std::vector<v1::LoadResponse> parts;
+    RecordBatch records;        // Those that the load has brought so far.
     std::optional<v1::LoadHead> head;
     bool last = false;
     size_t bytes = 0;

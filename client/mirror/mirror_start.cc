@@ -143,20 +143,12 @@ void MirrorImpl::TakeInheritedUpdate() {
   head.set_incarnation(old->info.store.incarnation);
   head.set_since_ms(old->info.store.since_ms);
   head.set_epoch(old->info.epoch);
-  std::vector<v1::LoadResponse> parts(1);
-  old->records.ScanFrom("", [&parts](const EntryView& record) {
-    mvccpb::KeyValue& copy = *parts.front().add_records();
-    copy.set_key(std::string(record.key));
-    copy.set_value(std::string(record.value));
-    copy.set_create_revision(static_cast<int64_t>(record.create_revision));
-    copy.set_mod_revision(static_cast<int64_t>(record.mod_revision));
-    copy.set_version(static_cast<int64_t>(record.version));
-    copy.set_lease(record.lease);
-    copy.set_holdfast_expires(record.expires);
-    copy.set_holdfast_metadata(std::string(record.metadata));
+  RecordBatch records;
+  old->records.ScanFrom("", [&records](const EntryView& record) {
+    records.Add(record);
     return true;
   });
-  TakeSnapshot(head, std::move(parts));
+  TakeSnapshot(head, std::move(records));
   TakeClaim(old->info.revision, old->info.epoch, old->info.claim);
 }
 

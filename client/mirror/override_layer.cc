@@ -51,10 +51,16 @@ void Overlay::Delete(std::string_view key) {
   }
 }
 
-void Overlay::Clear() {
-  store_->Clear();
+void Overlay::Replace(RecordBatch records) {
   hidden_copy_ = nullptr;
   for (auto& [key, entry] : hidden_) entry.reset();
+  if (!hidden_.empty()) {
+    records.ForEach([this](const EntryView& entry) {
+      if (const auto it = hidden_.find(entry.key); it != hidden_.end())
+        it->second = entry.ToEntry();
+    });
+  }
+  store_->Replace(std::move(records));
   if (layer_ != nullptr) WriteOverrideTo(layer_->file, *store_);
 }
 

@@ -40,8 +40,8 @@ class Overlay {
   // These apply changes from the store. A change of an overridden key stays hidden.
   void Put(const EntryView& entry);
   void Delete(std::string_view key);
-  // Removes all of the store's records, and keeps the override's values.
-  void Clear();
+  // Replaces all of the store's records, and keeps the override's values.
+  void Replace(RecordBatch records);
 
   // Replaces the previous override with `file`, or removes it if `file.present` is false. Returns
   // the new layer, or null after a removal. REQUIRES: `head` is the version that was built last,

@@ -1,6 +1,7 @@
 #include "client/versions/key_tree.h"
 
 #include <algorithm>
+#include <vector>
 
 namespace holdfast::internal {
 namespace {
@@ -20,6 +21,7 @@ struct KeyTree::Leaf : Node {
   Entry entries[kEntries];
 
   static std::string_view KeyOf(Entry entry) { return entry->key(); }
+  static const Record* FirstRecordOf(Entry entry) { return entry; }
 };
 
 struct KeyTree::Inner : Node {
@@ -30,6 +32,7 @@ struct KeyTree::Inner : Node {
   Entry entries[kEntries];
 
   static std::string_view KeyOf(const Entry& entry) { return entry.first->key(); }
+  static const Record* FirstRecordOf(const Entry& entry) { return entry.first; }
 };
 
 // What is done to nodes, for both kinds alike.
@@ -68,6 +71,18 @@ struct KeyTreeOps {
     node->count = 0;
     node->level = level;
     return node;
+  }
+  // Fills new nodes with `entries`, and returns the entries for the level above them.
+  template <class N>
+  std::vector<Inner::Entry> NewLevel(uint32_t level, std::span<const typename N::Entry> entries) {
+    std::vector<Inner::Entry> above;
+    for (size_t first = 0; first < entries.size(); first += kEntries) {
+      N* node = New<N>(level);
+      node->count = static_cast<uint32_t>(std::min(kEntries, entries.size() - first));
+      std::copy_n(&entries[first], node->count, node->entries);
+      above.push_back({N::FirstRecordOf(entries[first]), node});
+    }
+    return above;
   }
   template <class N>
   N* Mutable(N* node) {
@@ -210,6 +225,15 @@ struct KeyTreeOps {
     return true;
   }
 };
+
+KeyTree KeyTree::Of(VersionMemory& memory, std::span<const Record* const> records) {
+  KeyTreeOps ops{memory};
+  std::vector<Inner::Entry> nodes = ops.NewLevel<Leaf>(0, records);
+  for (uint32_t level = 1; nodes.size() > 1; ++level) nodes = ops.NewLevel<Inner>(level, nodes);
+  KeyTree tree;
+  if (!nodes.empty()) tree.root_ = nodes.front().child;
+  return tree;
+}
 
 void KeyTree::Scan(std::string_view prefix, absl::FunctionRef<bool(const Record*)> visit) const {
   if (root_ != nullptr) KeyTreeOps::Scan(root_, prefix, prefix, visit);

@@ -10,6 +10,7 @@
 #pragma once
 
 #include <cstdint>
+#include <span>
 #include <string_view>
 
 #include "absl/functional/function_ref.h"
@@ -21,6 +22,10 @@ struct KeyTreeOps;
 
 class KeyTree {
  public:
+  // Returns a tree of these records, without comparing their keys. REQUIRES: the keys are strictly
+  // ascending.
+  static KeyTree Of(VersionMemory& memory, std::span<const Record* const> records);
+
   // Records whose key begins with `prefix`, in key order; `visit` returns false to stop.
   void Scan(std::string_view prefix, absl::FunctionRef<bool(const Record*)> visit) const;
   // The same from the first key that is not below `from` on.

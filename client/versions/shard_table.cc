@@ -4,6 +4,7 @@
 #include <bit>
 #include <cstring>
 #include <utility>
+#include <vector>
 
 #if defined(__SSE2__)
 #include <emmintrin.h>
@@ -159,6 +160,29 @@ ShardTable::Shard** ShardTable::MutableSlot(VersionMemory& memory, size_t index)
     page = copy;
   }
   return &page->shards[index & (kPageSize - 1)];
+}
+
+ShardTable ShardTable::Of(VersionMemory& memory, std::span<const Record* const> records) {
+  ShardTable table;
+  if (records.empty()) return table;
+  table.size_ = records.size();
+  table.shards_ = RoundUp(records.size(), kRecordsPerShard) / kRecordsPerShard;
+  table.mask_ = std::bit_ceil(table.shards_) - 1;
+  std::vector<uint64_t> hashes(records.size());
+  std::vector<uint32_t> counts(table.shards_);
+  for (size_t i = 0; i < records.size(); ++i) {
+    hashes[i] = Hash(records[i]->key());
+    ++counts[table.IndexOf(hashes[i])];
+  }
+  std::vector<Shard*> shards(table.shards_);
+  for (size_t index = 0; index < shards.size(); ++index) {
+    if (counts[index] > 0) shards[index] = Shard::New(memory, counts[index]);
+    *table.MutableSlot(memory, index) = shards[index];
+  }
+  for (size_t i = 0; i < records.size(); ++i) {
+    shards[table.IndexOf(hashes[i])]->Append(TagOf(hashes[i]), records[i]);
+  }
+  return table;
 }
 
 const Record* ShardTable::Set(VersionMemory& memory, const Record* record) {

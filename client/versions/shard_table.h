@@ -15,6 +15,7 @@
 
 #include <cstddef>
 #include <cstdint>
+#include <span>
 #include <string_view>
 
 #include "absl/functional/function_ref.h"
@@ -24,6 +25,10 @@ namespace holdfast::internal {
 
 class ShardTable {
  public:
+  // Returns a table of these records, in which each shard is allocated once. REQUIRES: their keys
+  // are distinct.
+  static ShardTable Of(VersionMemory& memory, std::span<const Record* const> records);
+
   const Record* Find(std::string_view key) const;  // null: none
 
   // Puts `record` in the place of the one with its key; returns that (null: there was none). The

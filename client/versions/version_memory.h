@@ -8,15 +8,18 @@
 // Threads: one at a time.
 #pragma once
 
+#include <algorithm>
 #include <cstddef>
 #include <cstdint>
 #include <cstdlib>
 #include <cstring>
+#include <limits>
 #include <string_view>
 #include <utility>
 #include <vector>
 
 #include "base/check.h"
+#include "holdfast/entry.h"
 
 namespace holdfast::internal {
 
@@ -27,12 +30,22 @@ class VersionMemory {
 
   // A node of the version under construction. Its first member is its stamp, which is set.
   void* Allocate(size_t bytes) {
+    void* block = AllocateUnowned(bytes);
+    Adopt(block, bytes);
+    return block;
+  }
+  // These allocate and free a block that belongs to no chain. Any thread may call them.
+  static void* AllocateUnowned(size_t bytes) {
     void* block = std::malloc(bytes);
     CHECK_MSG(block != nullptr, "out of memory: mirror less data, or give the process more memory");
+    return block;
+  }
+  static void FreeUnowned(void* block) { std::free(block); }
+  // Makes such a block a node of the version under construction, and sets its stamp.
+  void Adopt(void* block, size_t bytes) {
     *static_cast<uint64_t*>(block) = stamp_;
     total_ += Charge(bytes);
     live_ += Charge(bytes);
-    return block;
   }
   bool Owns(const void* node) const { return StampOf(node) == stamp_; }
   // The node is no longer part of the version under construction.
@@ -101,6 +114,36 @@ struct Record {
     int64_t expires;
     size_t metadata_size;
   };
+
+  static bool HasAttributes(const EntryView& entry) {
+    return entry.expires != 0 || !entry.metadata.empty();
+  }
+  static size_t BytesFor(const EntryView& entry) {
+    CHECK(entry.key.size() <= std::numeric_limits<int32_t>::max());
+    CHECK(entry.value.size() <= std::numeric_limits<uint32_t>::max());
+    return sizeof(Record) + entry.key.size() + entry.value.size() +
+           (HasAttributes(entry) ? sizeof(Tail) + entry.metadata.size() : 0);
+  }
+  // Fills a block of BytesFor(entry) bytes, except for its stamp.
+  static Record* Write(const EntryView& entry, void* block) {
+    Record* record = static_cast<Record*>(block);
+    record->create_revision = entry.create_revision;
+    record->mod_revision = entry.mod_revision;
+    record->version = entry.version;
+    record->lease = entry.lease;
+    record->key_size = static_cast<uint32_t>(entry.key.size());
+    record->has_attributes = HasAttributes(entry);
+    record->value_size = static_cast<uint32_t>(entry.value.size());
+    char* bytes = reinterpret_cast<char*>(record + 1);
+    bytes = std::copy(entry.key.begin(), entry.key.end(), bytes);
+    bytes = std::copy(entry.value.begin(), entry.value.end(), bytes);
+    if (record->has_attributes) {
+      const Tail tail = {entry.expires, entry.metadata.size()};
+      std::memcpy(bytes, &tail, sizeof(tail));
+      std::copy(entry.metadata.begin(), entry.metadata.end(), bytes + sizeof(tail));
+    }
+    return record;
+  }
 
   const char* bytes() const { return reinterpret_cast<const char*>(this + 1); }
   std::string_view key() const { return {bytes(), key_size}; }

@@ -1,5 +1,5 @@
-// One version of a mirror's records, and the chain that it belongs to. Private to version_store.cc
-// and snapshot.cc.
+// One version of a mirror's records, and the chain that it belongs to. Private to
+// client/versions.
 #pragma once
 
 #include <atomic>

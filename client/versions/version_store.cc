@@ -2,9 +2,7 @@
 
 #include <algorithm>
 #include <atomic>
-#include <cstring>
 #include <deque>
-#include <limits>
 #include <mutex>
 #include <new>
 #include <utility>
@@ -159,17 +157,24 @@ class VersionStore::Impl {
   }
 
   void Put(const EntryView& entry) {
-    CHECK(entry.key.size() <= std::numeric_limits<int32_t>::max());
-    CHECK(entry.value.size() <= std::numeric_limits<uint32_t>::max());
-    VersionNode& version = Building();
-    const Record* present = version.table.Find(entry.key);
+    const Record* present = Building().table.Find(entry.key);
     if (present != nullptr && SameRecord(*present, entry)) return;  // stays shared
-    const Record* record = NewRecord(entry);
-    const Record* before = version.table.Set(chain_->memory, record);
-    version.tree.Set(chain_->memory, record);
-    version.bytes += record->key_size + record->value_size + record->metadata().size();
-    AddDigests(version, *record, true);
-    if (before != nullptr) TakeOut(version, *before);
+    Insert(Record::Write(entry, chain_->memory.Allocate(Record::BytesFor(entry))));
+  }
+
+  void Replace(const RecordBatch::Content& batch) {
+    Clear();
+    VersionMemory& memory = chain_->memory;
+    for (Record* record : batch.records) memory.Adopt(record, record->block_bytes());
+    if (!batch.is_ascending) {
+      for (const Record* record : batch.records) Insert(record);
+      return;
+    }
+    building_->table = ShardTable::Of(memory, batch.records);
+    building_->tree = KeyTree::Of(memory, batch.records);
+    building_->bytes = batch.bytes;
+    building_->content = batch.content_digest;
+    building_->records = batch.records_digest;
   }
 
   void Delete(std::string_view key) {
@@ -265,27 +270,14 @@ class VersionStore::Impl {
     memory.ForgetReplaced();
   }
 
-  const Record* NewRecord(const EntryView& entry) {
-    const bool has_attributes = entry.expires != 0 || !entry.metadata.empty();
-    const Record::Tail tail = {entry.expires, entry.metadata.size()};
-    void* block = chain_->memory.Allocate(sizeof(Record) + entry.key.size() + entry.value.size() +
-                                          (has_attributes ? sizeof(tail) + tail.metadata_size : 0));
-    Record* record = static_cast<Record*>(block);
-    record->create_revision = entry.create_revision;
-    record->mod_revision = entry.mod_revision;
-    record->version = entry.version;
-    record->lease = entry.lease;
-    record->key_size = static_cast<uint32_t>(entry.key.size());
-    record->value_size = static_cast<uint32_t>(entry.value.size());
-    char* bytes = reinterpret_cast<char*>(record + 1);
-    std::copy(entry.key.begin(), entry.key.end(), bytes);
-    bytes = std::copy(entry.value.begin(), entry.value.end(), bytes + entry.key.size());
-    record->has_attributes = has_attributes;
-    if (has_attributes) {
-      std::memcpy(bytes, &tail, sizeof(tail));
-      std::copy(entry.metadata.begin(), entry.metadata.end(), bytes + sizeof(tail));
-    }
-    return record;
+  // REQUIRES: the version under construction owns `record`.
+  void Insert(const Record* record) {
+    VersionNode& version = Building();
+    const Record* before = version.table.Set(chain_->memory, record);
+    version.tree.Set(chain_->memory, record);
+    version.bytes += record->key_size + record->value_size + record->metadata().size();
+    AddDigests(version, *record, true);
+    if (before != nullptr) TakeOut(version, *before);
   }
 
   void TakeOut(VersionNode& version, const Record& record) {
@@ -344,6 +336,7 @@ void VersionStore::Visit(
 void VersionStore::Put(const EntryView& entry) { impl_->Put(entry); }
 void VersionStore::Delete(std::string_view key) { impl_->Delete(key); }
 void VersionStore::Clear() { impl_->Clear(); }
+void VersionStore::Replace(RecordBatch batch) { impl_->Replace(std::exchange(batch.content_, {})); }
 MirrorSnapshot VersionStore::Build(uint64_t revision) {
   impl_->Build(revision);
   return head();

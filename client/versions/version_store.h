@@ -30,6 +30,7 @@
 
 #include "absl/functional/function_ref.h"
 #include "client/common/claim.h"
+#include "client/versions/record_batch.h"
 #include "client/versions/store_records.h"
 #include "holdfast/entry.h"
 #include "holdfast/snapshot.h"
@@ -90,6 +91,8 @@ class VersionStore {
   void Delete(std::string_view key);  // of a key that is not there: nothing
   // Starts from nothing: O(what was put since the last Build), however many records there are.
   void Clear();
+  // Has the effect of Clear and a Put of each record, but takes over their memory.
+  void Replace(RecordBatch batch);
   // Ends it: it is now head, at this revision, and no longer changes.
   MirrorSnapshot Build(uint64_t revision);
   MirrorSnapshot head() const;

@@ -154,7 +154,7 @@ class FollowedPrefix {
     return store.Build(0);
   }
   void Load(int64_t revision) {
-    process_->overlay.Clear();
+    process_->overlay.Replace({});
     for (const auto& [key, record] : history_[revision].records)
       process_->overlay.Put(internal::ToView(record));
     process_->info.store.incarnation = incarnation_;

@@ -112,9 +112,9 @@ class RandomRun {
     v1::LoadHead head;
     head.set_revision(revision_);
     head.set_incarnation(kIncarnation);
-    v1::LoadResponse part;
-    for (const auto& [key, record] : records_) *part.add_records() = record;
-    core_.OnSnapshot(head, {part});
+    RecordBatch batch;
+    for (const auto& [key, record] : records_) batch.Add(ToView(record));
+    core_.OnSnapshot(head, std::move(batch));
   }
 
   void AdvanceTime(absl::Duration time) {

@@ -234,5 +234,29 @@ TEST(OverlayTest, EachKeyGetsBackWhatTheStoreSentLast) {
   EXPECT_EQ(value("a") + value("b") + value("c") + value("new"), "2none1none");
 }
 
+TEST(OverlayTest, AFullSyncReplacesTheRecordsBeneathTheOverride) {
+  internal::VersionStore store;
+  const std::vector<Entry> defaults;
+  internal::Overlay overlay(&store, &defaults);
+  const auto shown = [&store] {
+    std::string text;
+    for (const Entry& entry : store.Build(0).Entries()) text += entry.key + "=" + entry.value + " ";
+    return text;
+  };
+  for (const char* key : {"a", "b", "c", "d"}) overlay.Put({.key = key, .value = "old"});
+  internal::Override file;
+  file.present = true;
+  file.put = {{.key = "a", .value = "mended"}, {.key = "b", .value = "mended"}};
+  file.deleted = {"c"};
+  overlay.SetOverride(file, store.Build(0));
+
+  internal::RecordBatch records;
+  for (const char* key : {"a", "c", "e"}) records.Add({.key = key, .value = "new"});
+  overlay.Replace(std::move(records));
+  EXPECT_EQ(shown(), "a=mended b=mended e=new ");
+  overlay.SetOverride({}, store.Build(0));
+  EXPECT_EQ(shown(), "a=new c=new e=new ");
+}
+
 }  // namespace
 }  // namespace holdfast::test

@@ -42,6 +42,18 @@ Entry Record(std::string key, std::string value, uint64_t revision) {
 
 std::string KeyOf(uint64_t n) { return "/config/" + std::to_string(n); }
 
+RecordBatch BatchOf(const Model& model) {
+  RecordBatch batch;
+  for (const auto& [key, entry] : model) batch.Add(ViewOf(entry));
+  return batch;
+}
+
+Model ModelOfSize(uint64_t keys) {
+  Model model;
+  for (uint64_t n = 0; n < keys; ++n) model[KeyOf(n)] = Record(KeyOf(n), std::to_string(n), n);
+  return model;
+}
+
 // What a snapshot must be, in every way to look at it.
 void ExpectShows(const MirrorSnapshot& snapshot, const Model& model) {
   ASSERT_EQ(snapshot.size(), model.size());
@@ -228,6 +240,7 @@ class VersionStoreModel : public testing::TestWithParam<uint64_t> {
       model_.clear();
       return;
     }
+    if (rng_.OneIn(2)) return store_.Replace(BatchOf(model_));
     for (const auto& [key, entry] : model_) store_.Put(ViewOf(entry));  // loaded again
   }
   void KeepOrRelease(const MirrorSnapshot& built) {
@@ -299,6 +312,80 @@ TEST(VersionStore, GrowsAndShrinksThroughEverySize) {
   }
   ExpectShows(store.Build(50'000), {});
   ExpectShows(full, full_model);
+}
+
+// The sizes lie around those at which a shard, a page of shards and a level of the tree are added.
+TEST(VersionStore, ABatchOfAnySizeIsShownAndCanBeChanged) {
+  for (const uint64_t keys : {0, 1, 16, 17, 64, 65, 2048, 2049, 4096, 4097}) {
+    SCOPED_TRACE(keys);
+    VersionStore store;
+    store.Put(ViewOf(Record("replaced", "v", 1)));
+    const Model loaded = ModelOfSize(keys);
+    store.Replace(BatchOf(loaded));
+    const MirrorSnapshot first = store.Build(1);
+    Model model = loaded;
+    for (uint64_t n = 0; n < 2 * keys; n += 2) {
+      model[KeyOf(n)] = Record(KeyOf(n), "changed", 2);
+      store.Put(ViewOf(model[KeyOf(n)]));
+    }
+    ExpectShows(store.Build(2), model);
+    for (const auto& [key, entry] : model) store.Delete(key);
+    ExpectShows(store.Build(3), {});
+    ExpectShows(first, loaded);
+    ExpectScan(first, loaded, "/config/1");
+  }
+}
+
+TEST(VersionStore, ABatchMayBeOutOfOrderAndItsLastRecordOfAKeyCounts) {
+  for (const std::string_view keys : {"abbc", "cab", "abca"}) {
+    SCOPED_TRACE(keys);
+    RecordBatch batch;
+    Model model;
+    for (size_t i = 0; i < keys.size(); ++i) {
+      const std::string key(1, keys[i]);
+      model[key] = Record(key, std::to_string(i), i);
+      batch.Add(ViewOf(model[key]));
+    }
+    VersionStore store;
+    store.Replace(std::move(batch));
+    ExpectShows(store.Build(1), model);
+  }
+}
+
+TEST(VersionStore, TakesOverTheMemoryOfABatchWithItsAttributes) {
+  const EntryView entry = {.key = "k", .value = "value", .expires = 7, .metadata = "metadata"};
+  RecordBatch batch;
+  batch.Add(entry);
+  const char* value = nullptr;
+  batch.ForEach([&value](const EntryView& added) { value = added.value.data(); });
+  VersionStore store;
+  store.Put(entry);
+  const MirrorSnapshot put = store.Build(1);
+  store.Replace(std::move(batch));
+  const MirrorSnapshot replaced = store.Build(2);
+  const EntryView found = replaced.Find("k").value_or(EntryView());
+  EXPECT_EQ(static_cast<const void*>(found.value.data()), value);
+  EXPECT_EQ(found.expires, 7);
+  EXPECT_EQ(found.metadata, "metadata");
+  EXPECT_EQ(replaced.bytes(), put.bytes());
+  EXPECT_EQ(VersionStore::RecordsDigest(replaced), VersionStore::RecordsDigest(put));
+}
+
+TEST(VersionStore, ARecordOfABatchKeepsNoOtherOneInMemory) {
+  constexpr size_t kKeys = 5000;
+  VersionStore store;
+  const size_t empty = store.memory().total;
+  store.Replace(BatchOf(ModelOfSize(kKeys)));
+  store.Clear();
+  EXPECT_EQ(store.memory().total, empty) << "a batch that was never built is freed";
+
+  store.Replace(BatchOf(ModelOfSize(kKeys)));
+  store.Publish(store.Build(1), {});
+  EXPECT_LT(store.memory().total, store.head().bytes() + kKeys * 100);
+  for (size_t n = 1; n < kKeys; ++n) store.Delete(KeyOf(n));
+  store.Publish(store.Build(2), {});
+  EXPECT_EQ(store.head().size(), 1u);
+  EXPECT_LT(store.memory().total, 4096u);
 }
 
 TEST(VersionStore, KeysInOrderFillTheirNodes) {

@@ -45,11 +45,11 @@ void MirrorCore::CheckInvariants() const {
   CHECK(withdrawal_.keys() == nullptr || WithdrawsKeys());
 }
 
-void MirrorCore::OnSnapshot(const v1::LoadHead& load, std::vector<v1::LoadResponse> parts) {
+void MirrorCore::OnSnapshot(const v1::LoadHead& load, RecordBatch records) {
   Build();
   guards_.ResolveApprovals();  // Covers the changes up to the last bookmark.
   guards_.OnLoaded(load.revision());
-  versions_.ReplaceRecords(load, std::move(parts));
+  versions_.ReplaceRecords(load, std::move(records));
   UpdatePosition(load);
   ++counts_.loads;
   Review();

@@ -208,8 +208,8 @@ class MirrorCore {
   // and takes effect with them.
   void OnAgentOverride(const v1::LoadHead::Override& received);
   // Replaces the head with all records of a load, and calls Review. `load` is the load's header,
-  // with its revision and history, and `parts` hold the records.
-  void OnSnapshot(const v1::LoadHead& load, std::vector<v1::LoadResponse> parts);
+  // with its revision and history.
+  void OnSnapshot(const v1::LoadHead& load, RecordBatch records);
   // Handles a load that found the head's records still current at the revision of `load`.
   void OnUnchanged(const v1::LoadHead& load);
   // Rejects a load that exceeded the policy's max_bytes after `bytes` were received.

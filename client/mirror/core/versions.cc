@@ -9,6 +9,14 @@
 namespace holdfast::internal {
 namespace {
 
+RecordBatch BatchOf(const Loaded& copy) {
+  RecordBatch batch;
+  for (const EntryView& entry : copy.entries) batch.Add(entry);
+  return batch;
+}
+
+}  // namespace
+
 EntryView ToView(const mvccpb::KeyValue& kv) {
   return {kv.key(),
           kv.value(),
@@ -20,8 +28,6 @@ EntryView ToView(const mvccpb::KeyValue& kv) {
           kv.holdfast_metadata()};
 }
 
-}  // namespace
-
 Versions::Versions(VersionStore* store, const std::vector<Entry>* defaults)
     : store_(store), overlay_(store, defaults) {
   head_.records = store_->head();
@@ -30,8 +36,7 @@ Versions::Versions(VersionStore* store, const std::vector<Entry>* defaults)
 
 void Versions::BeginWith(const Loaded& copy) {
   overlay_.SetOverride({}, head_.records);
-  overlay_.Clear();
-  for (const EntryView& entry : copy.entries) overlay_.Put(entry);
+  overlay_.Replace(BatchOf(copy));
   head_ = {.records = store_->Build(copy.info.revision),
            .build = head_.build + 1,
            .revision = std::max(copy.info.revision, copy.info.claim.revision),
@@ -39,20 +44,15 @@ void Versions::BeginWith(const Loaded& copy) {
            .from_disk = copy.generation > 0};
 }
 
-void Versions::ReplaceRecords(const v1::LoadHead& load, std::vector<v1::LoadResponse> parts) {
-  overlay_.Clear();
-  for (const v1::LoadResponse& part : parts) {
-    for (const mvccpb::KeyValue& kv : part.records()) overlay_.Put(ToView(kv));
-  }
-  parts.clear();
+void Versions::ReplaceRecords(const v1::LoadHead& load, RecordBatch records) {
+  overlay_.Replace(std::move(records));
   has_unbuilt_changes_ = true;
   head_.from_disk = false;
   head_.last_change = head_.change_before_last = load.revision();
 }
 
 void Versions::ReplaceRecords(const v1::LoadHead& load, const Loaded& copy) {
-  ReplaceRecords(load, std::vector<v1::LoadResponse>());
-  for (const EntryView& entry : copy.entries) overlay_.Put(entry);
+  ReplaceRecords(load, BatchOf(copy));
   head_.from_disk = true;
 }
 

@@ -31,6 +31,9 @@
 
 namespace holdfast::internal {
 
+// The result points into `kv`.
+EntryView ToView(const mvccpb::KeyValue& kv);
+
 class Versions {
  public:
   // Both arguments must outlive this object. It builds versions in `store`, an in-memory container,
@@ -51,9 +54,9 @@ class Versions {
   // Replaces the head with the data of a cache file, without an override. An empty `copy` clears
   // it. Unlike the others, it builds the head at once.
   void BeginWith(const Loaded& copy);
-  // Replaces all records with those of a full sync, which are in `parts`. An override or a trial
-  // stays applied. Call UpdatePosition with the same `load` before the next Build.
-  void ReplaceRecords(const v1::LoadHead& load, std::vector<v1::LoadResponse> parts);
+  // Replaces all records with those of a full sync. An override or a trial stays applied.
+  // Call UpdatePosition with the same `load` before the next Build.
+  void ReplaceRecords(const v1::LoadHead& load, RecordBatch records);
   // The same with the records of a cache file.
   void ReplaceRecords(const v1::LoadHead& load, const Loaded& copy);
   // Moves the head to the revision and the history of `load`. Returns true if that is another
