@@ -100,9 +100,13 @@ bool LoadAdmission::HasPlace(LoadClass load_class, absl::Duration now) {
 
 std::optional<absl::Duration> LoadAdmission::AdmitSnapshot(LoadClass load_class, uint64_t bytes,
                                                            absl::Duration now) {
-  if (!last_asked_.has_value() || now - *last_asked_ > limits_.quiet) rush_began_ = now;
+  if (!last_asked_.has_value() || now - *last_asked_ > limits_.quiet) {
+    rush_began_ = now;
+    is_crowded_ = false;
+  }
   last_asked_ = now;
   if (!HasPlace(load_class, now)) {
+    is_crowded_ = true;
     return Refuse(load_class, std::max(bytes, limits_.cost_min), now);
   }
   ++snapshots_[Index(load_class)];
@@ -120,7 +124,7 @@ absl::Duration LoadAdmission::Send(LoadClass load_class, uint64_t bytes, absl::D
   absl::Duration& mine = auth ? auth_sent_at_ : sent_at_;
   mine = std::max(mine, now - kBurst);
   const absl::Duration wait = std::max(mine - now, absl::ZeroDuration());
-  mine += auth ? takes : takes / Openness(now);
+  mine += auth || !is_crowded_ ? takes : takes / Openness(now);
   // Auth does not wait for the others, but they wait for it.
   if (auth) sent_at_ = std::max(sent_at_, now - kBurst) + takes;
   return wait;

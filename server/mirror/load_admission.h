@@ -7,8 +7,9 @@
 //     are rationed, by number and by bytes a second.
 //   - auth before config before bulk: some places are for auth alone, auth's bytes do not wait
 //     behind anybody else's, and while auth waits hardly any of the others are let in.
-//   - it opens step by step: whole copies for others than auth begin with a quarter of the places
-//     and of the rate, all of it after `opening`.
+//   - it opens step by step: whole copies for others than auth begin with a quarter of the places,
+//     and have all after `opening`. Once a caller finds no place, the rate follows the same steps.
+//     A few callers are no herd, and a lower rate would only delay their starts.
 //   - who is refused is told when its turn may come: a virtual queue, in which each refusal takes
 //     the room that its copy would cost, spreads a herd over as long as the herd needs. It is
 //     memory of a few numbers, not of callers; a caller that goes elsewhere costs nothing more, for
@@ -51,8 +52,9 @@ struct LoadLimits {
   // Refused callers are sent away for at least and at most so long, before jitter.
   absl::Duration retry_min = absl::Milliseconds(500);
   absl::Duration retry_max = absl::Seconds(60);
-  // A rush begins when a whole copy is asked for and none was for `quiet`; the places and the rate
-  // for others than auth then rise from a quarter to all within `opening`.
+  // A rush begins when a whole copy is asked for and none was for `quiet`; the places for others
+  // than auth then rise from a quarter to all within `opening`. So does their rate, from the first
+  // whole copy of the rush that is refused.
   absl::Duration quiet = absl::Seconds(30);
   absl::Duration opening = absl::Seconds(10);
 };
@@ -100,6 +102,7 @@ class LoadAdmission {
   // Whole copies: the last one asked for, and when the rush began.
   std::optional<absl::Duration> last_asked_;
   absl::Duration rush_began_ = absl::ZeroDuration();
+  bool is_crowded_ = false;  // A whole copy was refused in this rush.
   // When all that was reserved is sent: of auth, and of everybody.
   absl::Duration auth_sent_at_ = absl::ZeroDuration();
   absl::Duration sent_at_ = absl::ZeroDuration();

@@ -71,6 +71,25 @@ TEST(LoadAdmission, ARushBeginsWithAQuarterOfThePlacesForOthersThanAuth) {
   EXPECT_EQ(Fill(again, kAuth, absl::ZeroDuration()), 32);
 }
 
+TEST(LoadAdmission, ARushLowersTheRateOnlyAfterARefusal) {
+  LoadAdmission admission({.bytes_per_second = 10 * kMiB}, 1);
+  // The time that one more MiB takes.
+  const auto pace = [&admission](absl::Duration now) {
+    admission.Send(kConfig, 2 * kMiB, now);
+    const absl::Duration before = admission.Send(kConfig, kMiB, now);
+    return absl::ToDoubleSeconds(admission.Send(kConfig, 0, now) - before);
+  };
+  for (const absl::Duration rush : {kLater, 2 * kLater}) {
+    EXPECT_FALSE(admission.AdmitSnapshot(kConfig, kMiB, rush));
+    EXPECT_FALSE(admission.AdmitSnapshot(kConfig, kMiB, rush));
+    EXPECT_NEAR(pace(rush), 0.1, 0.001);
+    Fill(admission, kConfig, rush);
+    EXPECT_NEAR(pace(rush), 0.4, 0.001);
+    EXPECT_NEAR(pace(rush + absl::Seconds(10)), 0.1, 0.001);
+    while (admission.snapshots(kConfig) > 0) admission.LeaveSnapshot(kConfig);
+  }
+}
+
 TEST(LoadAdmission, RefusedOnesAreSpreadOverTheTimeThatTheirCopiesTake) {
   LoadAdmission admission = Opened({.snapshots = 4, .bytes_per_second = kMiB});
   Fill(admission, kConfig, kLater);
