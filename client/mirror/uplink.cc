@@ -261,7 +261,7 @@ class LoadCall : public grpc::ClientReadReactor<v1::LoadResponse>,
     std::lock_guard lock(mutex_);
     if (ended_) return;
     if (cancelled_) return End();  // nobody takes what waits, so a pause would never end
-    paused_ = backlog_ > kUplinkBacklogMax;
+    paused_ = backlog_ > kLoadBacklogMax;
     if (!paused_) StartRead(&response_);
   }
 
@@ -296,7 +296,7 @@ class LoadCall : public grpc::ClientReadReactor<v1::LoadResponse>,
   void Consumed(size_t bytes) {
     std::lock_guard lock(mutex_);
     backlog_ -= bytes;
-    if (!paused_ || ended_ || backlog_ > kUplinkBacklogMax / 2) return;
+    if (!paused_ || ended_ || backlog_ > kLoadBacklogMax / 2) return;
     paused_ = false;
     StartRead(&response_);
   }

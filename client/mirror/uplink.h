@@ -85,9 +85,12 @@ class UplinkFactory {
   }
 };
 
-// Bytes that one stream of a connection may have handed over and the mirrors not yet taken; then it
-// reads no further, and the server's flow control holds the rest back.
+// Bytes that a connection's watch stream may have handed over and the mirrors not yet taken; then
+// it reads no further, and the server's flow control holds the rest back.
 inline constexpr size_t kUplinkBacklogMax = size_t{16} << 20;
+// The same for a load. Parsed parts take about twice their size, and the allocator keeps that
+// memory after the load. A few parts are enough to keep the mirror busy.
+inline constexpr size_t kLoadBacklogMax = size_t{4} << 20;
 // No answer to a load's next part for so long: it has failed.
 inline constexpr absl::Duration kLoadSilenceMax = absl::Seconds(10);
 
