@@ -196,8 +196,15 @@ struct KeyTreeOps {
   }
 
   void Free(Node* node, uint64_t stamp) {
-    if (stamp != 0 && VersionMemory::StampOf(node) != stamp) return;
+    const auto frees = [stamp](const void* block) {
+      return stamp == 0 || VersionMemory::StampOf(block) == stamp;
+    };
+    if (!frees(node)) return;
     if (node->level == 0) {
+      const Leaf* leaf = static_cast<const Leaf*>(node);
+      for (const Record* record : std::span(leaf->entries, leaf->count)) {
+        if (frees(record)) memory.Free(record, record->block_bytes());
+      }
       memory.Free(node, sizeof(Leaf));
       return;
     }

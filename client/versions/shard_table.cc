@@ -301,12 +301,7 @@ void ShardTable::Free(VersionMemory& memory, uint64_t stamp) {
       Page* page = root_->pages()[p];
       if (!frees(page)) continue;
       for (Shard* shard : page->shards) {
-        if (!frees(shard)) continue;
-        for (size_t i = 0; i < shard->count; ++i) {
-          const Record* record = shard->records()[i];
-          if (frees(record)) memory.Free(record, record->block_bytes());
-        }
-        memory.Free(shard, shard->block_bytes());
+        if (frees(shard)) memory.Free(shard, shard->block_bytes());
       }
       memory.Free(page, sizeof(Page));
     }
