@@ -19,6 +19,8 @@ namespace {
 constexpr absl::Duration kClaimEvery = absl::Seconds(1);
 // After a cache file, the next one waits this many times as long as the writing took.
 constexpr int kFilePauseFactor = 20;
+// The writing may have taken so long only because the process was suspended.
+constexpr absl::Duration kFilePauseMax = absl::Minutes(1);
 // Beyond this many writes in probation, only the newest of the further ones is remembered.
 constexpr size_t kUnprovenMax = 1024;
 // A cache file with fewer bytes of keys and values is rewritten, which costs hardly more than an
@@ -136,10 +138,11 @@ bool CacheWriter::IsBehindTip(const GenerationInfo& info) const {
 bool CacheWriter::TipHolds(const GenerationInfo& info, const WriteHints& hints) {
   if (!tip_.file().has_value() || tip_.id() == last_held_ || tip_.name().number == skipped_file_)
     return false;
+  // The writer of a step may have ended before its fsync.
   return hints.digest == seen_.digest && tip_.file()->header.store == info.store &&
          tip_.log().health().ok() &&
          (tip_.log().newest().revision == info.revision || IsBehindTip(info)) &&
-         (seen_.step == 0 || ProtectEarlierReleases(hints));
+         (seen_.step == 0 || (ProtectEarlierReleases(hints) && tip_.log().Sync().ok()));
 }
 
 // Earlier releases ignore change logs, but must not lose a revocation. Returns true once those that
@@ -212,7 +215,7 @@ absl::Status CacheWriter::Write(RecordScan records, const GenerationInfo& info, 
   // for ever.
   absl::Status status = lock->valid() ? Fence("") : absl::OkStatus();
   if (status.ok()) status = WriteFile(records, info, on_trial, hints.is_journaled);
-  next_file_at_ = Now() + (Now() - begun) * kFilePauseFactor;
+  next_file_at_ = Now() + std::min((Now() - begun) * kFilePauseFactor, kFilePauseMax);
   return status;
 }
 
@@ -316,7 +319,24 @@ absl::Status CacheWriter::NoteClaim(const GenerationInfo& info) {
   }
   pending_claim_.reset();
   next_claim_at_ = Now() + kClaimEvery;
-  return WriteClaim(info);
+  const Mine held = *held_;
+  const absl::Status status = WriteClaim(info);
+  if (!NeedsRepair(held, info.is_journaled)) return status;
+  return absl::DataLossError("the disk cache has to be written again");
+}
+
+// Earlier releases know no steps. One that lags can therefore write a newer file with older data,
+// or trim the journal behind a step, and either would lose a revocation.
+bool CacheWriter::NeedsRepair(const Mine& held, bool is_journaled) {
+  if (!tip_.file().has_value() || tip_.file()->header.store != held.store) return false;
+  const GenerationContent& file = *tip_.file();
+  if (seen_.digest != held.id.digest)
+    return is_journaled && tip_.log().newest().revision < held.revision;
+  // No mark could be read behind a truncated record.
+  if (!tip_.log().can_append() && !tip_.IsGood()) return true;
+  return is_journaled && seen_.step != 0 &&
+         !(file.header.attributes &&
+           journal_.LeadsTo({file.digest, held.store, file.header.revision}, held.id.digest));
 }
 
 // The claim applies to the tip if that has the same records, whichever process wrote it.

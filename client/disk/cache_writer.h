@@ -75,6 +75,7 @@ class CacheWriter {
                          bool is_journaled);
   void Hold(const Mine& mine, bool is_unproven);
   void Tidy(const Mine& written);
+  bool NeedsRepair(const Mine& held, bool is_journaled);
   absl::Status WriteClaim(const GenerationInfo& info);
   absl::Status MarkGood(const Mine& mine);
 

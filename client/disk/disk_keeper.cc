@@ -155,7 +155,8 @@ void DiskKeeper::Serve(Slot& slot, std::unique_lock<std::mutex>& lock, Urgency u
   if (!claim.has_value() && !good.has_value() && !forget) return;
   lock.unlock();
   // A failure shows at the next Write, which is told.
-  if (claim.has_value()) slot.files->NoteClaim(*claim).IgnoreError();
+  if (claim.has_value() && absl::IsDataLoss(slot.files->NoteClaim(*claim)))
+    scheduler_->Post([events = slot.events] { events->needs_repair(); });
   if (good.has_value()) slot.files->MarkGood(*good).IgnoreError();
   if (forget) slot.files->ForgetSuspects().IgnoreError();
   lock.lock();

@@ -35,6 +35,7 @@ class DiskKeeper {
     absl::AnyInvocable<void(uint64_t build, uint64_t revision, const absl::Status&)> written;
     absl::AnyInvocable<void(absl::StatusOr<LastGood::Override>)> override_changed;
     absl::AnyInvocable<void(const absl::Status&)> live_value_not_saved;
+    absl::AnyInvocable<void()> needs_repair;  // The written data has to be written again.
   };
 
   explicit DiskKeeper(std::shared_ptr<Scheduler> scheduler);

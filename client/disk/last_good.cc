@@ -1,6 +1,9 @@
 #include "client/disk/last_good.h"
 
+#include <unistd.h>
+
 #include <algorithm>
+#include <cerrno>
 #include <iterator>
 #include <utility>
 
@@ -89,7 +92,7 @@ class LastGoodImpl : public LastGood {
   void PassOver(const GenerationName& name, uint32_t step, const absl::Status& why, Search& search);
   std::optional<Loaded> LoadFrom(const GenerationName& name, const Rejected& rejected,
                                  Search& search);
-  absl::Status Take(const Rejected& rejected, Loaded* loaded);
+  absl::Status Take(const Rejected& rejected, Loaded* loaded, Search& search);
 
   const Options options_;
   const CachePlace place_{options_.dir, CacheStem(options_.prefix)};
@@ -122,8 +125,17 @@ absl::StatusOr<CachedData> LastGoodImpl::ReadOurs(const GenerationName& name,
   return data;
 }
 
-absl::Status LastGoodImpl::Take(const Rejected& rejected, Loaded* loaded) {
+absl::Status LastGoodImpl::Take(const Rejected& rejected, Loaded* loaded, Search& search) {
   absl::Status status = ApplyJournal(journal_, loaded);
+  // A file is removed before its change log and its journal, which may thus have seemed empty.
+  const auto exists = [&](bool good) {
+    const GenerationName name = {.stem = place_.stem, .number = loaded->generation, .good = good};
+    return access(place_.PathOf(name).c_str(), F_OK) == 0 || errno != ENOENT;
+  };
+  if (!exists(false) && !exists(true)) {
+    search.is_file_gone = true;
+    return absl::NotFoundError("it was removed while it was being read");
+  }
   if (status.ok() && rejected) status = rejected(*loaded);
   if (!status.ok()) return status;
   journal_.DropTornTail().IgnoreError();
@@ -164,7 +176,7 @@ std::optional<Loaded> LastGoodImpl::LoadFrom(const GenerationName& name, const R
     // forgotten.
     if (search.has_passed_good && !loaded.good && steps.size() > 1) continue;
     loaded.passed_over = search.passed_over;
-    const absl::Status status = Take(rejected, &loaded);
+    const absl::Status status = Take(rejected, &loaded, search);
     if (status.ok()) return loaded;
     PassOver(name, loaded.step, status, search);
     search.has_passed_good |= loaded.good;
@@ -185,7 +197,8 @@ absl::StatusOr<Loaded> LastGoodImpl::Load(const Rejected& rejected) {
     for (const GenerationName& name : files->generations) {
       if (std::optional<Loaded> loaded = LoadFrom(name, rejected, search))
         return *std::move(loaded);
-      if (options_.newest_only) break;
+      // A newer file may have replaced the one that is gone.
+      if (options_.newest_only || (search.is_file_gone && i + 1 < kListTries)) break;
     }
     passed_over = std::move(search.passed_over);
     // A directory that is read while a file in it gets another name may show neither of the two.

@@ -73,6 +73,8 @@ struct GenerationInfo {
   std::vector<SnapshotSummary> held_before = {};  // `ago`: as of now
   // The newest revision that the writing process has received, served or not. It is not stored.
   uint64_t received_revision = 0;
+  // For NoteClaim: whether the process journals its changes. It is not stored.
+  bool is_journaled = false;
 };
 
 // All records, in key order, given to `visit` until it returns false. It may be called twice.
@@ -168,6 +170,7 @@ class LastGood {
   // The newest claim for the newest written or loaded generation; info.revision is that
   // generation's, or nothing happens. info.claim.revision may be later, if no record of the prefix
   // has changed since. At most once a second reaches the file; no fsync.
+  // Returns DataLoss if the cache no longer keeps that data safely, so it has to be written again.
   virtual absl::Status NoteClaim(const GenerationInfo& info) = 0;
 
   // These changes are about to be served and not yet proven good; replaces the trial before it.

@@ -22,8 +22,12 @@ void MirrorImpl::AttachDisk(DiskKeeper* keeper) {
   const auto live_value_not_saved = [weak = weak_from_this()](const absl::Status& status) {
     if (const auto self = weak.lock()) self->TellDiskProblem(status);
   };
+  const auto needs_repair = [weak = weak_from_this()] {
+    if (const auto self = weak.lock()) self->Step([&] { self->core_.OnCacheNeedsRepair(); });
+  };
   keeper_ = keeper;
-  slot_ = keeper->Add(files_.get(), {written, override_changed, live_value_not_saved});
+  slot_ =
+      keeper->Add(files_.get(), {written, override_changed, live_value_not_saved, needs_repair});
 }
 
 void MirrorImpl::TellDiskProblem(const absl::Status& status) {

@@ -115,6 +115,20 @@ class CacheAppendTest : public test::CacheTest {
     const absl::Status status = mirror_.is_journaled ? files.NoteChange(change) : absl::OkStatus();
     return status.ok() ? Save(files, mirror_, on_trial) : status;
   }
+  absl::Status Confirm(LastGood& files) {
+    machine_.Advance(absl::Seconds(1));
+    GenerationInfo info = InfoAt(mirror_.revision);
+    info.is_journaled = mirror_.is_journaled;
+    return files.NoteClaim(info);
+  }
+  // Expects that the process asks for a write, after which every release finds `value`.
+  void ExpectRepair(LastGood& files, const std::string& value) {
+    EXPECT_TRUE(absl::IsDataLoss(Confirm(files)));
+    machine_.Advance(WriteTurn::kPatience);
+    ASSERT_EQ(Save(files, mirror_), absl::OkStatus());
+    EXPECT_EQ(FirstValue(CachedForEarlierRelease()), value);
+    EXPECT_EQ(Confirm(files), absl::OkStatus());
+  }
   // Returns a process that has written a cache file, and appended one step for each value.
   std::unique_ptr<LastGood> Begin(const std::vector<std::string>& values = {}) {
     std::unique_ptr<LastGood> files = Open();
@@ -477,6 +491,48 @@ TEST_F(CacheAppendTest, NoReleaseFindsACacheThatLacksARevocation) {
   std::filesystem::remove(PathWith(".journal"));
   ASSERT_EQ(Commit(*files, ""), absl::OkStatus());
   EXPECT_EQ(FirstValue(CachedForEarlierRelease()), "none");
+}
+
+TEST_F(CacheAppendTest, AFileWithOlderDataOfAnEarlierReleaseIsReplaced) {
+  mirror_.is_journaled = true;
+  const std::unique_ptr<LastGood> files = Begin();
+  mirror_.Put(1, "first");
+  CachedMirror lagging = mirror_;
+  ASSERT_EQ(Commit(*files, "second"), absl::OkStatus());
+  ASSERT_EQ(Commit(*files, "revoked"), absl::OkStatus());
+  ASSERT_EQ(Confirm(*files), absl::OkStatus());
+  // Without the change log, this process sees what an earlier release does.
+  ASSERT_EQ(Cached().step, 1U);
+  std::filesystem::remove(PathWith(".changes"));
+  machine_.Advance(WriteTurn::kPatience);
+  ASSERT_EQ(Save(*Open(), lagging), absl::OkStatus());
+  ASSERT_NE(FirstValue(Cached()), "revoked");
+  ExpectRepair(*files, "revoked");
+}
+
+TEST_F(CacheAppendTest, AStepThatTheJournalHasLostIsWrittenAsAFile) {
+  mirror_.is_journaled = true;
+  const std::unique_ptr<LastGood> files = Begin({"revoked"});
+  ASSERT_EQ(Confirm(*files), absl::OkStatus());
+  std::filesystem::remove(PathWith(".journal"));
+  ExpectRepair(*files, "revoked");
+}
+
+TEST_F(CacheAppendTest, AStepFromBeforeThePrefixHadAJournalIsWrittenAsAFile) {
+  Begin({"revoked"});
+  const std::unique_ptr<LastGood> files = Open();
+  ASSERT_EQ(Start(*files)->step, 1U);
+  ASSERT_EQ(Confirm(*files), absl::OkStatus());
+  mirror_.is_journaled = true;
+  ExpectRepair(*files, "revoked");
+}
+
+TEST_F(CacheAppendTest, AnUnprovenStepBeforeATruncatedRecordIsWrittenAsAFile) {
+  ASSERT_EQ(Commit(*Begin(), "new", /*on_trial=*/true), absl::OkStatus());
+  WriteFile(PathWith(".changes"), ReadFile(PathWith(".changes")) + "abc");
+  const std::unique_ptr<LastGood> files = Open();
+  ASSERT_EQ(files->Load(nullptr)->step, 1U);
+  ExpectRepair(*files, "new");
 }
 
 TEST_F(CacheAppendTest, TheLogOfARemovedFileDoesNotApplyToItsSuccessor) {

@@ -52,6 +52,9 @@ class CacheProgress {
   // Makes Holds false, so that the served version is written again.
   void NoteOutdated() { build_ = 0; }
 
+  // Like NoteOutdated, but also for a version that was loaded from the cache.
+  void NoteNeedsRepair() { build_ = loaded_revision_ = 0; }
+
   // Records that the mirror is about to serve `next` in place of `served`.
   void NoteChange(const Version& served, const Version& next) {
     const StoreRecords before = served.store_records();

@@ -212,6 +212,7 @@ void MirrorCore::RecordFreshnessProof() {
   GenerationInfo info = DescribeServed();
   info.claim.revision = info.revision;
   info.revision = cache_.revision();
+  info.is_journaled = JournalsChanges();
   Emit(effect::RecordFreshnessProof{std::move(info)});
 }
 
@@ -221,6 +222,11 @@ void MirrorCore::OnWritten(uint64_t build, uint64_t revision) {
   RecordFreshnessProof();
   // Its content may have passed probation while it was being written.
   if (ServesGoodRecords()) Emit(effect::MarkCacheGood{revision});
+}
+
+void MirrorCore::OnCacheNeedsRepair() {
+  cache_.NoteNeedsRepair();
+  cache_.RequestWrite();
 }
 
 void MirrorCore::OnWriteFailed() {

@@ -294,6 +294,8 @@ class MirrorCore {
   // These report the outcome of writing a CacheFile. OnWriteFailed also covers a failed removal.
   void OnWritten(uint64_t build, uint64_t revision);
   void OnWriteFailed();
+  // Handles a cache that another process has set back, by writing the served version again.
+  void OnCacheNeedsRepair();
   // Reports that the keys that may no longer be served could not be recorded on disk. No cache file
   // is written while that lasts.
   void OnWithdrawalUnrecorded() {
