@@ -86,7 +86,7 @@ bool HasServiceWithoutSurvivor(const ObservedRollout& rollout) {
            const auto takes_over = [&](const ReportsOfMirror& other) {
              const MirrorReport& last = other.reports.back();
              return other.Service() == lost.Service() && last.IsServing() && !last.IsLast() &&
-                    !last.mirror->is_idle() &&
+                    !last.mirror->is_idle() && !other.has_crashed &&
                     other.heard_at > rollout.record.ended_at - kReportInterval;
            };
            return HasDroppedOut(rollout, lost) && CountMirrors(rollout, takes_over) == 0;
