@@ -345,8 +345,11 @@ Task<absl::Status> Store::CheckDeletionGuards(const std::string& prefix, int64_t
 
 Task<ExpiryClock::Reading> Store::Now(bool may_wait) {
   ExpiryClock& clock = *shared_->clock;
-  const bool should_poll = clock.TryStartPoll(UptimeOf(*shared_->runtime));
-  const bool waits = may_wait && !clock.has_cluster_time() && (should_poll || !clock.was_polled());
+  const absl::Duration uptime = UptimeOf(*shared_->runtime);
+  const bool should_poll = clock.TryStartPoll(uptime);
+  // A time that was in doubt may have been agreed since, so it must not fail a read unasked.
+  const bool waits =
+      may_wait && !clock.AgreedTime(uptime).has_value() && (should_poll || !clock.was_polled());
   if (should_poll || waits) {
     Completion<bool> polled;
     std::function<void(bool)> done;
