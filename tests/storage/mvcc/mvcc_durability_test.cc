@@ -309,13 +309,13 @@ class MvccBrokenFiles : public testing::Test {
   }
 
   // Every file whose name begins or ends with `part`.
-  void Damage(std::string_view part, double at) {
+  void Damage(std::string_view part, double at, std::streamoff skip = 0) {
     int damaged = 0;
     for (const auto& file : fs::directory_iterator(dir_.store())) {
       const std::string name = file.path().filename();
       if (!name.starts_with(part) && !name.ends_with(part)) continue;
       std::fstream bytes(file.path(), std::ios::in | std::ios::out | std::ios::binary);
-      bytes.seekp(static_cast<std::streamoff>(static_cast<double>(file.file_size()) * at));
+      bytes.seekp(static_cast<std::streamoff>(static_cast<double>(file.file_size()) * at) + skip);
       bytes << "damage damage damage";
       ++damaged;
     }
@@ -330,7 +330,9 @@ class MvccBrokenFiles : public testing::Test {
 };
 
 TEST_F(MvccBrokenFiles, ADamagedManifestIsDataLoss) {
-  Damage("MANIFEST", 0.1);
+  // This is inside the first record. A damaged length can look like a torn last record. RocksDB
+  // then opens an earlier state, which the member compares with its log.
+  Damage("MANIFEST", 0, /*skip=*/8);
   EXPECT_EQ(OpenCode(), absl::StatusCode::kDataLoss);
 }
 
