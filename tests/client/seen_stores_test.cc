@@ -82,6 +82,7 @@ TEST_F(SeenStoresTest, LeavesAProvisionalStoreWhileTheOtherEndpointsAreDown) {
   static absl::Duration now;
   SeenStores seen(dir_, 2, [] { return now; });
   seen.Adopt({9, protocol::AsProvisional(first_.incarnation)});
+  seen.NoteReachable(1, true);
   seen.NoteReachable(1, false);
   EXPECT_FALSE(seen.Admit(unrelated_, 0).ok()) << "the other member may only be restarting";
   now += SeenStores::kDownAfter;
