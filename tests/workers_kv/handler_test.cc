@@ -96,10 +96,16 @@ class KvHandler : public testing::Test {
     return SendRequest("GET", key_, "", std::move(headers));
   }
 
+  void Serve(const BackendCall& call, const std::function<void(BackendReply)>& done) {
+    const auto respond = [done, reply = ScriptedReply(call)] { done(reply); };
+    if (delay_time_ != nullptr && call.method.ends_with("/Status")) return delay_time_(respond);
+    respond();
+  }
+
   BackendReply ScriptedReply(const BackendCall& call) {
     if (call.method.ends_with("/Status")) {
       if (!store_is_up_) return {server::ErrNoLeader()};
-      return {absl::OkStatus(), {}, {{"holdfast-time-ms", std::to_string(kClusterTime * 1000)}}};
+      return {absl::OkStatus(), {}, time_trailers_};
     }
     pb::RangeRequest range;
     if (call.method.ends_with("/Txn")) base::ParseFromBuffer(call.request, &txns_.emplace_back());
@@ -121,11 +127,13 @@ class KvHandler : public testing::Test {
   std::deque<BackendReply> script_;
   std::vector<pb::TxnRequest> txns_;
   bool store_is_up_ = true;
+  CallMetadata time_trailers_ = {{"holdfast-time-ms", std::to_string(kClusterTime * 1000)}};
+  // If this is set, it receives the function that responds to a query of the time.
+  std::function<void(std::function<void()>)> delay_time_;
   YearAheadRuntime runtime_;
-  Handler handler_{
-      {.runtime = &runtime_,
-       .backend = [this](const BackendCall& call, const auto& done) { done(ScriptedReply(call)); },
-       .memory = std::make_shared<MemoryBudget>(&runtime_, std::nullopt)}};
+  Handler handler_{{.runtime = &runtime_,
+                    .backend = [this](const BackendCall& call, auto done) { Serve(call, done); },
+                    .memory = std::make_shared<MemoryBudget>(&runtime_, std::nullopt)}};
 };
 
 TEST_F(KvHandler, TheCacheStatusTellsTheSourceAndTheAge) {
@@ -172,6 +180,21 @@ TEST_F(KvHandler, AKeyExpiresByTheClustersTimeEvenInAnOutage) {
     script_ = {Found("v", 5000, "stale", kClusterTime + 100)};
     EXPECT_EQ(Get().status, status);
   }
+}
+
+TEST_F(KvHandler, AReadAsksForTheTimeAgainAfterItWasInDoubt) {
+  const CallMetadata agreed = std::exchange(
+      time_trailers_, {{"holdfast-earliest-time-ms", std::to_string(kClusterTime * 1000)},
+                       {"holdfast-latest-time-ms", std::to_string((kClusterTime + 1000) * 1000)}});
+  script_.assign(2, Found("v", 0, "", kClusterTime + 100));
+  EXPECT_EQ(Get().status, 503);
+  time_trailers_ = agreed;
+  runtime_.Advance(absl::Seconds(10));
+  std::promise<std::function<void()>> asked;
+  delay_time_ = [&asked](std::function<void()> respond) { asked.set_value(std::move(respond)); };
+  std::future<HttpResponse> response = std::async(std::launch::async, [this] { return Get(); });
+  asked.get_future().get()();
+  EXPECT_EQ(response.get().status, 200);
 }
 
 TEST_F(KvHandler, AKeyIsDecodedOnceAndNeverNormalized) {
