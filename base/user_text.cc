@@ -222,4 +222,13 @@ template absl::StatusOr<uint64_t> ParseInteger(std::string_view, uint64_t, uint6
 template absl::StatusOr<int64_t> ParseSize(std::string_view, int64_t, int64_t);
 template absl::StatusOr<uint64_t> ParseSize(std::string_view, uint64_t, uint64_t);
 
+std::string EscapeForLabel(std::string_view text) {
+  std::string label;
+  for (const char c : EscapeForMessage(text, text.size())) {
+    if (c == '\\' || c == '"') label += '\\';
+    label += c;
+  }
+  return label;
+}
+
 }  // namespace holdfast::base

@@ -49,6 +49,9 @@ bool IsUtf8(std::string_view text);
 // invisible characters and invalid UTF-8 become \xNN. So a string that is returned unchanged is
 // valid UTF-8 without hidden characters. Input beyond `max` bytes is replaced with "...".
 std::string EscapeForMessage(std::string_view text, size_t max = 200);
+// Returns what stands between the quotes of a label in Prometheus's text format. The label's value
+// is all of `text`, as EscapeForMessage shows it.
+std::string EscapeForLabel(std::string_view text);
 
 // Detects characters that a path or token probably contains by accident: surrounding whitespace or
 // a control character. Returns a phrase that can follow the value's name, such as "ends with a

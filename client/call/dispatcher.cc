@@ -10,6 +10,7 @@
 #include "base/check.h"
 #include "base/rng.h"
 #include "base/strings.h"
+#include "base/user_text.h"
 #include "client/call/exchange_wire.h"
 #include "client/common/claim.h"
 #include "client/common/process.h"
@@ -108,8 +109,9 @@ std::string RoundTripMetrics(const EndpointMonitor& monitor,
       "# TYPE holdfast_client_endpoint_round_trip_seconds gauge\n";
   for (size_t i = 0; i < endpoints.size(); ++i) {
     if (const auto round_trip = monitor.RoundTrip(i)) {
-      out += fmt::format("holdfast_client_endpoint_round_trip_seconds{{endpoint=\"{}\"}} {:.6f}\n",
-                         endpoints[i].name, absl::ToDoubleSeconds(*round_trip));
+      out +=
+          fmt::format("holdfast_client_endpoint_round_trip_seconds{{endpoint=\"{}\"}} {:.6f}\n",
+                      base::EscapeForLabel(endpoints[i].name), absl::ToDoubleSeconds(*round_trip));
     }
   }
   return out;
@@ -339,8 +341,8 @@ void Dispatcher::MetricsTo(std::string* out) {
   for (size_t i = 0; i < endpoints_.size(); ++i) {
     const bool up =
         !network_->connections.OutFor(i).has_value() && network_->router.View(i).reachable;
-    *out += fmt::format("holdfast_client_endpoint_up{{endpoint=\"{}\"}} {}\n", endpoints_[i].name,
-                        up ? 1 : 0);
+    *out += fmt::format("holdfast_client_endpoint_up{{endpoint=\"{}\"}} {}\n",
+                        base::EscapeForLabel(endpoints_[i].name), up ? 1 : 0);
   }
   *out += RoundTripMetrics(network_->monitor, endpoints_);
   if (TlsFiles* const files = tls()) *out += TlsMetrics(files->Read());

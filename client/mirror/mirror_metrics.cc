@@ -2,6 +2,7 @@
 #include <fmt/format.h>
 
 #include "base/strings.h"
+#include "base/user_text.h"
 #include "client/mirror/mirror_set.h"
 
 namespace holdfast::internal {
@@ -30,8 +31,8 @@ std::string MirrorSet::Metrics() const {
                         name, type);
     for (const auto& [prefix, mirror] : by_prefix_) {
       if (mirror == nullptr) continue;
-      text += fmt::format("holdfast_client_{}{{prefix=\"{}\"}} {}\n", name, base::Printable(prefix),
-                          value(*mirror));
+      text += fmt::format("holdfast_client_{}{{prefix=\"{}\"}} {}\n", name,
+                          base::EscapeForLabel(prefix), value(*mirror));
     }
   };
   metric("mirror_age_seconds", "gauge", "Upper bound on the age of the data; -1: unknown.",
@@ -65,7 +66,7 @@ std::string MirrorSet::Metrics() const {
     const std::optional<RejectionCause> hold = mirror->rejection_cause();
     for (const std::string_view reason : RejectionCause::kReasonNames) {
       text += fmt::format("holdfast_client_mirror_held{{prefix=\"{}\",reason=\"{}\"}} {}\n",
-                          base::Printable(prefix), reason,
+                          base::EscapeForLabel(prefix), reason,
                           hold.has_value() && hold->ReasonName() == reason ? 1 : 0);
     }
   }

@@ -76,6 +76,14 @@ TEST(UserText, ASizeMayHaveAUnit) {
   }
 }
 
+TEST(UserText, ALabelHasOnlyTheEscapesOfPrometheus) {
+  EXPECT_EQ(EscapeForLabel("/zähler/"), "/zähler/");
+  EXPECT_EQ(EscapeForLabel("a\"b\\c"), R"(a\"b\\c)");
+  EXPECT_EQ(EscapeForLabel("a\n\xE9"), R"(a\\x0a\\xe9)");
+  const std::string long_prefix(1000, 'p');  // Two prefixes must not share one series.
+  EXPECT_EQ(EscapeForLabel(long_prefix), long_prefix);
+}
+
 TEST(UserText, MessagesKeepAllScriptsAndEscapeInvisibleCharacters) {
   for (const std::string_view plain :
        {"", "a b\\", "узел-1", "节点", "é", "\xF0\x9F\x90\xA2", "می\u200Cخواهم"}) {
