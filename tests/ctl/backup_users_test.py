@@ -2,7 +2,9 @@
 """Tests that users and roles survive backups and restores of real clusters."""
 
 import json
+import subprocess
 
+from client.ctl_auth_test import ENVIRONMENT
 from ctl.shell import ANN, REFUSED, ROOT, USAGE, Base, main
 
 
@@ -31,6 +33,17 @@ class Backups(Base):
         self.ctl("backup dir")
         self.assertIn("Keys in the full backup: 0.", self.ctl("snapshot restore dir --data-dir two"))
         self.assertIn("although generation 1 reaches revision 2", self.said)
+
+    def test_a_backup_continues_on_a_file_system_without_locks(self) -> None:
+        self.serve()
+        self.ctl("put key value")
+        done = subprocess.run(
+            ["strace", "-qq", "-f", "-o", "/dev/null", "-e", "inject=flock:error=ENOLCK",
+             "holdfastctl", "--endpoints", self.endpoints, "backup", "dir"],
+            cwd=self.folder, env=ENVIRONMENT, capture_output=True, text=True)
+        self.assertEqual(done.returncode, 0, done.stderr)
+        self.assertIn("cannot lock dir/LOCK: No locks available", done.stderr)
+        self.assertIn("Keys in the full backup: 1.", self.ctl("snapshot restore dir --data-dir one"))
 
     def test_a_restore_keeps_users_permissions_and_limits_but_no_token(self) -> None:
         self.serve(3)

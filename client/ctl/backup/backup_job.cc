@@ -62,7 +62,7 @@ absl::Status RemoveBackup(const BackupFile& file) {
 }
 
 // Only the process that holds the returned descriptor adds to the directory.
-absl::StatusOr<base::OwnedFd> LockDirectory(const std::string& dir) {
+absl::StatusOr<base::OwnedFd> LockDirectory(const std::string& dir, Io io) {
   std::error_code error;
   fs::create_directories(dir, error);
   const std::string path = dir + "/LOCK";
@@ -71,10 +71,16 @@ absl::StatusOr<base::OwnedFd> LockDirectory(const std::string& dir) {
     return absl::InternalError(
         base::ToAbsl(fmt::format("cannot write in {}: {}", dir, std::strerror(errno))));
   }
-  if (flock(fd.get(), LOCK_EX | LOCK_NB) != 0) {
+  if (flock(fd.get(), LOCK_EX | LOCK_NB) == 0) return fd;
+  if (errno == EWOULDBLOCK) {
     return absl::FailedPreconditionError(
         base::ToAbsl(dir + " is in use by another `holdfastctl backup`"));
   }
+  // Some file systems have no locks, such as NFS without its lock service.
+  io.err << fmt::format(
+      "holdfastctl: warning: cannot lock {}: {}; the backup continues, so make sure that no other "
+      "one writes to this directory\n",
+      path, std::strerror(errno));
   return fd;
 }
 
@@ -371,7 +377,7 @@ void BackupRound::Print(const std::string& path, const BackupInfo& info) {
 }  // namespace
 
 ExitCode Backup(const Common& common, const BackupArgs& args, Io io) {
-  const auto lock = LockDirectory(args.dir);
+  const auto lock = LockDirectory(args.dir, io);
   if (!lock.ok()) return Complain(lock.status(), io.err);
   const auto remote =
       Remote::Open(common.endpoints, common.timeout, common.tls, common.credentials);
