@@ -66,6 +66,12 @@ absl::StatusOr<Namespace> ParseNamespace(std::string_view body) {
   if (prefix != nullptr && (!prefix->is_string() || prefix->get<std::string>().empty())) {
     return BadRequest(R"("prefix" must be a string that is not empty)");
   }
+  // Cloudflare keeps the data of such a namespace within a region. Here every member has all data.
+  if (const Json* const region = MemberOf(*json, "jurisdiction");
+      region != nullptr && !region->is_null()) {
+    return BadRequest(
+        R"("jurisdiction" is not supported: the data is wherever the cluster's members run)");
+  }
   return Namespace{.id = "",
                    .title = WellFormed(title->get<std::string>()),
                    .prefix = prefix != nullptr ? WellFormed(prefix->get<std::string>()) : ""};

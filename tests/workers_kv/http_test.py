@@ -313,6 +313,8 @@ class Namespaces(OneMember):
         other = self.namespace("f" * 32)
         other.put("k", "v")
         self.assertEqual(Space(other.address, "f" * 32).get("k").body, b"v")
+        regional = {"title": "regional", "jurisdiction": "eu"}
+        self.assertEqual(request(self.member.client, "POST", REST, regional).status, 400)
         self.assertEqual(other.rest("PUT", "", {"title": "test"}).code, (400, 10014))
         self.assertEqual(other.rest("PUT", "", {"title": "a/b"}).status, 200)
         self.assertEqual(Space(other.address, "a%2Fb").plain("GET", "k").body, b"v")
