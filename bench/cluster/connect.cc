@@ -4,6 +4,7 @@
 #include <grpcpp/security/credentials.h>
 
 #include <map>
+#include <optional>
 #include <utility>
 
 #include "absl/base/thread_annotations.h"
@@ -11,6 +12,7 @@
 #include "base/check.h"
 #include "client/call/credentials.h"
 #include "client/call/grpc_internals.h"
+#include "client/call/handshake_errors.h"
 #include "client/config/tls_files.h"
 
 namespace holdfast::bench {
@@ -59,6 +61,19 @@ std::vector<std::string> TlsFlagsOf(const std::string& endpoint, const std::stri
   if (!tls.cert_file.empty()) flags.push_back(prefix + "cert=" + tls.cert_file);
   if (!tls.key_file.empty()) flags.push_back(prefix + "key=" + tls.key_file);
   return flags;
+}
+
+std::string ExplainFailedCall(const std::string& endpoint, std::string_view message) {
+  const bool is_tls = endpoint.starts_with(kHttps);
+  const std::string address = endpoint.substr(is_tls ? kHttps.size() : 0);
+  const std::shared_ptr<internal::TlsFiles> files = is_tls ? FilesOf(endpoint) : nullptr;
+  const std::optional<std::string> cause =
+      internal::ExplainHandshake({.name = address, .target = address, .tls = files}, message);
+  std::string text = cause.value_or(std::string(message));
+  // gRPC can report the alert of a server that requires a certificate as a corrupt stream.
+  if (is_tls ? files->options().cert_file.empty() : cause.has_value())
+    text += ". A secured cluster needs --service-dir, or --cacert, --cert and --key";
+  return text;
 }
 
 void SetLoginOf(const std::vector<std::string>& endpoints, const EndpointLogin& login) {

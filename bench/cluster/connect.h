@@ -32,6 +32,10 @@ TlsOptions TlsOf(const std::string& endpoint);
 // --key=FILE.
 std::vector<std::string> TlsFlagsOf(const std::string& endpoint, const std::string& prefix = "--");
 
+// Returns the error message of a call that has failed, with its likely cause and the options that
+// help if that is TLS.
+std::string ExplainFailedCall(const std::string& endpoint, std::string_view message);
+
 // The identity that this process presents to servers that have auth enabled.
 struct EndpointLogin {
   Credentials credentials = {};  // For the client library, which logs in by itself.

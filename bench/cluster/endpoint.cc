@@ -73,12 +73,8 @@ absl::StatusOr<EndpointStatus> GetEndpointStatus(const std::string& endpoint,
         endpoint, status.error_message()));
   }
   if (!status.ok()) {
-    // gRPC reports the alert of a server that requires a certificate as a corrupt stream.
-    const bool lacks_certificate =
-        endpoint.starts_with(kHttps) && TlsOf(endpoint).cert_file.empty();
-    return absl::UnavailableError(fmt::format(
-        "no server responds at {}: {}{}", endpoint, status.error_message(),
-        lacks_certificate ? "; if it requires a client certificate, give --cert and --key" : ""));
+    return absl::UnavailableError(fmt::format("no server responds at {}: {}", endpoint,
+                                              ExplainFailedCall(endpoint, status.error_message())));
   }
   return EndpointStatus{.version = reply.version(),
                         .member_id = reply.header().member_id(),

@@ -121,8 +121,10 @@ absl::Status LogInTo(const std::vector<std::string>& endpoints, const Credential
     status = calls.LogIn(given->user, secret);
   }
   if (!status.ok() && status.message() != "etcdserver: authentication is not enabled") {
-    return {status.code(),
-            fmt::format("cannot log in at {}: {}", endpoints[at], base::Message(status))};
+    const std::string why = absl::IsUnavailable(status)
+                                ? ExplainFailedCall(endpoints[at], base::Message(status))
+                                : std::string(base::Message(status));
+    return {status.code(), fmt::format("cannot log in at {}: {}", endpoints[at], why)};
   }
   SetLoginOf(endpoints, {credentials, calls.token()});
   return absl::OkStatus();
