@@ -19,6 +19,7 @@
 #include "bench/harness/own_keys.h"
 #include "bench/harness/report.h"
 #include "bench/harness/session.h"
+#include "bench/harness/write_notice.h"
 #include "bench/scaling/model_command.h"
 #include "bench/scaling/stage_cost.h"
 #include "bench/suites/accounts.h"
@@ -223,6 +224,8 @@ int Main(int argc, char** argv) {
   absl::SetMutexDeadlockDetectionMode(absl::OnDeadlockCycle::kIgnore);
   const std::atomic<bool>& cancelled = CatchInterrupts();
   std::cerr << parsed.text;
+  if (const absl::Status status = AnnounceWrites(parsed.options, cancelled); !status.ok())
+    return Fail(status);
   const int code = RunSelected(parsed.options, cancelled);
   const bool is_clean = !parsed.options.clean_up || RemoveKeysOfCommand(parsed.options);
   return code == 0 && !is_clean ? kFailure : code;

@@ -2,7 +2,6 @@
 
 #include <fmt/format.h>
 
-#include <unistd.h>
 #include <algorithm>
 #include <memory>
 #include <string>
@@ -22,7 +21,6 @@ namespace {
 
 constexpr double kMebibyte = 1024.0 * 1024.0;
 constexpr double kGoalMs = 36;  // no put may take longer, whatever is compacted
-constexpr absl::Duration kWarningTime = absl::Seconds(10);
 constexpr absl::Duration kCompactTimeout = absl::Minutes(10);
 constexpr absl::Duration kSettleLimit = absl::Minutes(2);
 // Written at once, so that the progress can be told.
@@ -201,17 +199,6 @@ class Bench {
 
 absl::StatusOr<BenchReport> CompactionBench(const Options& options,
                                             const std::atomic<bool>& cancelled) {
-  if (!options.endpoints.empty()) {
-    fmt::print(stderr,
-               "holdfast-bench: WARNING: this compacts the history of ALL keys at {}. No earlier "
-               "change can then be read or rolled back. With auth, it needs root.\n",
-               options.endpoints);
-    if (isatty(STDERR_FILENO) == 1 || isatty(STDIN_FILENO) == 1) {
-      fmt::print(stderr, "It begins in {}. Press Ctrl-C to stop it.\n",
-                 absl::FormatDuration(kWarningTime));
-      if (absl::Status status = SleepFor(kWarningTime, cancelled); !status.ok()) return status;
-    }
-  }
   const std::string load =
       fmt::format("{} versions of {} keys of {} B, twice; puts: {}, at most {} in flight",
                   options.compaction.revisions, options.key_space, options.value_size,

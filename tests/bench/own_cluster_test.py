@@ -13,6 +13,7 @@ import unittest
 from unittest import mock
 
 from bench.case import BIN, PASSWORD, SHORT_RUN, BenchTest, bench
+from harness.server import Server
 
 
 class ExistingCluster(BenchTest):
@@ -84,9 +85,38 @@ class ExistingCluster(BenchTest):
         self.assertIn(b"ALL keys", self.run_on_terminal_until(command, b"Ctrl-C"))
         self.assertEqual(self.member.revision(), before)
 
+    def test_a_million_leases_can_be_stopped_after_their_notice(self):
+        command = [BIN / "holdfast-bench", "lease", *self.at.split()]
+        self.assertIn(b"1010000 leases", self.run_on_terminal_until(command, b"Ctrl-C"))
+        self.assertNotIn("leases", self.member.call("lease/leases"))
+
+    def test_a_command_says_what_it_will_write(self):
+        said = bench(f"put --load 2048 --value-size 1000 --rate 50 {self.at}", self.folder).stderr
+        self.assertIn("  2048 keys (2.0 MiB)\n", said)
+        self.assertIn("puts of 1000 bytes to at most 2048 keys (2.0 MiB), up to 50 a second", said)
+        self.assertNotIn("this writes", bench(f"get {self.at}", self.folder).stderr)
+
     def test_a_slow_step_shows_its_progress(self):
         command = [BIN / "holdfastctl", "snapshot", "status", "-"]
         self.assertIn(b"receiving the backup: 2 s", self.run_on_terminal_until(command, b" s"))
+
+
+class SecuredCluster(BenchTest):
+    def test_a_command_without_tls_is_told_about_it(self):
+        member = Server(self.address())
+        member.scheme = "https"
+        self.addCleanup(member.kill)
+        member.run([BIN / "holdfastd", "--data-dir", self.folder / "member", "--auto-tls",
+                    f"--listen-client-urls={member.url}", f"--advertise-client-urls={member.url}",
+                    f"--listen-peer-urls=http://{self.address()}"])
+        member.urls()
+        (self.folder / "password").write_text(PASSWORD)
+        for command in ("put", "lease", "mirror", "get --user ann --password-file password"):
+            with self.subTest(command):
+                done = bench(f"{command} --endpoints {member.client}", self.folder)
+                self.assertEqual(done.returncode, 1)
+                self.assertIn("if the port speaks TLS", done.stdout + done.stderr)
+                self.assertIn("--service-dir", done.stdout + done.stderr)
 
 
 class Credentials(BenchTest):
