@@ -63,14 +63,15 @@ target_link_libraries(holdfast_bench_lib
 # It includes <linux/tcp.h>, which conflicts with <netinet/tcp.h>.
 set_source_files_properties(load/thread_usage.cc PROPERTIES SKIP_UNITY_BUILD_INCLUSION ON)
 
-# The Python program of `mirror` and the drills' services in other languages are built in.
-set(scripts suites/mirror_python.py drills/services/config_reader.js
+# The Python programs of `mirror` and the drills' services in other languages are built in.
+set(scripts suites/mirror_python.py suites/mirror_python_reads.py drills/services/config_reader.js
   drills/services/config_reader.py drills/services/config_worker.js)
-add_custom_command(OUTPUT mirror_python_py.inc service_scripts.cc
+set(embedded mirror_python_py.inc mirror_python_reads_py.inc service_scripts.cc)
+add_custom_command(OUTPUT ${embedded}
   COMMAND ${CMAKE_COMMAND} "-DSCRIPTS=${scripts}" -P ${CMAKE_CURRENT_SOURCE_DIR}/embed_scripts.cmake
   DEPENDS ${scripts} embed_scripts.cmake drills/service_scripts.cc.in
   VERBATIM)
-add_custom_target(holdfast_bench_scripts DEPENDS mirror_python_py.inc service_scripts.cc)
+add_custom_target(holdfast_bench_scripts DEPENDS ${embedded})
 add_dependencies(holdfast_bench_lib holdfast_bench_scripts)
 target_include_directories(holdfast_bench_lib PRIVATE ${CMAKE_CURRENT_BINARY_DIR})
 

@@ -456,7 +456,7 @@ void AddMirror(CLI::App& app, Options& o) {
            "size of the mirror that starts from disk; 0 skips it (default 10M)");
   command
       ->add_option("--python", o.mirror.python,
-                   "also measure callbacks in this Python, which must find the module holdfast")
+                   "also measure this Python, which must find the module holdfast")
       ->type_name("PROGRAM");
   CLI::Option* const cache_writes =
       command

@@ -232,6 +232,7 @@ class Bench {
     if (status.ok() && !options_.mirror.python.empty()) {
       Progress(side_, "python");
       status = MeasurePythonCallbacks(options_, servers_, turn_);
+      if (status.ok()) status = MeasurePythonReads(options_, servers_, turn_);
     }
     if (status.ok()) status = Phase("one mirror", options_.rate, mirrors);
     if (status.ok()) status = Phase("one, as many", options_.mirror.many_rate, mirrors);

@@ -1,7 +1,7 @@
 // holdfast-bench mirror: copies of a prefix in this process, and how well they keep up.
 //
 //   idle       --idle-rate puts a second, one mirror: put to visible
-//   python     with --python, the same for a callback in Python
+//   python     with --python, the same for a callback in Python, and the cost of a read there
 //   one        --rate, one mirror
 //   many       --many-rate, first one mirror, then --mirrors of them, each a client of its own
 //   large      a mirror of --large keys: loading it, its memory, then changes in a closed loop
@@ -33,6 +33,7 @@ absl::StatusOr<BenchReport> MirrorCacheBench(const Options& options,
 
 // The phase "python". REQUIRES: the servers are local, and have the keys of --keys.
 absl::Status MeasurePythonCallbacks(const Options& options, const Servers& servers, Turn& turn);
+absl::Status MeasurePythonReads(const Options& options, const Servers& servers, Turn& turn);
 std::vector<SuiteGoal> PythonCallbackGoals(const Options& options);
 
 }  // namespace holdfast::bench
