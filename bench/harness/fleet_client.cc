@@ -169,6 +169,7 @@ void FleetClient::Watch() {
   Mark();
   // Independent machines do not probe in the batches in which this process has connected them.
   link_->mark_at += Jittered(kLibraryTiming.mark_every);
+  link_->watching_since = now_;
   link_->report_at = link_->mark_at + Jittered(kFirstReportSpread);
 }
 
@@ -199,6 +200,7 @@ void FleetClient::OnWatch(const etcdserverpb::WatchResponse& response) {
     if (!stamp.has_value()) continue;
     const int64_t latency_ns = MonotonicNs() - stamp->due_ns;
     counts.latency.Record(latency_ns);
+    counts.received_ns[stamp->sequence].push_back(stamp->due_ns + latency_ns);
     counts.arrival.Record(std::max<int64_t>(0, latency_ns - link_->connection.waited_ns()));
     counts.slowest_ns[position_.revision] = latency_ns;
   }
@@ -206,6 +208,8 @@ void FleetClient::OnWatch(const etcdserverpb::WatchResponse& response) {
   if (!response.has_holdfast_bookmark()) return;
   const etcdserverpb::WatchBookmark& bookmark = response.holdfast_bookmark();
   link_->lost_at = now_ + kLibraryTiming.lost_after;
+  if (!bookmark.has_age_us() || absl::Microseconds(bookmark.age_us()) > kLibraryTiming.mark_every)
+    link_->mark_at = kLibraryTiming.NextMarkWhileStale(link_->watching_since, now_, link_->mark_at);
   if (bookmark.behind()) return;
   position_.revision = std::max(position_.revision, bookmark.delivered_revision());
   position_.epoch = bookmark.epoch();

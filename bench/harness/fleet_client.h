@@ -37,6 +37,8 @@ struct FleetContext {
     LatencyHistogram latency;  // From when a stamped put was due until a client received it.
     LatencyHistogram arrival;  // The same, until it was in the client's socket.
     std::map<int64_t, int64_t> slowest_ns;  // By revision.
+    // When the clients received each stamped put, by its number.
+    std::map<uint64_t, std::vector<int64_t>> received_ns;
     uint64_t full_syncs = 0;
     uint64_t broken = 0;  // Connections that ended after the member had answered.
     uint64_t trials = 0;
@@ -73,6 +75,7 @@ class FleetClient {
     bool is_live = false;
     int load_failures = 0;
     int64_t rollouts = 0;
+    absl::Duration watching_since;
     absl::Duration lost_at = kNotDue, load_at = kNotDue, mark_at = kNotDue, report_at = kNotDue,
                    check_in_at = kNotDue;
   };

@@ -624,6 +624,8 @@ void MirrorSet::OnBookmark(Feed& feed, const etcdserverpb::WatchBookmark& bookma
     feed.mirror->TakeClaim(static_cast<uint64_t>(delivered), bookmark.epoch(), claim);
     if (feed.opening_at != 0) FinishOpening(feed, static_cast<uint64_t>(delivered));
   }
+  if (claim.extra > options_.timing.mark_every)
+    next_mark_ = options_.timing.NextMarkWhileStale(feed.watching_since, now, next_mark_);
   feed.heard = now;
   feed.live = true;
   feed.told_through = std::max(feed.told_through, feed.mirror->position().revision);

@@ -9,6 +9,7 @@
 // reached, nothing happens but one attempt every 2 s, whatever the reads do.
 #pragma once
 
+#include <algorithm>
 #include <atomic>
 #include <cstdint>
 #include <functional>
@@ -68,6 +69,15 @@ struct MirrorTiming {
   // While a guard holds a set (Changes K1): after so long, and up to `ask_spread` and a tick more.
   absl::Duration ask_every = absl::Seconds(1);
   absl::Duration ask_spread = absl::Milliseconds(750);
+
+  // Returns when to send the next mark, which was planned for `planned`, after a member has had no
+  // fresh proof. Members that return from an outage accept connections before they have elected a
+  // leader, so a new watch asks again at twice the usual rate for a short time.
+  absl::Duration NextMarkWhileStale(absl::Duration watching_since, absl::Duration now,
+                                    absl::Duration planned) const {
+    return now - watching_since < turns.interval ? std::min(planned, now + mark_every / 2)
+                                                 : planned;
+  }
 };
 
 class MirrorSet : public UplinkSink, public std::enable_shared_from_this<MirrorSet> {

@@ -136,6 +136,21 @@ TEST_F(MirrorSetTest, ALongOutageCostsFewConnectsAndIsOverAtOnce) {
   EXPECT_EQ(mirror().link(), Link::kLive);
 }
 
+// The members return before they have a leader, and so their first answers prove nothing.
+TEST_F(MirrorSetTest, ANewWatchWithoutAProofAsksAgainSoonButNotForLong) {
+  Serve();
+  Open({{"/a/", Policy::FailStatic()}});
+  scheduler_->Advance(absl::Seconds(61));
+  age_.reset();
+  FailWatch(line(), absl::UnavailableError("gone"));
+  scheduler_->Advance(absl::Milliseconds(1000));
+  EXPECT_EQ(line().requests.size(), 3u) << "the watch, its first mark, and one more";
+  scheduler_->Advance(absl::Seconds(2));
+  const size_t before = line().requests.size();
+  scheduler_->Advance(absl::Seconds(1));
+  EXPECT_EQ(line().requests.size(), before + 1);
+}
+
 TEST_F(MirrorSetTest, MembersThatWereSilentForLongAreTriedAgainSoon) {
   Serve();
   Open({{"/a/", Policy::FailStatic()}});
