@@ -2,6 +2,7 @@
 #include <sys/resource.h>
 
 #include <algorithm>
+#include <deque>
 #include <mutex>
 
 #include <fmt/format.h>
@@ -209,6 +210,17 @@ class FleetBench {
     Add("bench_cpu_event", "us", each(&CpuSample::bench), Better::kNeither);
   }
 
+  // A client that has a change before its writer has the acknowledgement counts as 0.
+  LatencyHistogram LatencyAfterAcknowledgement(const std::deque<PutLoad::Put>& puts) const {
+    LatencyHistogram latency;
+    for (const auto& [number, times] : context_.counts.received_ns) {
+      if (number >= puts.size() || puts[number].failed || puts[number].done_ns == 0) continue;
+      for (const int64_t received_ns : times)
+        latency.Record(std::max<int64_t>(0, received_ns - puts[number].done_ns));
+    }
+    return latency;
+  }
+
   absl::Status Changes() {
     TimedPhase phase = Begin("changes", options_.duration);
     PutLoadOptions load = PutLoadOptionsOf(options_, servers_.endpoints);
@@ -216,6 +228,7 @@ class FleetBench {
     load.key = [](uint64_t) { return 0; };
     load.stamps = true;
     PutLoad::Summary puts;
+    std::deque<PutLoad::Put> each_put;
     const CpuSample begin = TakeCpuSample(Pids());
     absl::Status status = fleet_->RunDuring([&] {
       const auto writer = PutLoad::Start(shape_, load, cancelled_);
@@ -223,6 +236,7 @@ class FleetBench {
       absl::Status slept = SleepFor(options_.duration, cancelled_);
       (*writer)->Stop();
       puts = (*writer)->Between(0, MonotonicNs());
+      each_put = (*writer)->puts();
       slept.Update(SleepFor(absl::Seconds(1), cancelled_));
       return slept.ok() ? PutKey(phase) : slept;
     });
@@ -234,6 +248,7 @@ class FleetBench {
     Add("changes", "", everywhere.count(), Better::kNeither);
     AddMs("p50", counts.latency, 0.5);
     AddMs("p99", counts.latency, 0.99);
+    AddMs("after_ack_p99", LatencyAfterAcknowledgement(each_put), 0.99);
     AddMs("arrival_p99", counts.arrival, 0.99);
     AddMs("everywhere_p50", everywhere, 0.5);
     AddMs("everywhere_max", everywhere, 1);

@@ -4,16 +4,19 @@ Each scenario takes a running cluster and its clients, and returns what it obser
 waits for a recovery raises WaitTimeout if there is none.
 """
 
+import json
 import random
+import subprocess
 import time
 from collections.abc import Callable
+from pathlib import Path
 
 from harness.seed import SEED
 from harness.waiting import PATIENCE
 from providers.clients import Agent, Library, Watch
 from providers.cluster import Cluster
 from providers.network import FAR, NEAR
-from providers.waiting import Call, timed, wait_for
+from providers.waiting import Call, CallFailed, timed, wait_for
 
 # The members are at sites A, B and C. Sites D and E have only clients, so those clients survive the
 # failure of any member's site.
@@ -138,3 +141,20 @@ def writes_without_a_quorum(cluster: Cluster, library: Library, count: int) -> l
         calls.append(timed(lambda: library.put(f"rejected/{number}", deadline=5)))
         time.sleep(0.25)  # Spreads the writes over the client's probes of the silent members.
     return calls
+
+
+def change_at_a_fleet(build: Path, cluster: Cluster, size: int, seconds: int) -> dict[str, float]:
+    """Returns the rows of `holdfast-bench mirror --fleet`, which changes a key once a second.
+
+    Each site has an equal share of the clients, which use its own member. The sites take turns to
+    write.
+    """
+    cluster.network.connect_to_all_sites()
+    done = subprocess.run(
+        [build / "bin/holdfast-bench", "mirror", f"--fleet={size}", f"--duration={seconds}s",
+         "--runs=1", "--write-out=json", "--endpoints=" + ",".join(cluster.endpoints()),
+         "--pids=" + ",".join(map(str, cluster.pids()))], capture_output=True, text=True)
+    if done.returncode != 0:
+        raise CallFailed(done.stdout + done.stderr)
+    [side] = json.loads(done.stdout)["sides"].values()
+    return {name: row["median"] for name, row in side["summary"][f"fleet of {size}"].items()}

@@ -1,7 +1,8 @@
 #!/usr/bin/env python3
 """Tests the library, the agent and holdfastctl on slow and silent networks, and without DNS.
 
-clients_test.py BUILD_DIR [TEST...]     (built: holdfastd, holdfastctl, holdfast-agent, client/all)
+clients_test.py BUILD_DIR [TEST...]
+(built: holdfastd, holdfastctl, holdfast-agent, holdfast-bench, client/all)
 """
 
 import statistics
@@ -23,6 +24,14 @@ MIRRORED_KEY = MIRRORED_PREFIX + "key"
 SECONDS_TO_LEAVE_A_FROZEN_MEMBER = 8
 # The client must not conclude from a slow machine that the quorum is lost.
 PATIENT = {"quorum_patience": f"{PATIENCE}s"}
+
+
+class Fleet(ProvidersTest):
+    def test_a_change_reaches_the_clients_of_every_site(self):
+        cluster = self.start(FAR, election_timeout_ms=STEADY_ELECTION_TIMEOUT_MS)
+        figures = scenarios.change_at_a_fleet(self.build, cluster, size=30, seconds=2)
+        self.assertGreaterEqual(figures["p99"], min(FAR.values()))
+        self.assertLess(figures["after_ack_p99"], figures["p99"])
 
 
 class SilentMember(ProvidersTest):

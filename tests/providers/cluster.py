@@ -86,6 +86,9 @@ class Cluster:
     def endpoints(self) -> list[str]:
         return [self.endpoint(site) for site in self.sites]
 
+    def pids(self) -> list[int]:
+        return [server.process.pid for server in self._servers.values()]
+
     def others(self, *sites: str) -> list[str]:
         return [site for site in self.sites if site not in sites]
 

@@ -26,6 +26,7 @@ from providers.resolver import Resolver
 NEAR = {"AB": 10, "AC": 70, "BC": 80}
 FAR = {"AB": 150, "AC": 200, "BC": 250}
 
+_HUB_ADDRESS = "10.78.0.1"
 _CLONE_NEWNET = 0x40000000
 _SIOCETHTOOL, _ETHTOOL_STXCSUM = 0x8946, 0x17
 _libc = ctypes.CDLL(None, use_errno=True)
@@ -91,6 +92,21 @@ class Network(contextlib.ExitStack):
     def spawn(self, site: str, command: list, **popen_arguments) -> subprocess.Popen:
         with self.at(site):
             return self._start(command, **popen_arguments)
+
+    def connect_to_all_sites(self) -> None:
+        """Gives this process, and what it starts outside `at`, a link without delay to each site.
+
+        One program can then stand for the local clients of all sites, on one clock.
+        """
+        _ip("link set lo up", f"address add {_HUB_ADDRESS}/32 dev lo")
+        for site, namespace in self._namespaces.items():
+            device = f"local-{site}"
+            _ip(f"link add {device} type veth peer name eth1",
+                f"link set eth1 netns /proc/{os.getpid()}/fd/{namespace}", f"link set {device} up",
+                f"route add {self.address(site)}/32 dev {device} src {_HUB_ADDRESS}")
+            self.callback(_ip, f"link del {device}")
+            with self.at(site):
+                _ip("link set eth1 up", f"route add {_HUB_ADDRESS}/32 dev eth1")
 
     def set_round_trips(self, round_trips: dict[str, float]) -> None:
         for pair, milliseconds in round_trips.items():

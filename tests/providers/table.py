@@ -26,6 +26,7 @@ from providers.waiting import Call, CallFailed, errors, wait_for
 
 NEVER_AFTER = 30  # Seconds after which a recovery counts as failed.
 ELECTIONS = 20
+FLEET = 10_000
 
 
 @dataclass
@@ -277,6 +278,15 @@ def quorum_lost(system):
             cluster, Library(system.build, cluster, "D"), count=15)
     seconds = [put.seconds for put in puts]
     return f"{duration(statistics.median(seconds))}; {duration(max(seconds))}"
+
+
+@row(f"A change at {FLEET:,} mirrors (etcd: watches), p99: from its acknowledgement; from its put",
+     "half of etcd's")
+def fleet(system):
+    with system.cluster() as cluster:
+        cluster.move_leader("A")
+        figures = client_scenarios.change_at_a_fleet(system.build, cluster, FLEET, seconds=15)
+    return "; ".join(duration(figures[name] / 1000) for name in ("after_ack_p99", "p99"))
 
 
 def cell(one: Row, system: System) -> str:
