@@ -59,7 +59,7 @@ void DiskKeeper::SaveLiveValues(size_t slot, const protocol::StoreId& store,
 
 void DiskKeeper::PollOverridesIfDue() {
   const std::lock_guard lock(mutex_);
-  if (scheduler_->Now() < next_poll_) return;
+  if (slots_.empty() || scheduler_->Now() < next_poll_) return;
   next_poll_ = scheduler_->Now() + kPollOverrideEvery;
   work_ = polls_overrides_ = true;
   wake_.notify_one();
