@@ -335,14 +335,32 @@ class Installing(Cluster):
         return subprocess.run([sys.executable, "-B", *words], cwd=self.folder, capture_output=True,
                               text=True, env=os.environ | variables, check=False)
 
-    def test_pip_installs_a_working_module(self):
+    def pip_install(self, **variables):
         if self.python("-c", "import setuptools, wheel, pip").returncode != 0:
             self.skipTest("this Python lacks pip, setuptools or wheel")
-        shutil.copytree(SOURCE / "client/python", self.folder / "checkout/client/python")
-        for name in ("pyproject.toml", "setup.py"):
+        for name in ("client/python", "deploy/release", "deploy/wheel"):
+            shutil.copytree(SOURCE / name, self.folder / "checkout" / name, dirs_exist_ok=True)
+        for name in ("pyproject.toml", "setup.py", "LICENSE"):
             shutil.copy(SOURCE / name, self.folder / "checkout")
-        done = self.python("-m", "pip", "install", "--no-index", "--no-build-isolation",
-                           "--target", "site", "./checkout", PYTHONPATH="")
+        return self.python("-m", "pip", "install", "--no-index", "--no-build-isolation",
+                           "--target", "site", "./checkout", PYTHONPATH="", **variables)
+
+    def test_without_cmake_pip_fails_unless_the_library_is_installed(self):
+        if self.python("-c", "import holdfast", HOLDFAST_LIBRARY="").returncode == 0:
+            self.skipTest("this machine has the package libholdfast0.5")
+        without_tools = {"PATH": str(self.folder), "HOLDFAST_LIBRARY": ""}
+        done = self.pip_install(**without_tools)
+        self.assertEqual(done.returncode, 1)
+        self.assertIn("Install the wheel of a release instead", done.stderr)
+        self.assertFalse((self.folder / "site/holdfast").exists())
+        for library in ({"LD_LIBRARY_PATH": str(BUILD / "client")}, {"HOLDFAST_LIBRARY": "libholdfast.so.0.5"}):
+            done = self.pip_install(**without_tools | library)
+            self.assertEqual(done.returncode, 0, done.stderr)
+            self.assertFalse((self.folder / "site/holdfast/lib").exists())
+            shutil.rmtree(self.folder / "site/holdfast")
+
+    def test_pip_installs_a_working_module(self):
+        done = self.pip_install()
         self.assertEqual(done.returncode, 0, done.stderr)
         done = self.python("-c", "import holdfast.aio; print(holdfast.version())", PYTHONPATH="site",
                            HOLDFAST_LIBRARY="")
