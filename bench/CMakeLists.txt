@@ -117,7 +117,7 @@ endif()
 # ./dev demo
 add_executable(holdfast-demo demo/corpus.cc demo/demo.cc demo/main.cc demo/service_watch.cc)
 target_link_libraries(holdfast-demo PRIVATE holdfast_local_cluster holdfast::holdfast CLI11::CLI11)
-target_compile_options(holdfast-demo PRIVATE -O0)  # It is not shipped, and it mostly waits.
+target_compile_options(holdfast-demo PRIVATE -O0)  # It mostly waits.
 add_executable(holdfast-demo-outage demo/outage_main.cc)
 target_link_libraries(holdfast-demo-outage PRIVATE holdfast_drills_core)
 # What the demo needs for its first result, and all that it needs.

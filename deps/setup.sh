@@ -204,26 +204,37 @@ install_packages() {
     apt-get install -y -qq --no-install-recommends $missing >/dev/null
 }
 
-create_conda_environment() {
-  local conda
+# conda_environment FILE DIRECTORY SIZE: creates the environment if its file is new or has changed.
+conda_environment() (
+  mkdir -p "$(dirname "$2")"
+  exec 8>"$2.lock"
+  flock 8
+  ! cmp -s "$1" "$2/environment.yml" || exit 0
   conda=$(conda_program) ||
     fail "there is no micromamba, mamba or conda; see docs/run/build.md for the other choices"
-  say "installing deps/environment.yml into $CONDA_DIR, about 3 GB"
-  rm -rf "$CONDA_DIR"
-  "$conda" env create --yes --prefix "$CONDA_DIR" --file deps/environment.yml \
-    >"$CONDA_DIR.log" 2>&1 ||
-    { tail -n 40 "$CONDA_DIR.log" >&2 && fail "$conda failed; see $CONDA_DIR.log"; }
-  ln -sf pkgconf "$CONDA_DIR/bin/pkg-config"
-  cp deps/environment.yml "$CONDA_DIR"
+  say "installing $1 into $2, about $3"
+  rm -rf "$2"
+  "$conda" env create --yes --prefix "$2" --file "$1" >"$2.log" 2>&1 ||
+    { tail -n 40 "$2.log" >&2 && fail "$conda failed; see $2.log"; }
+  cp "$1" "$2/environment.yml"
+)
+
+# conda_tools NAME PACKAGE..: installs packages of conda-forge into $BUILD/tools/NAME, once.
+conda_tools() {
+  local conda dir
+  dir=$(realpath -m "$BUILD/tools/$1") && shift
+  [ "$(cat "$dir/installed" 2>/dev/null)" != "$*" ] || return 0
+  conda=$(conda_program) || fail "$* must come from conda-forge: install micromamba"
+  say "getting $* from conda-forge"
+  rm -rf "$dir"
+  "$conda" create --yes --quiet --prefix "$dir" --override-channels --channel conda-forge "$@" >&2
+  echo "$*" >"$dir/installed"
 }
 
-# Creates the environment if its file is new or has changed, and builds with it from here on.
+# Builds with the environment of deps/environment.yml from here on.
 setup_conda() {
-  mkdir -p "$BUILD" "$(dirname "$CONDA_DIR")"
-  (
-    flock 8
-    cmp -s deps/environment.yml "$CONDA_DIR/environment.yml" || create_conda_environment
-  ) 8>"$CONDA_DIR.lock"
+  conda_environment deps/environment.yml "$CONDA_DIR" "3 GB"
+  ln -sf pkgconf "$CONDA_DIR/bin/pkg-config"
   # Anything that was built in a previous environment links to libraries that no longer exist.
   if ! cmp -s deps/environment.yml "$BUILD/environment.yml"; then
     rm -f "$BUILD"/{build.ninja,CMakeCache.txt,.ninja_log}

@@ -10,6 +10,8 @@
 
 #include <fmt/format.h>
 
+#include "bench/cluster/local_cluster.h"
+
 namespace holdfast::bench {
 namespace {
 
@@ -68,7 +70,8 @@ absl::Status AddCertificates(Corpus& corpus) {
 }
 
 absl::Status AddZones(Corpus& corpus) {
-  const auto zones = Find({"/usr/share/zoneinfo", "share/zoneinfo"});
+  // The archive brings its own, because a machine may have none.
+  const auto zones = Find({BinaryBesideOwn("zoneinfo"), "/usr/share/zoneinfo", "share/zoneinfo"});
   if (!zones.has_value()) return absl::OkStatus();
   std::error_code error;
   auto tree = fs::recursive_directory_iterator(

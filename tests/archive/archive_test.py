@@ -2,7 +2,7 @@
 
 archive_test.py ARCHIVE SYSTEM TEST...
   SYSTEM supplies glibc and libgcc_s, and nothing else. It is a conda environment with glibc 2.34
-  for BareRoot, and the cross-build's sysroot for Emulated.
+  for BareRoot and FirstSteps, and the cross-build's sysroot for Emulated.
 
 It needs root, and runs in namespaces of its own, so its fixed ports are free.
 """
@@ -16,6 +16,7 @@ import signal
 import subprocess
 import sys
 import tempfile
+import time
 import unittest
 from pathlib import Path
 
@@ -107,17 +108,22 @@ class Contents(Unpacked):
         units = "".join(file.read_text() for file in self.top.glob("lib/systemd/system/*"))
         self.assertEqual(set(re.findall(r"=-?(/\S*/bin/holdfast\S*)", units)),
                          {"/opt/holdfast/bin/holdfastd", "/opt/holdfast/bin/holdfast-agent"})
-        for package in ("libssl3", "librocksdb7.8", "libstdc++6", "libbsd0", "libcli11-dev"):
+        for package in ("libssl3", "librocksdb7.8", "libstdc++6", "libbsd0", "libcairo2", "libcli11-dev"):
             self.assertIn("Copyright", (self.top / "licenses" / package).read_text())
+            self.assertRegex((self.top / "licenses/bundled-libraries.txt").read_text(), rf"(?m)^{re.escape(package)} \d")
         self.assertEqual(Path(f"{ARCHIVE}.sha256").read_text().split(),
                          [hashlib.sha256(ARCHIVE.read_bytes()).hexdigest(), ARCHIVE.name])
 
-    def test_install_rejects_an_unknown_part(self):
-        done = subprocess.run([self.top / "install", "sever"], text=True, capture_output=True)
-        self.assertEqual((done.returncode, done.stderr[:6]), (2, "usage:"))
+    def test_the_scripts_reject_an_unknown_word(self):
+        for script in ("install", "cluster", "demo"):
+            done = subprocess.run([self.top / script, "sever"], text=True, capture_output=True)
+            self.assertEqual((done.returncode, done.stderr[:6]), (2, "usage:"))
+
+    def test_no_library_can_take_the_place_of_a_machines_own(self):
+        self.assertEqual({file.name[:11] for file in self.top.glob("lib/*.so*")}, {"libholdfast"})
 
 
-class BareRoot(Unpacked):
+class OnlyGlibc(Unpacked):
     def setUp(self):
         super().setUp()
         for name in (*GLIBC, "ld-linux-x86-64.so.2"):
@@ -125,12 +131,19 @@ class BareRoot(Unpacked):
         shutil.copy(SYSTEM / "lib/libgcc_s.so.1", self.root / "lib64")
         self.assertIn("version 2.34", run("chroot", self.root, "/lib64/libc.so.6"))
 
+
+class BareRoot(OnlyGlibc):
     def test_every_symbol_resolves_without_a_warning(self):
         for program in ("holdfastd", "holdfastctl", "holdfast-agent"):
-            done = subprocess.run(self.command(program, "--version"), env={"LD_BIND_NOW": "1"},
-                                  text=True, capture_output=True)
-            self.assertEqual((done.returncode, done.stderr), (0, ""))
-            self.assertIn(ARCHIVE.name.split("-")[1], done.stdout)
+            self.assertIn(ARCHIVE.name.split("-")[1], run(*self.command(program, "--version")))
+        for file in (*self.top.glob("bin/*"), *self.top.glob("libexec/holdfast/holdfast*"), self.top / "lib/libholdfast.so"):
+            # This is what `ldd -r` does.
+            done = subprocess.run(["/lib64/ld-linux-x86-64.so.2", f"/current/{file.relative_to(self.top)}"],
+                                  env={"LD_BIND_NOW": "1", "LD_WARN": "1", "LD_TRACE_LOADED_OBJECTS": "1"},
+                                  preexec_fn=lambda: os.chroot(self.root), text=True, capture_output=True)
+            self.assertIn("libc.so.6 => /lib64/libc.so.6", done.stdout)
+            self.assertNotIn("not found", done.stdout)
+            self.assertEqual((done.returncode, done.stderr), (0, ""), file)
 
     def test_cluster_and_agent_with_dns_user_names_and_reloads(self):
         (self.root / "etc/resolv.conf").write_text("nameserver 127.0.0.53\n")
@@ -160,13 +173,85 @@ class BareRoot(Unpacked):
         agent.await_status("/readyz")
         self.assertEqual(self.read(2480), "200")
         successor = run("pgrep", "-P", str(agent.process.pid))
-        self.assertIn("/next/lib/libgrpc", Path(f"/proc/{successor}/maps").read_text())
+        self.assertIn("/next/lib/libholdfast-grpc", Path(f"/proc/{successor}/maps").read_text())
         eventually(lambda: "keeper" in Path(f"/proc/{agent.process.pid}/comm").read_text(), "the old agent to leave")
         agent.stop()
 
         self.configure_agent(2479, files={**files, "owner": "nobody-here"})
         with self.assertRaisesRegex(AssertionError, "a name that this machine knows"):
             run(*self.command("holdfast-agent", "--config", "/agent.json", "--check-config"))
+
+
+class FirstSteps(OnlyGlibc):
+    """What the manual has a new user do. The root also has busybox, for the scripts."""
+
+    def setUp(self):
+        self.begin = time.monotonic()
+        super().setUp()
+        shutil.copy(shutil.which("busybox"), self.root / "bin")
+        shutil.copy(SYSTEM / "x86_64-conda-linux-gnu/sysroot/lib64/libresolv.so.2", self.root / "lib64")
+        run("chroot", self.root, "/bin/busybox", "--install", "-s", "/bin")
+        (self.root / "tmp").chmod(0o1777)
+
+    def shell(self, line, user="1000:1000"):
+        """Returns a command that runs the line in /tmp, with the directories that RHEL's sudo searches."""
+        return ["env", "-i", "PATH=/sbin:/bin:/usr/sbin:/usr/bin", shutil.which("chroot"), f"--userspec={user}",
+                self.root, "/bin/sh", "-ec", f"cd /tmp; {line}"]
+
+    def test_the_demo_has_a_result_within_a_minute_and_passes(self):
+        with subprocess.Popen(self.shell("/current/demo"), text=True, stdout=subprocess.PIPE,
+                              stderr=subprocess.STDOUT) as demo:
+            lines = [(time.monotonic() - self.begin, line) for line in demo.stdout]
+        output = "".join(line for _, line in lines)
+        self.assertEqual(demo.returncode, 0, output)
+        first = next(seconds for seconds, line in lines if line.startswith("  ok "))
+        print(f"first result after {first:.1f} s, all after {lines[-1][0]:.0f} s ... ", end="", flush=True)
+        self.assertLess(first, 60)
+        self.assertNotRegex(output, "Fontconfig|the row of people is skipped|the rows of the agent are skipped")
+        self.assertIn("<svg", (self.root / "tmp/drills/june-12.svg").read_text())
+
+    def test_three_members_serve_a_c_program_and_the_bench(self):
+        self.assertIn("up: --endpoints 127.0.0.1:2379,", run(*self.shell("/current/cluster up")))
+        self.addCleanup(run, *self.shell("/current/cluster down"))
+        self.assertEqual(run(*self.shell("/current/cluster up")).count("runs already"), 3)
+        with self.assertRaisesRegex(AssertionError, "another program listens on port 2379"):
+            run(*self.shell("mkdir other; cd other; /current/cluster up"))
+        self.assertIn("put", run(*self.shell("/current/bin/holdfast-bench put --endpoints 127.0.0.1:2379 --duration 1s")))
+        run(*self.shell("/current/bin/holdfastctl put /config/edge/limits 200"))
+
+        # The manual's program is built on this machine, and runs in the root.
+        source = re.search(r"(?s)```c\n(.*?)```", (self.top / "docs/use/c-and-python.md").read_text())[1]
+        (self.root / "limits.c").write_text(source)
+        flags = run("pkg-config", "--cflags", "--libs", self.root / "current/lib/pkgconfig/holdfast.pc")
+        run("cc", self.root / "limits.c", "-o", self.root / "limits", *flags.split())
+        (self.root / self.root.relative_to("/")).parent.mkdir(parents=True, exist_ok=True)
+        (self.root / self.root.relative_to("/")).symlink_to("/")
+        self.assertRegex(run(*self.shell("/limits")), "^200, at most")
+
+        run(*self.shell("kill -9 $(cat .cluster/node2.pid .cluster/node3.pid)"))
+        self.assertEqual(run(*self.shell("/current/bin/holdfastctl get /config/edge/limits --print-value-only "
+                                         "--consistency stale-if-down")), "200")
+        self.assertIn("stopped node1", run(*self.shell("/current/cluster down")))
+        self.assertRegex(run(*self.shell("/limits")), "^200, at most")
+        self.assertEqual(run(*self.shell("/current/cluster up >/dev/null; /current/bin/holdfastctl get "
+                                         "/config/edge/limits --print-value-only")), "200")
+        run(*self.shell("/current/cluster down --wipe; test ! -e .cluster"))
+
+    def test_sudo_on_rhel_finds_the_installed_programs(self):
+        (self.root / "usr/sbin").mkdir(parents=True)
+        # busybox has no `install`, and that of this machine needs some libraries.
+        shutil.copy(shutil.which("install"), self.root / "bin")
+        for library in re.findall(r"=> (/\S+)", run("ldd", shutil.which("install"))):
+            if Path(library).name not in GLIBC:
+                shutil.copy(library, self.root / "lib64")
+        (self.root / "bin/systemd-sysusers").write_text("#!/bin/sh\necho $1 | grep -o 'holdfast[a-z-]*.conf' | "
+                                                        "sed s/.conf/:x:900:/ >>/etc/group\n")
+        (self.root / "bin/systemd-sysusers").chmod(0o755)
+        install = self.shell("/current/install server agent", "0:0")
+        run(*install)
+        for program in ("holdfastd", "holdfastctl", "holdfast-agent", "holdfast-bench"):
+            self.assertIn(program, run(*self.shell(f"{program} --help", "0:0")))
+        self.assertEqual(run(*install), "")
 
 
 class Emulated(Unpacked):

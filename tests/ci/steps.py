@@ -60,10 +60,12 @@ LONG_RUN = [
 
 ARTIFACTS = [
     Step("packages", "./dev package --try"),
+    Step("wheel", "./dev wheel --try"),
     Step("archive", "./dev archive --try"),
     Step("archive-arm64", "./dev archive arm64 --try"),
     Step("kubernetes", "./dev kubernetes"),
     Step("ansible", "./dev ansible"),
+    Step("release", "./dev release"),
 ]
 
 LEVELS = {"push": PUSH, "long-run": LONG_RUN, "release": PUSH + LONG_RUN + ARTIFACTS}

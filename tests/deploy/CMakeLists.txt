@@ -5,7 +5,7 @@ foreach(name agent_deploy_test alerts_test deploy_test image_test systemd_test)
 endforeach()
 
 # The build itself.
-foreach(name dev_test labels_test)
+foreach(name dev_test labels_test release_test)
   holdfast_python_test(${name} deploy DETERMINISTIC ${name}.py ${CMAKE_BINARY_DIR}
     ${PROJECT_SOURCE_DIR})
 endforeach()

@@ -101,8 +101,14 @@ class Dev(unittest.TestCase):
         self.assertEqual(self.calls.read_text().count("called"), 3)
         self.assertFalse(configured.exists())
 
+    def test_a_release_refuses_an_unknown_part_before_it_builds(self):
+        for part in ("weel", "", "wheel chart"):
+            done = self.run_here("./dev", "release", "archive", part)
+            self.assertEqual(done.returncode, 2, part)
+            self.assertIn("is not one of the parts of a release", done.stderr, part)
+
     def test_a_command_that_needs_apt_refuses_before_it_builds(self):
-        for command in ("package", "lint", "fuzz", "sanitize", "mutants", "ci"):
+        for command in ("package", "wheel", "release", "lint", "fuzz", "sanitize", "mutants", "ci"):
             done = self.run_here("./dev", "--conda", command)
             self.assertEqual(done.returncode, 1, command)
             self.assertIn("this command works only with --apt", done.stderr, command)
