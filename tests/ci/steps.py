@@ -56,6 +56,7 @@ LONG_RUN = [
     Step("soak", "./dev soak"),
     Step("mutants", "./dev mutants"),
     Step("last-release", f"{SETUP} && ./dev last-release"),
+    Step("workflows", "./dev workflows"),
 ]
 
 ARTIFACTS = [
