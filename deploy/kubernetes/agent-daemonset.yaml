@@ -24,6 +24,17 @@ data:
       "prefixes": [{"prefix": "/config/", "policy": "latest"}]
     }
 ---
+# GKE admits pods of the DaemonSet's priority class only in a namespace that has a quota for it.
+apiVersion: v1
+kind: ResourceQuota
+metadata:
+  name: holdfast-agent
+  labels: {app.kubernetes.io/name: holdfast-agent}
+spec:
+  hard: {pods: 1M}
+  scopeSelector:
+    matchExpressions: [{scopeName: PriorityClass, operator: In, values: [system-node-critical]}]
+---
 apiVersion: apps/v1
 kind: DaemonSet
 metadata:

@@ -234,6 +234,7 @@ class Pod:
     def __init__(self, file: str) -> None:
         parts = {kind: part for (kind, _), part in deployed.manifests(SOURCE, file).items()}
         self.map = parts.pop("ConfigMap")
+        parts.pop("ResourceQuota", None)
         [self.owner] = parts.values()
         self.spec = self.owner["spec"]["template"]["spec"]
         self.containers = [*self.spec["initContainers"], *self.spec["containers"]]
