@@ -1,5 +1,5 @@
 # What operators are given in deploy/.
-foreach(name agent_deploy_test alerts_test deploy_test image_test systemd_test)
+foreach(name agent_deploy_test alerts_test chart_access_test deploy_test image_test systemd_test)
   holdfast_python_test(${name} deploy REAL_TIME ${name}.py ${CMAKE_BINARY_DIR}
     ${PROJECT_SOURCE_DIR})
 endforeach()

@@ -10,6 +10,7 @@ mkdir "$root"/{etc,proc}
 ln -s usr/{bin,sbin,lib,lib64} "$root"
 ln -s /dns/hosts "$root/etc"
 echo 'hosts: files' >"$root/etc/nsswitch.conf"
+echo 'multi on' >"$root/etc/host.conf"
 mount -t proc proc "$root/proc"
 set -- /usr /usr ro /dev /dev ro "$@"
 while [ "$1" != -- ]; do

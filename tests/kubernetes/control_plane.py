@@ -125,7 +125,7 @@ class ApiServer(Server):
         (folder / "tokens").write_text(f"{self._token},admin,1,system:masters\n")
         test.addCleanup(self.kill)
 
-    def start(self, store: Store) -> None:
+    def start(self, store: Store, *flags: str) -> None:
         pki = self._pki
         self._per_thread = threading.local()
         self.run([KUBERNETES / "kube-apiserver", "--bind-address=127.0.0.1",
@@ -137,7 +137,8 @@ class ApiServer(Server):
                   f"--tls-cert-file={pki}/apiserver.crt", f"--tls-private-key-file={pki}/apiserver.key",
                   f"--token-auth-file={self._folder}/tokens", "--authorization-mode=RBAC",
                   "--service-account-issuer=https://kubernetes.default.svc",
-                  f"--service-account-key-file={pki}/sa.pub", f"--service-account-signing-key-file={pki}/sa.key"])
+                  f"--service-account-key-file={pki}/sa.pub", f"--service-account-signing-key-file={pki}/sa.key",
+                  *flags])
         self.await_log("Serving securely")
         eventually(lambda: self.status_of("/readyz") == 200)
 

@@ -9,17 +9,20 @@ import json
 import os
 import re
 import shlex
+import shutil
 import subprocess
 import sys
 import tempfile
 import textwrap
 import tomllib
 import unittest
+from pathlib import Path
 
 import yaml
 
 from harness.programs import NEW
 from harness.scratch import scratch_folder
+from harness.server import Server
 from harness.waiting import PATIENCE, eventually
 from kubernetes.control_plane import KUBERNETES, ApiError, ApiServer, Store, kubeadm
 from kubernetes.nodes import HERE, ZONES, Nodes
@@ -27,6 +30,14 @@ from kubernetes.nodes import HERE, ZONES, Nodes
 SOURCE = HERE.parents[1]
 MEMBERS = ["holdfast-0", "holdfast-1", "holdfast-2"]
 SERVICE = "holdfast.default.svc"
+CHART = "deploy/helm/holdfast"
+RELEASE_0_15 = "5171a2da"
+# GKE admits pods of these classes only in a namespace that has a quota for them.
+GKE_ADMISSION = {"apiVersion": "apiserver.config.k8s.io/v1", "kind": "AdmissionConfiguration", "plugins": [
+    {"name": "ResourceQuota", "configuration": {
+        "apiVersion": "apiserver.config.k8s.io/v1", "kind": "ResourceQuotaConfiguration", "limitedResources": [
+            {"resource": "pods", "matchScopes": [{"scopeName": "PriorityClass", "operator": "In",
+                                                  "values": ["system-node-critical", "system-cluster-critical"]}]}]}}]}
 ODD_PREFIX = "-a b/$(HOLDFAST_KEY)$$'\"`x`{{ . }}é/"
 # When the first process exits, all others are killed. It is a shell, because it must reap orphans.
 NAMESPACES = ["unshare", "--net", "--pid", "--kill-child", "--mount-proc", "bash", "-ec",
@@ -39,16 +50,37 @@ def blocks(heading: str) -> list[str]:
 
 
 class Values(unittest.TestCase):
-    def render(self, *words: str) -> subprocess.CompletedProcess:
-        return subprocess.run([KUBERNETES / "helm", "template", "kv", SOURCE / "deploy/helm/holdfast",
-                               "--set=image.repository=holdfast", *words], env={}, capture_output=True, text=True)
+    def render(self, *words: str, chart: Path = SOURCE / CHART) -> subprocess.CompletedProcess:
+        return subprocess.run([KUBERNETES / "helm", "template", "kv", chart, "--set=image.repository=holdfast", *words],
+                              env={}, capture_output=True, text=True)
+
+    def objects(self, values: dict, *words: str, **options: Path) -> dict[tuple[str, str], dict]:
+        """Returns the objects by kind and name."""
+        file = scratch_folder(self) / "values.json"
+        file.write_text(json.dumps(values))
+        done = self.render("-f", str(file), *words, **options)
+        self.assertEqual(done.returncode, 0, done.stderr)
+        listed = list(filter(None, yaml.safe_load_all(done.stdout)))
+        objects = {(one["kind"], one["metadata"]["name"]): one for one in listed}
+        self.assertEqual(len(objects), len(listed))
+        return objects
+
+    def pods(self, values: dict) -> dict[str, dict]:
+        """Returns the templates of the pods, by component."""
+        objects = self.objects(values, "--set=tls.generate=false,agent.daemonSetNamespace=agents").values()
+        pods = {one["metadata"]["labels"]["app.kubernetes.io/name"].removeprefix("holdfast-chart-"): one["spec"]["template"]
+                for one in objects if "template" in one.get("spec", {})}
+        self.assertEqual(pods.keys(), {"access", "agent", "backup", "check", "member"})
+        return pods
 
     def test_a_wrong_value_is_named(self) -> None:
         for value, named in (("image.repository=", "image.repository"), ("members.count=2", "count"),
                              ("member.count=3", "member"), ("backup.every=soon", "every"),
                              ("clients.root.read={/}", "root"), ("clients.A B.read={/}", "A B"),
                              ("clients.a.raed={/}", "raed"), ("clients.a.read[0]=", "read"),
-                             ("limits./a/.max-size=1", "max-size"),
+                             ("limits./a/.max-size=1", "max-size"), ("image.digest=abc", "digest"),
+                             ("fullnameOverride=a.b", "fullnameOverride"), ("enabled=false", "condition"),
+                             (r"podLabels.app\.kubernetes\.io/name=x", "app.kubernetes.io/name"),
                              ("members.settings.client-cert-auth=false", "client-cert-auth"),
                              ("members.settings.force-new-cluster=true", "force-new-cluster")):
             with self.subTest(value):
@@ -64,9 +96,7 @@ class Values(unittest.TestCase):
 
     def test_limited_prefixes_share_the_rate_of_the_volumes(self) -> None:
         limits = {f"/{number}/": {} for number in range(7)} | {"/big/": {"max-keys": 10_000_000, "max-byte-rate": "1M"}}
-        done = self.render("--set-json=limits=" + json.dumps(limits))
-        [job] = [one for one in yaml.safe_load_all(done.stdout) if one["metadata"]["name"].startswith("kv-users-")]
-        arguments = " ".join(job["spec"]["template"]["spec"]["containers"][0]["args"])
+        arguments = " ".join(self.pods({"limits": limits})["access"]["spec"]["containers"][0]["args"])
         self.assertEqual(arguments.count("option --max-byte-rate=12.5% limit"), 7)
         self.assertIn("option --max-byte-rate=1M option --max-keys=10000000 limit /big/", arguments)
 
@@ -83,6 +113,74 @@ class Values(unittest.TestCase):
         for one in [patch] + [one for one in objects if "template" in one.get("spec", {})]:
             self.assertEqual(one["spec"]["template"]["spec"].get("imagePullSecrets"), [{"name": "registry"}])
 
+    def test_every_pod_takes_the_usual_settings(self) -> None:
+        digest, toleration = "sha256:" + "0" * 64, {"key": "pool", "operator": "Exists"}
+        placed = {"nodeSelector": {"arch": "amd64"}, "priorityClassName": "high"}
+        affinity = {"nodeAffinity": {"preferredDuringSchedulingIgnoredDuringExecution": []}}
+        pods = self.pods(placed | {
+            "image": {"tag": "1", "digest": digest, "pullPolicy": "Always"}, "tolerations": [toleration], "affinity": affinity,
+            "podLabels": {"team": "1"}, "podAnnotations": {"note": ODD_PREFIX},
+            "podSecurityContext": {"runAsUser": 1_000_650_000}, "securityContext": {"runAsGroup": 7}})
+        for name, pod in pods.items():
+            with self.subTest(name):
+                spec = pod["spec"]
+                self.assertEqual((pod["metadata"]["labels"]["team"], pod["metadata"]["annotations"]["note"]), ("1", ODD_PREFIX))
+                self.assertLessEqual(placed.items(), spec.items())
+                self.assertLessEqual(affinity.items(), spec["affinity"].items())
+                self.assertIn(toleration, spec["tolerations"])
+                for container in spec["containers"] + spec.get("initContainers", []):
+                    self.assertEqual((container["image"], container["imagePullPolicy"]), (f"holdfast:1@{digest}", "Always"))
+                self.assertLessEqual({"runAsUser": 1_000_650_000, "runAsGroup": 7, "runAsNonRoot": True}.items(),
+                                     spec["containers"][0]["securityContext"].items())
+        self.assertIn("1000650000:7", pods["agent"]["spec"]["initContainers"][0]["command"])
+
+    def test_a_component_adds_its_own_settings(self) -> None:
+        required, term = "requiredDuringSchedulingIgnoredDuringExecution", {"topologyKey": "rack"}
+        pods = self.pods({"nodeSelector": {"arch": "amd64", "pool": "a"}, "tolerations": [{"key": "all"}],
+                          "members": {"nodeSelector": {"pool": "b"}, "tolerations": [{"key": "own"}],
+                                      "affinity": {"podAntiAffinity": {required: [term]}}},
+                          "backup": {"podSecurityContext": dict.fromkeys(("runAsUser", "runAsGroup", "fsGroup"), "")}})
+        member, backup, agent = (pods[name]["spec"] for name in ("member", "backup", "agent"))
+        self.assertEqual([member["nodeSelector"], backup["nodeSelector"]], [{"arch": "amd64", "pool": pool} for pool in "ba"])
+        self.assertEqual(member["tolerations"], [{"key": "all"}, {"key": "own"}])
+        self.assertEqual([one["topologyKey"] for one in member["affinity"]["podAntiAffinity"][required]], ["rack", "kubernetes.io/hostname"])
+        self.assertNotRegex(json.dumps(backup), '"(runAsUser|runAsGroup|fsGroup)"')
+        self.assertEqual((agent["tolerations"][-1], agent["priorityClassName"]), ({"operator": "Exists"}, "system-node-critical"))
+
+    def test_only_a_system_class_gets_a_quota(self) -> None:
+        self.assertEqual([("ResourceQuota", "kv-agent") in self.objects({"agent": {"daemonSetNamespace": "agents"} | more}, "--set=tls.generate=false")
+                          for more in ({}, {"priorityClassName": "high"}, {"priorityQuota": False})], [True, False, False])
+
+    def test_an_agent_of_0_15_gets_no_setting_that_it_rejects(self) -> None:
+        for tag, agent, is_set in (("0.15.0", {}, False), ("0.15.99", {}, True), ("0.16.0", {}, True),
+                                   ("0.15.0", {"plainClients": True}, True), ("mine", {"plainClients": False}, False)):
+            settings = self.objects({"image": {"tag": tag}, "agent": agent})["ConfigMap", "kv-sidecar"]["data"]["agent.json"]
+            self.assertEqual("plain_clients" in settings, is_set, (tag, agent))
+
+    def test_two_subcharts_share_no_name_and_no_label(self) -> None:
+        parent, aliases = scratch_folder(self), ("one", "two", "six")
+        shutil.copytree(SOURCE / CHART, parent / "charts/holdfast")
+        (parent / "Chart.yaml").write_text(json.dumps({"apiVersion": "v2", "name": "shop", "version": "1.0.0", "dependencies": [
+            {"name": "holdfast", "alias": alias, "version": "*", "condition": f"{alias}.enabled"} for alias in aliases]}))
+        objects = self.objects({alias: {"enabled": alias != "six", "fullnameOverride": alias, "image": {"repository": "holdfast"},
+                                        "serviceMonitor": {"enabled": True}} for alias in aliases}, "-n", "shop", chart=parent)
+        self.assertEqual({(name[:3], one["metadata"]["namespace"]) for (_, name), one in objects.items()}, {("one", "shop"), ("two", "shop")})
+        self.assertNotRegex(json.dumps(list(objects.values())), r'["/]kv["-]')
+
+    def test_the_monitors_find_each_pod_once_under_the_jobs_of_the_alerts(self) -> None:
+        objects = self.objects({"serviceMonitor": {"enabled": True, "labels": {"release": "prometheus"}},
+                                "agent": {"daemonSetNamespace": "agents"}, "tls": {"generate": False}})
+        members, agents = objects["ServiceMonitor", "kv"], objects["PodMonitor", "kv-agent"]["spec"]
+        self.assertEqual(members["metadata"]["labels"], {"release": "prometheus"})
+        [of_members], [of_agents] = members["spec"]["endpoints"], agents["podMetricsEndpoints"]
+        self.assertEqual([(name, port["port"]) for (kind, name), one in objects.items() if kind == "Service" for port in one["spec"]["ports"]
+                          if one["metadata"]["labels"] == members["spec"]["selector"]["matchLabels"] and port["name"] == of_members["port"]],
+                         [("kv-peers", 2381)])
+        pod = objects["DaemonSet", "kv-agent"]["spec"]["template"]
+        self.assertEqual(pod["metadata"]["labels"], agents["selector"]["matchLabels"])
+        self.assertEqual(pod["spec"]["containers"][0]["ports"][0]["name"], of_agents["port"])
+        self.assertEqual([one["relabelings"][0]["replacement"] for one in (of_members, of_agents)], ["holdfast/default/kv", "holdfast-agent/default/kv"])
+
     def test_with_your_own_secrets_the_result_is_repeatable(self) -> None:
         first, second = (self.render("--set=tls.generate=false").stdout for _ in range(2))
         self.assertIn("kind: StatefulSet", first)
@@ -97,11 +195,12 @@ class WithApiServer(unittest.TestCase):
         store = Store(self, self.folder)
         store.start()
         self.api = ApiServer(self, self.folder)
-        self.api.start(store)
+        (self.folder / "admission.json").write_text(json.dumps(GKE_ADMISSION))
+        self.api.start(store, f"--admission-control-config-file={self.folder}/admission.json")
         self.api.start_controllers("--leader-elect=false", "--controllers=*,-node-lifecycle-controller")
         (self.folder / "deploy").symlink_to(SOURCE / "deploy")
-        kubectl = shlex.join(map(str, [sys.executable, HERE / "kubectl.py", KUBERNETES / "kubectl", self.folder / "pods"]))
-        self.functions = f'kubectl() {{ {kubectl} "$@"; }}\n'
+        self.kubectl = list(map(str, [sys.executable, HERE / "kubectl.py", KUBERNETES / "kubectl", self.folder / "pods"]))
+        self.functions = f'kubectl() {{ {shlex.join(self.kubectl)} "$@"; }}\n'
         self.sh("kubectl label namespace default pod-security.kubernetes.io/enforce=restricted")
 
     def sh(self, script: str, *words: str, given: str = "") -> str:
@@ -109,7 +208,7 @@ class WithApiServer(unittest.TestCase):
             ["timeout", str(3 * PATIENCE), "bash", "-ec", self.functions + script, "-", *words], input=given,
             cwd=self.folder, capture_output=True, text=True,
             env={"PATH": f"{KUBERNETES}:{NEW.parent}:/usr/bin:/usr/sbin", "HOME": str(self.folder),
-                 "KUBECONFIG": f"{self.folder}/kubeconfig", "IMAGE": "holdfast"})
+                 "KUBECONFIG": f"{self.folder}/kubeconfig", "IMAGE": "holdfast", "TAG": "test"})
         self.assertEqual(done.returncode, 0, f"{script}\n{done.stdout[-2000:]}{done.stderr[-2000:]}")
         return done.stdout
 
@@ -127,13 +226,32 @@ class Manifests(WithApiServer):
         eventually(lambda: sorted(pod["metadata"]["name"].split("-")[0] for pod in self.api.call("GET", "/api/v1/pods")["items"])
                    [-4:] == ["example", "holdfast", "holdfast", "holdfast"])
         agent = {"metadata": {"name": "agent"}, "spec": list(yaml.safe_load_all(new))[-1]["spec"]["template"]["spec"]}
+        eventually(lambda: self.api.call("GET", "/api/v1/namespaces/privileged/resourcequotas/holdfast-agent")["status"])
         self.api.call("POST", "/api/v1/namespaces/privileged/pods", agent)
         with self.assertRaisesRegex(ApiError, "hostPath"):
             self.api.call("POST", "/api/v1/namespaces/default/pods", agent)
 
 
 @unittest.skipUnless("HELM_TEST_ISOLATED" in os.environ, "it needs root, for namespaces")
-class Chart(WithApiServer):
+class WithNodes(WithApiServer):
+    def setUp(self) -> None:
+        super().setUp()
+        self.api.start_scheduler()
+        self.nodes = Nodes(self.api, self.folder)
+        self.nodes.start()
+
+    def tearDown(self) -> None:
+        self.nodes.close()
+
+    def take(self, *steps) -> None:
+        try:
+            for step in steps:
+                print(step.__name__, end=" ", flush=True)
+                step()
+        except AssertionError as error:
+            error.add_note(self.nodes.logs())
+            raise
+
     def follow(self, *headings: str) -> None:
         for heading in headings:
             self.sh("".join(blocks(heading)))
@@ -145,17 +263,19 @@ class Chart(WithApiServer):
         return {one["metadata"]["name"]: one["data"] for one in self.api.call("GET", "/api/v1/namespaces/default/secrets")["items"]
                 if one["metadata"]["name"].startswith("holdfast-")}
 
-    def as_client(self, secret: dict, *words: str) -> str:
-        """Runs holdfastctl in a pod, with the certificate of a Secret, against the Service."""
+    def as_client(self, secret: dict, *words: str, service: str = SERVICE) -> str:
+        """Runs holdfastctl in a pod, with the certificate of a Secret, against a Service."""
         for name, text in secret.items():
             (self.nodes.pod("holdfast-backup").volumes["drills"] / name).write_bytes(base64.b64decode(text))
-        return self.sh(f"kubectl exec deploy/holdfast-backup -- env HOLDFAST_ENDPOINTS=https://{SERVICE}:2379 "
+        return self.sh(f"kubectl exec deploy/holdfast-backup -- env HOLDFAST_ENDPOINTS=https://{service}:2379 "
                        'HOLDFAST_CERT=/var/tmp/tls.crt HOLDFAST_KEY=/var/tmp/tls.key holdfastctl "$@" 2>&1 || true', *words)
 
     def await_endpoints(self, *pods: str) -> None:
         eventually(lambda: {address for address, name in self.nodes.names() if name == SERVICE}
                    == {self.nodes.pod(name).address for name in pods}, f"the endpoints {pods}")
 
+
+class Manual(WithNodes):
     def await_agents(self, value: str) -> None:
         get = "get /config/limits --consistency stale --print-value-only"
         for command in ("kubectl exec deploy/example -c service -- holdfastctl",
@@ -170,12 +290,8 @@ class Chart(WithApiServer):
         eventually(lambda: all((self.nodes.pod(name).folder / "paused.exec").exists() for name in MEMBERS))
 
     def test_settings_that_a_program_rejects_change_nothing(self) -> None:
-        self.api.start_scheduler()
-        self.nodes = Nodes(self.api, self.folder)
-        self.nodes.start()
-        self.addCleanup(self.nodes.close)
         install, functions, _ = blocks("Install")
-        self.sh(install.replace("--wait --wait-for-jobs", "--set members.paused=true"))
+        self.sh(install.replace("--wait", "--set members.paused=true"))
         self.functions += self.sh(functions + "declare -f")
         stored = "kubectl get configmap holdfast-settings holdfast-sidecar holdfast-record -o jsonpath={..data}"
         before = self.sh(stored)
@@ -188,19 +304,8 @@ class Chart(WithApiServer):
         self.assertNotEqual(self.sh(stored), before)
 
     def test_the_manual_from_install_to_restore(self) -> None:
-        self.api.start_scheduler()
-        self.nodes = Nodes(self.api, self.folder)
-        self.nodes.start()
-        try:
-            for step in (self.install, self.add_clients, self.add_agents, self.renew, self.roll_back,
-                         self.lose_the_quorum, self.force, self.restore, self.reinstall, self.lose_everything):
-                print(step.__name__, end=" ", flush=True)
-                step()
-        except AssertionError as error:
-            error.add_note(self.nodes.logs())
-            raise
-        finally:
-            self.nodes.close()
+        self.take(self.install, self.work_from_outside, self.add_clients, self.add_agents, self.renew, self.roll_back,
+                  self.lose_the_quorum, self.force, self.restore, self.reinstall, self.lose_everything)
 
     def install(self) -> None:
         install, functions, check = blocks("Install")
@@ -215,20 +320,25 @@ class Chart(WithApiServer):
         self.assertIn("cannot be changed", self.sh("! change --set members.count=5 2>&1"))
         self.sh("""change --set backup.every=2s --set-json 'networkPolicy.clients=[{"podSelector":{}}]' --wait""")
 
+    def work_from_outside(self) -> None:
+        self.sh("ctl put /piped -", given="from a file")
+        self.assertEqual(self.value("/piped"), "from a file")
+        login, forward, get = blocks("Run holdfastctl on your own machine")
+        terminal = Server()
+        self.addCleanup(terminal.kill)
+        terminal.run([*self.kubectl, *forward.split()[1:]])
+        terminal.await_log("Forwarding")
+        self.assertEqual(self.sh(login + get), "/config/limits\n200\n")
+
     def add_clients(self) -> None:
         self.follow("Add a service")
-        self.sh('change --wait --wait-for-jobs --set-json "$1"', "clients.odd=" + json.dumps({"readwrite": [ODD_PREFIX]}))
+        self.sh('change --wait --set-json "$1"', "clients.odd=" + json.dumps({"readwrite": [ODD_PREFIX]}))
         edge, odd, peer = (self.secrets()[f"holdfast-{name}"] for name in ("client-edge", "client-odd", "peer"))
         self.assertEqual(self.as_client(edge, "get", "/config/limits"), "/config/limits\n200\n")
         self.assertIn("permission denied", self.as_client(edge, "put", "/config/limits", "0"))
         self.assertIn("certificate", self.as_client(peer, "get", "/config/limits"))
         self.assertEqual(self.as_client(odd, "put", "--", ODD_PREFIX + "k", "1"), "OK\n")
-        [job] = self.api.call("GET", "/apis/batch/v1/namespaces/default/jobs")["items"]
-        self.sh("helm rollback holdfast --wait --wait-for-jobs")
-        # The job of a failed upgrade stays, and may start at any later time.
-        self.api.call("POST", "/api/v1/namespaces/default/pods", {"metadata": {"name": "late"}, "spec": job["spec"]["template"]["spec"]})
-        eventually(lambda: "not that of the latest upgrade" in self.sh("cat pods/late.*/users.log || true"), interval=1)
-        self.sh("kubectl delete pod late")
+        self.sh("helm rollback holdfast --wait")
         self.assertIn("permission denied", self.as_client(odd, "put", "--", ODD_PREFIX + "k", "2"))
         self.sh("kubectl delete secret holdfast-client-odd")
 
@@ -257,26 +367,29 @@ class Chart(WithApiServer):
         self.sh("helm rollback holdfast 1")
         self.assertEqual(self.secrets(), before)
         self.assertEqual(self.sh("kubectl get configmap holdfast-record -o jsonpath={.data.state}"), "existing")
-        self.sh("helm rollback holdfast --wait --wait-for-jobs")
+        self.sh("helm rollback holdfast --wait")
 
     def lose_the_quorum(self) -> None:
-        # A member that is outside an existing quorum leaves the Service.
+        # A member that reaches no other leaves the Service, and uses up the disruption budget.
         first, survivor, last = map(self.nodes.pod, MEMBERS)
-        self.sh(f"for end in sport dport; do ip -n {first.network} rule add $end 2380 blackhole; done")
+        for other in (survivor, last):
+            self.sh(f"ip -n {first.network} route add blackhole {other.address}")
         self.await_endpoints(*MEMBERS[1:])
+        self.assert_no_eviction(survivor, healthy=2)
         self.sh("ctl put /config/limits 300")
         self.await_agents("300")
         first.is_down = last.is_down = True
-        self.await_endpoints(survivor.name)
-        probes = survivor.syncs + 3
-        eventually(lambda: survivor.syncs >= probes)
-        edge = self.secrets()["holdfast-client-edge"]
-        self.assertIn("/config/limits\n300\n", self.as_client(edge, "get", "/config/limits", "--consistency=stale"))
-        self.assertIn("no leader", self.as_client(edge, "get", "/config/limits"))
+        self.await_endpoints()
+        edge, peers = self.secrets()["holdfast-client-edge"], "holdfast-peers.default.svc"
+        self.assertIn("/config/limits\n300\n", self.as_client(edge, "get", "/config/limits", "--consistency=stale", service=peers))
+        self.assertIn("no leader", self.as_client(edge, "get", "/config/limits", service=peers))
         self.await_agents("300")
+        self.assert_no_eviction(survivor, healthy=0)
+
+    def assert_no_eviction(self, pod, healthy: int) -> None:
+        eventually(lambda: self.sh("kubectl get pdb holdfast -o jsonpath={.status.currentHealthy}") == str(healthy), interval=1)
         with self.assertRaisesRegex(ApiError, "disruption budget"):
-            survivor.call("POST", f"pods/{survivor.name}/eviction",
-                          {"apiVersion": "policy/v1", "kind": "Eviction", "metadata": {"name": survivor.name}})
+            pod.call("POST", f"pods/{pod.name}/eviction", {"apiVersion": "policy/v1", "kind": "Eviction", "metadata": {"name": pod.name}})
 
     def end_the_pause(self, value: str) -> None:
         self.follow("End the pause", "Restart the members")
@@ -323,13 +436,116 @@ class Chart(WithApiServer):
     def lose_everything(self) -> None:
         self.uninstall()
         self.sh("kubectl delete pvc,secret --all\n"
-                + blocks("Install")[0].replace("--wait --wait-for-jobs", "-f holdfast-values.yaml --set members.paused=true"))
+                + blocks("Install")[0].replace("--wait", "-f holdfast-values.yaml --set members.paused=true"))
         self.await_pause()
         self.sh("cp backups.tar needed.tar")
         self.follow("Restore a backup")
         self.assertEqual(self.value(), "400")
-        self.sh(blocks("End the pause")[0] + "kubectl wait --for=condition=Complete job --all --timeout=2m")
+        self.sh(blocks("End the pause")[0] + "kubectl rollout status deployment/holdfast-access")
         self.assertEqual(self.as_client(self.secrets()["holdfast-client-edge"], "get", "/config/limits"), "/config/limits\n400\n")
+
+
+class Versions(WithNodes):
+    """Installs the chart of 0.15.0, upgrades it, and changes and reverts its values."""
+
+    def test_with_helm(self) -> None:
+        self.is_rendered = False
+        self.take(self.install_0_15, self.upgrade, self.revert_a_grant, self.withdraw, self.roll_the_members, self.roll_back_to_0_15)
+
+    def test_with_kubectl_apply(self) -> None:
+        self.is_rendered = True
+        self.take(self.install_0_15, self.upgrade, self.revert_a_grant, self.withdraw, self.roll_the_members,
+                  self.refuse_bad_values, self.apply_0_15)
+
+    def write(self, changes: dict) -> None:
+        self.values |= changes
+        (self.folder / "holdfast-values.yaml").write_text(json.dumps(self.values))
+
+    def template(self, chart: str) -> str:
+        return f"helm template holdfast {chart} -f holdfast-values.yaml | kubectl apply -f -\n"
+
+    def deploy(self, **changes) -> None:
+        self.write(changes)
+        self.sh(self.template(CHART) + "kubectl rollout status deployment/holdfast-access" if self.is_rendered
+                else f"helm upgrade holdfast {CHART} -f holdfast-values.yaml --wait")
+
+    def may_read(self, client: str, key: str) -> bool:
+        said = self.as_client(self.secrets()[f"holdfast-client-{client}"], "get", key)
+        self.assertRegex(said, f"^{key}\n|permission denied")
+        return said.startswith(key)
+
+    def members(self) -> list[str]:
+        return [self.nodes.pod(name).uid for name in MEMBERS]
+
+    def install_0_15(self) -> None:
+        self.values = {"image": {"repository": "holdfast"}, "tls": {"generate": not self.is_rendered}}
+        self.write({"clients": {"edge": {"read": ["/config/"]}, "job": {"readwrite": ["/jobs/"]}}})
+        self.sh(f'mkdir old; git -C "$1" archive {RELEASE_0_15}:{CHART} | tar -x -C old', str(SOURCE))
+        if self.is_rendered:
+            self.sh(blocks("Apply rendered objects")[0] + self.template("./old") + "kubectl wait --for=condition=Complete job --all --timeout=2m\n"
+                    "kubectl rollout status deployment/holdfast-backup")
+        else:
+            self.sh("helm install holdfast ./old -f holdfast-values.yaml --wait --wait-for-jobs")
+        self.functions += self.sh(blocks("Install")[1] + "declare -f")
+        self.sh("""for key in /config/a /jobs/a /secrets/a; do ctl put $key 1; done
+            ctl role add mine; ctl role grant-permission mine read /secrets/ --prefix; ctl user grant-role job mine""")
+
+    def upgrade(self) -> None:
+        def state() -> list:
+            return [self.sh("ctl auth status"), self.members(), self.secrets()["holdfast-client-edge"]]
+
+        before = state()
+        self.sh(blocks("Apply rendered objects")[1] + "kubectl rollout status deployment/holdfast-backup" if self.is_rendered
+                else f"helm upgrade holdfast {CHART} --reuse-values --wait")
+        # The members' old pods get the new scripts, and must keep passing their probes.
+        member = self.nodes.pod("holdfast-0")
+        probes = member.syncs + 4
+        eventually(lambda: member.syncs >= probes)
+        self.await_endpoints(*MEMBERS)
+        self.assertEqual(state(), before)
+        self.assertEqual([self.may_read("edge", "/config/a"), self.may_read("job", "/secrets/a")], [True, True])
+
+    def revert_a_grant(self) -> None:
+        good = self.values["clients"]
+        self.deploy(clients=good | {"edge": {"read": ["/config/", "/secrets/"]}})
+        self.assertTrue(self.may_read("edge", "/secrets/a"))
+        self.deploy(clients=good)
+        self.assertEqual([self.may_read("edge", key) for key in ("/config/a", "/secrets/a")], [True, False])
+
+    def withdraw(self) -> None:
+        self.deploy(clients={"edge": {"write": ["/jobs/"]}})
+        self.assertEqual([self.may_read("job", "/jobs/a"), self.may_read("job", "/secrets/a"), self.may_read("edge", "/jobs/a")], [False, False, True])
+
+    def roll_the_members(self) -> None:
+        before = self.members()
+        self.sh("kubectl taint nodes --all pool=store:NoSchedule")
+        self.deploy(tolerations=[{"key": "pool", "operator": "Exists"}],
+                    members={"updateStrategy": "RollingUpdate", "state": "existing", "settings": {"quota-backend-bytes": 1 << 30}})
+        self.sh("kubectl rollout status statefulset/holdfast; kubectl rollout status deployment/holdfast-backup")
+        self.assertFalse(set(before) & set(self.members()))
+        self.sh("kubectl taint nodes --all pool-")
+        self.deploy(members=self.values["members"] | {"updateStrategy": "OnDelete"})
+        self.assertEqual(self.value("/config/a"), "1")
+
+    def refuse_bad_values(self) -> None:
+        stored, good = "kubectl get configmap/holdfast-settings statefulset/holdfast -o jsonpath={..data}{..spec}", self.values["members"]
+        before, apply = self.sh(stored), blocks("Apply rendered objects")[1].replace("--timeout=2m", "--timeout=5s")
+        for members, said in (({"count": 1}, "immutable"), ({"settings": {"max-request-bytes": 10485760}}, "holdfast-check-config")):
+            self.write({"members": members})
+            self.assertIn(said, self.sh(f"! ({apply}) 2>&1 >/dev/null"))
+        eventually(lambda: "out of range" in self.sh("cat pods/holdfast-check-config*/*.log"), interval=1)
+        self.assertEqual(self.sh(stored), before)
+        self.write({"members": good})
+
+    def roll_back_to_0_15(self) -> None:
+        self.sh("helm rollback holdfast 1 --wait --wait-for-jobs")
+        self.assertEqual([self.may_read("edge", "/config/a"), self.may_read("edge", "/jobs/a"), self.may_read("job", "/jobs/a")], [True, False, True])
+
+    def apply_0_15(self) -> None:
+        del self.values["tolerations"]
+        self.write({"members": {}, "clients": {}})
+        self.sh("kubectl delete job --all\n" + self.template("./old"))
+        eventually(lambda: "an older chart" in self.sh("cat pods/holdfast-access*/*.log"), interval=1)
 
 
 if __name__ == "__main__":

@@ -135,6 +135,7 @@ class Pod(threading.Thread):
         self.network, self.address = f"pod{number}", f"10.0.0.{number}"
         self.folder = nodes.folder / f"pods/{self.name}.{number}"
         (self.folder / "root").mkdir(parents=True)
+        (self.folder / "address").write_text(self.address)
         self.volumes: dict[str, Path] = {}
         self.containers = [Container(self, one) for one in self.spec.get("initContainers", []) + self.spec["containers"]]
         self.deleted = threading.Event()
@@ -159,8 +160,11 @@ class Pod(threading.Thread):
             for name, text in self.call("GET", f"secrets/{source['secretName']}")["data"].items():
                 replace_file(path / name, base64.b64decode(text), source["defaultMode"])
         elif source := volume.get("configMap"):
-            for name, text in self.call("GET", f"configmaps/{source['name']}")["data"].items():
+            files = self.call("GET", f"configmaps/{source['name']}")["data"]
+            for name, text in files.items():
                 replace_file(path / name, text.encode(), source["defaultMode"])
+            for name in set(os.listdir(path)) - files.keys():
+                (path / name).unlink()
         self.volumes[volume["name"]] = path
 
     def sync(self) -> tuple[str, bool]:
@@ -227,8 +231,9 @@ class Nodes(threading.Thread):
         found = [("127.0.0.1", "localhost")]
         for one in self.api.call("GET", "/apis/discovery.k8s.io/v1/endpointslices")["items"]:
             service = f"{one['metadata']['labels']['kubernetes.io/service-name']}.{one['metadata']['namespace']}.svc"
-            found += [(end["addresses"][0], f"{end['hostname']}.{service}" if "hostname" in end else service)
-                      for end in one["endpoints"] or [] if end["conditions"]["ready"]]
+            for end in filter(lambda end: end["conditions"]["ready"], one["endpoints"] or []):
+                names = [service, f"{end['hostname']}.{service}"] if "hostname" in end else [service]
+                found += [(end["addresses"][0], name) for name in names]
         return found
 
     def run(self) -> None:

@@ -1,15 +1,38 @@
 # The settings of the chart. docs/run/helm.md has the procedures.
 
+# The name of the objects, in place of the release's. A subchart needs one that its parent does not
+# use. It cannot be changed later, because the volumes are named after it.
+fullnameOverride: ""
+
 image:
   # Required: where you have pushed the image of deploy/Containerfile.
   repository: ""
   # By default, the chart's appVersion.
   tag: ""
+  # Pins the image, as in sha256:0123...
+  digest: ""
+  # Always, IfNotPresent or Never. By default, Kubernetes decides.
+  pullPolicy: ""
   # The names of Secrets. Create them in each namespace that has members, sidecars or the DaemonSet.
   pullSecrets: []
 
 # Part of the names in the server certificate.
 clusterDomain: cluster.local
+
+# These apply to every pod of the chart. `members`, `backup` and `agent` take the same eight
+# settings for their own pods. Those add to the tolerations, and to or replace the keys of a map.
+podLabels: {}
+podAnnotations: {}
+nodeSelector: {}
+tolerations: []
+# Members also keep their rule of one for each node.
+affinity: {}
+priorityClassName: ""
+# These add to what the restricted Pod Security Standard asks for. The user and group are 2379, and
+# 2479 for agents. Choose others before there is data. The value "" removes a key, as OpenShift
+# needs for runAsUser, runAsGroup and fsGroup.
+podSecurityContext: {}
+securityContext: {}
 
 members:
   # 1, 3, 5 or 7, each on a node of its own. It cannot be changed later.
@@ -20,6 +43,8 @@ members:
   state: ""
   # New pods wait for you instead of starting. This is for a forced recovery or a restore.
   paused: false
+  # With RollingUpdate, a new image or setting restarts the members. See docs/run/helm.md first.
+  updateStrategy: OnDelete
   # More settings of holdfastd, such as {quota-backend-bytes: 8G}.
   settings: {}
   # To change these later, see docs/run/helm.md. An empty class means the default one.
@@ -40,7 +65,8 @@ tls:
   serial: 1
 
 # Each client gets a user, permissions on these prefixes, and a Secret with its certificate:
-#   edge: {read: [/config/], readwrite: [/jobs/]}
+#   edge: {read: [/config/], write: [/jobs/]}
+# `write` includes reading, and can also be spelled `readwrite`.
 clients: {}
 
 # The limits of each prefix, as the options of `holdfastctl rule limit`. Without max-byte-rate, a
@@ -59,14 +85,26 @@ agent:
   # As in agent.json. The user `agent` may read exactly these prefixes.
   prefixes:
     - {prefix: /config/, policy: latest}
-  # As "plain_clients" in agent.json. Set it to false for an image before 0.16.0.
-  plainClients: true
+  # As "plain_clients" in agent.json. By default it is on, except with the tags 0.14.0 and 0.15.0,
+  # whose agents reject it.
+  plainClients: null
   # The mirrors may use up to half of the memory limit.
   resources:
     requests: {cpu: 50m, memory: 128Mi}
     limits: {memory: 512Mi}
   # Runs an agent on every node, in this namespace, which must allow hostPath volumes.
   daemonSetNamespace: ""
+  # Without tolerations of its own, the DaemonSet tolerates every taint. Without a priority class,
+  # it has system-node-critical. This adds the ResourceQuota that GKE requires for such a class.
+  priorityQuota: true
+
+# For the Prometheus Operator: a ServiceMonitor for the members, and a PodMonitor for the DaemonSet.
+serviceMonitor:
+  enabled: false
+  # The labels by which your Prometheus selects them.
+  labels: {}
+  # By default, that of your Prometheus.
+  interval: ""
 
 networkPolicy:
   # Admits only members to the peer port.

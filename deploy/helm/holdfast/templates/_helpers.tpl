@@ -1,23 +1,34 @@
+{{/* The name of the StatefulSet and of the Service, with which all other names begin. */}}
+{{- define "holdfast.name" -}}
+{{ $name := .Values.fullnameOverride | default .Release.Name -}}
+{{ if not (regexMatch "^[a-z][-a-z0-9]{0,39}$" $name) -}}
+{{ fail (print "the release's name, or fullnameOverride, must begin with a letter, "
+               "and have no dot and at most 40 characters") -}}
+{{ end -}}
+{{ $name }}
+{{- end }}
+
+{{/* Takes the root and the end of an object's name. */}}
+{{- define "holdfast.metadata" -}}
+name: {{ print (include "holdfast.name" (first .)) (last .) | quote }}
+namespace: {{ quote (first .).Release.Namespace }}
+{{- end }}
+
 {{/* Takes the root and a component. The selectors of deploy/kubernetes match none of these. */}}
 {{- define "holdfast.labels" -}}
 {{ dict "app.kubernetes.io/name" (print "holdfast-chart-" (last .))
-        "app.kubernetes.io/instance" (first .).Release.Name | toJson }}
-{{- end }}
-
-{{- define "holdfast.image" -}}
-{{ $advice := "set image.repository to where you have pushed the image" -}}
-{{ print (required $advice .Values.image.repository) ":"
-         (.Values.image.tag | default .Chart.AppVersion) | quote }}
+        "app.kubernetes.io/instance" (include "holdfast.name" (first .)) | toJson }}
 {{- end }}
 
 {{/* The domain of the members' names. */}}
 {{- define "holdfast.peers" -}}
-{{ .Release.Name }}-peers.{{ .Release.Namespace }}.svc
+{{ include "holdfast.name" . }}-peers.{{ .Release.Namespace }}.svc
 {{- end }}
 
 {{- define "holdfast.endpoints" -}}
+{{ $name := include "holdfast.name" . -}}
 {{ range $n := until (int .Values.members.count) -}}
-{{ if $n }},{{ end }}https://{{ $.Release.Name }}-{{ $n }}.{{ include "holdfast.peers" $ }}:2379
+{{ if $n }},{{ end }}https://{{ $name }}-{{ $n }}.{{ include "holdfast.peers" $ }}:2379
 {{- end }}
 {{- end }}
 
@@ -25,31 +36,6 @@
      deleting it first, so render such an object only if it changes. */}}
 {{- define "holdfast.lasting" -}}
 helm.sh/hook: "pre-install,pre-upgrade"
-{{- end }}
-
-{{/* What all pods have in common. */}}
-{{- define "holdfast.pod" -}}
-# holdfastd would reject the variables of a Service whose name begins with holdfast.
-enableServiceLinks: false
-automountServiceAccountToken: false
-{{- with .Values.image.pullSecrets }}
-imagePullSecrets:
-  {{- range . }}
-  - name: {{ quote . }}
-  {{- end }}
-{{- end }}
-{{- end }}
-
-{{/* What the restricted Pod Security Standard asks of a container. Takes a user id. */}}
-{{- define "holdfast.restricted" -}}
-securityContext:
-  runAsNonRoot: true
-  runAsUser: {{ . }}
-  runAsGroup: {{ . }}
-  allowPrivilegeEscalation: false
-  readOnlyRootFilesystem: true
-  capabilities: {drop: [ALL]}
-  seccompProfile: {type: RuntimeDefault}
 {{- end }}
 
 {{- define "holdfast.claim" -}}
@@ -60,10 +46,8 @@ storageClassName: {{ quote . }}
 {{- end }}
 {{- end }}
 
-{{/* A container in which holdfastctl logs in as root. */}}
-{{- define "holdfast.admin" -}}
-image: {{ include "holdfast.image" . }}
-{{ include "holdfast.restricted" 2379 }}
+{{/* The variables with which holdfastctl logs in as root. */}}
+{{- define "holdfast.asRoot" -}}
 env:
   - {name: HOLDFAST_ENDPOINTS, value: {{ include "holdfast.endpoints" . | quote }}}
   - {name: HOLDFAST_CACERT, value: /etc/holdfast/root/ca.crt}

@@ -1,19 +1,23 @@
 {{- /* Takes the root and the listener for services. */}}
 {{- define "holdfast.agentSettings" -}}
+{{ $values := (first .).Values -}}
+{{ $plain := $values.agent.plainClients -}}
+{{ if not (kindIs "bool" $plain) -}}
+{{ $tag := $values.image.tag | default (first .).Chart.AppVersion -}}
+{{ $plain = not (regexMatch `^v?0\.1[45]\.0\b` $tag) -}}
+{{ end -}}
 {{ dict "endpoints" (include "holdfast.endpoints" (first .) | splitList ",")
         "tls" (dict "ca_file" "/etc/holdfast/tls/ca.crt" "cert_file" "/etc/holdfast/tls/tls.crt"
                     "key_file" "/etc/holdfast/tls/tls.key")
         "listen" (list (last .) (dict "address" "0.0.0.0:2481" "serves" "health"))
         "disk_dir" "/var/lib/holdfast-agent/copies"
-        "prefixes" (first .).Values.agent.prefixes
-   | merge (ternary (dict "plain_clients" true) dict (eq (toString (first .).Values.agent.plainClients) "true"))
-   | toPrettyJson }}
+        "prefixes" $values.agent.prefixes
+   | merge (ternary (dict "plain_clients" true) dict $plain) | toPrettyJson }}
 {{- end }}
 
 {{- define "holdfast.agent" -}}
-image: {{ include "holdfast.image" . }}
+{{ include "holdfast.container" (list . "agent") }}
 command: [holdfast-agent, --config, /etc/holdfast/settings/agent.json]
-{{ include "holdfast.restricted" 2479 }}
 resources: {{ toJson .Values.agent.resources }}
 ports:
   - {name: agent-health, containerPort: 2481}
@@ -27,11 +31,11 @@ volumeMounts:
   - {name: holdfast-cache, mountPath: /var/lib/holdfast-agent}
 {{- end }}
 
-{{- $name := .Release.Name }}
+{{- $name := include "holdfast.name" . }}
 apiVersion: v1
 kind: ConfigMap
 metadata:
-  name: {{ $name }}-sidecar
+  {{- include "holdfast.metadata" (list . "-sidecar") | nindent 2 }}
 data:
   agent.json: |
     {{- list . (dict "address" "127.0.0.1:2379" "identity" "agent")
@@ -41,12 +45,7 @@ data:
     spec:
       template:
         spec:
-          {{- with .Values.image.pullSecrets }}
-          imagePullSecrets:
-            {{- range . }}
-            - name: {{ quote . }}
-            {{- end }}
-          {{- end }}
+          {{- include "holdfast.pullSecrets" . | nindent 10 }}
           initContainers:
             - name: holdfast-agent
               restartPolicy: Always
@@ -66,6 +65,25 @@ data:
 {{- $directory := printf "holdfast-agent.%s.%s" .Release.Namespace $name }}
 {{- $settings := list . (dict "address" "unix:/run/holdfast-agent/agent.sock" "identity" "agent")
                  | include "holdfast.agentSettings" }}
+{{- $annotations := dict "holdfast/settings" (sha256sum $settings) }}
+{{- $context := include "holdfast.securityContext" (list . "agent") | fromJson }}
+{{- $advice := "the DaemonSet needs runAsUser and runAsGroup: set them in agent.securityContext" }}
+{{- $owner := printf "%d:%d" (required $advice $context.runAsUser | int)
+                             (required $advice $context.runAsGroup | int) }}
+{{- $class := (include "holdfast.podValues" (list . "agent") | fromJson).priorityClassName }}
+{{- if and (hasPrefix "system-" $class) (ne (toJson .Values.agent.priorityQuota) "false") }}
+---
+# GKE admits pods of this class only in a namespace that has a quota for it.
+apiVersion: v1
+kind: ResourceQuota
+metadata:
+  name: {{ $name }}-agent
+  namespace: {{ quote .Values.agent.daemonSetNamespace }}
+spec:
+  hard: {pods: 1M}
+  scopeSelector:
+    matchExpressions: [{scopeName: PriorityClass, operator: In, values: [{{ quote $class }}]}]
+{{- end }}
 ---
 apiVersion: v1
 kind: ConfigMap
@@ -84,19 +102,16 @@ metadata:
 spec:
   selector: {matchLabels: {{ $labels }}}
   template:
-    metadata:
-      labels: {{ $labels }}
-      annotations: {holdfast/settings: {{ sha256sum $settings | quote }}}
+    metadata: {{- include "holdfast.podMetadata" (list . "agent" $annotations) | nindent 6 }}
     spec:
-      {{- include "holdfast.pod" . | nindent 6 }}
-      priorityClassName: system-node-critical
-      tolerations: [{operator: Exists}]
+      {{- include "holdfast.pod" (list . "agent") | nindent 6 }}
       initContainers:
         # The kubelet creates a hostPath owned by root, and fsGroup does not apply to it.
         - name: directories
-          image: {{ include "holdfast.image" . }}
-          command: [chown, "2479:2479", /run/holdfast-agent, /var/lib/holdfast-agent]
+          {{- include "holdfast.image" . | nindent 10 }}
+          command: [chown, {{ quote $owner }}, /run/holdfast-agent, /var/lib/holdfast-agent]
           securityContext:
+            runAsNonRoot: false
             runAsUser: 0
             runAsGroup: 0
             allowPrivilegeEscalation: false

@@ -1,20 +1,19 @@
+{{- $name := include "holdfast.name" . }}
 {{- $labels := include "holdfast.labels" (list . "backup") }}
 # The backup job keeps running, so that operators can reach its files and holdfastctl in an outage.
 apiVersion: apps/v1
 kind: Deployment
 metadata:
-  name: {{ .Release.Name }}-backup
+  {{- include "holdfast.metadata" (list . "-backup") | nindent 2 }}
   labels: {{ $labels }}
 spec:
   replicas: 1
   strategy: {type: Recreate}
   selector: {matchLabels: {{ $labels }}}
   template:
-    metadata:
-      labels: {{ $labels }}
+    metadata: {{- include "holdfast.podMetadata" (list . "backup" dict) | nindent 6 }}
     spec:
-      {{- include "holdfast.pod" . | nindent 6 }}
-      securityContext: {fsGroup: 2379, fsGroupChangePolicy: OnRootMismatch}
+      {{- include "holdfast.pod" (list . "backup") | nindent 6 }}
       # As process 1, holdfastctl would not get SIGTERM.
       shareProcessNamespace: true
       containers:
@@ -23,20 +22,21 @@ spec:
           args:
             - --every={{ .Values.backup.every }}
             - --keep-days={{ int .Values.backup.keepDays }}
-          {{- include "holdfast.admin" . | nindent 10 }}
+          {{- include "holdfast.container" (list . "backup") | nindent 10 }}
+          {{- include "holdfast.asRoot" . | nindent 10 }}
           resources: {{ toJson .Values.backup.resources }}
           volumeMounts:
             - {name: backups, mountPath: /var/lib/holdfast}
             - {name: root, mountPath: /etc/holdfast/root, readOnly: true}
             - {name: drills, mountPath: /var/tmp}
       volumes:
-        - {name: backups, persistentVolumeClaim: {claimName: {{ .Release.Name }}-backup}}
-        - {name: root, secret: {secretName: {{ .Release.Name }}-client-root, defaultMode: 0440}}
+        - {name: backups, persistentVolumeClaim: {claimName: {{ $name }}-backup}}
+        - {name: root, secret: {secretName: {{ $name }}-client-root, defaultMode: 0440}}
         - {name: drills, emptyDir: {}}
 ---
 apiVersion: v1
 kind: PersistentVolumeClaim
 metadata:
-  name: {{ .Release.Name }}-backup
+  {{- include "holdfast.metadata" (list . "-backup") | nindent 2 }}
   annotations: {helm.sh/resource-policy: keep}
 spec: {{- include "holdfast.claim" .Values.backup.storage | nindent 2 }}

@@ -1,6 +1,5 @@
 {{- define "holdfast.member" -}}
-image: {{ include "holdfast.image" . }}
-{{ include "holdfast.restricted" 2379 }}
+{{ include "holdfast.container" (list . "member") }}
 resources: {{ toJson .Values.members.resources }}
 env:
   - {name: POD_NAME, valueFrom: {fieldRef: {fieldPath: metadata.name}}}
@@ -15,36 +14,30 @@ volumeMounts:
   {{- end }}
 {{- end }}
 
-{{- $name := .Release.Name }}
-{{- if not (regexMatch "^[a-z][-a-z0-9]{0,39}$" $name) }}
-{{- fail "the release's name must begin with a letter, and have no dot and at most 40 characters" }}
-{{- end }}
+{{- $name := include "holdfast.name" . }}
+{{- $rolls := eq (toString .Values.members.updateStrategy) "RollingUpdate" }}
+{{- $settings := include "holdfast.memberSettings" . | sha256sum | dict "holdfast/settings" }}
 {{- $labels := include "holdfast.labels" (list . "member") }}
 apiVersion: apps/v1
 kind: StatefulSet
 metadata:
-  name: {{ quote $name }}
+  {{- include "holdfast.metadata" (list . "") | nindent 2 }}
   labels: {{ $labels }}
 spec:
   replicas: {{ .Values.members.count }}
   serviceName: {{ $name }}-peers
   podManagementPolicy: Parallel
   # A rolling update ignores the disruption budget, and can delete a member while another is down.
+  {{- if and $rolls (not .Values.members.paused) }}
+  updateStrategy: {type: RollingUpdate}
+  {{- else }}
   updateStrategy: {type: OnDelete}
+  {{- end }}
   selector: {matchLabels: {{ $labels }}}
   template:
-    metadata:
-      labels: {{ $labels }}
+    metadata: {{- include "holdfast.podMetadata" (list . "member" $settings) | nindent 6 }}
     spec:
-      {{- include "holdfast.pod" . | nindent 6 }}
-      securityContext: {fsGroup: 2379, fsGroupChangePolicy: OnRootMismatch}
-      nodeSelector: {{ toJson .Values.members.nodeSelector }}
-      tolerations: {{ toJson .Values.members.tolerations }}
-      affinity:
-        podAntiAffinity:
-          requiredDuringSchedulingIgnoredDuringExecution:
-            - topologyKey: kubernetes.io/hostname
-              labelSelector: {matchLabels: {{ $labels }}}
+      {{- include "holdfast.pod" (list . "member") | nindent 6 }}
       topologySpreadConstraints:
         - topologyKey: topology.kubernetes.io/zone
           maxSkew: 1
@@ -75,13 +68,7 @@ spec:
             timeoutSeconds: 5
             failureThreshold: 6
           readinessProbe:
-            exec:
-              command:
-                - bash
-                - /etc/holdfast/scripts/ready.sh
-                {{- range until (int .Values.members.count) }}
-                - {{ $name }}-{{ . }}.{{ include "holdfast.peers" $ }}
-                {{- end }}
+            exec: {command: [bash, /etc/holdfast/scripts/ready.sh]}
             periodSeconds: 5
             timeoutSeconds: 10
             failureThreshold: 2
@@ -102,7 +89,7 @@ spec:
 apiVersion: policy/v1
 kind: PodDisruptionBudget
 metadata:
-  name: {{ quote $name }}
+  {{- include "holdfast.metadata" (list . "") | nindent 2 }}
 spec:
   maxUnavailable: 1
   selector: {matchLabels: {{ $labels }}}

@@ -1,9 +1,10 @@
 {{- $labels := include "holdfast.labels" (list . "member") }}
-# Gives each member a DNS name, whether or not it is ready.
+# Gives each member a DNS name, whether or not it is ready. Its own name leads to all members, for
+# clients that need stale reads without a quorum.
 apiVersion: v1
 kind: Service
 metadata:
-  name: {{ .Release.Name }}-peers
+  {{- include "holdfast.metadata" (list . "-peers") | nindent 2 }}
   labels: {{ $labels }}
 spec:
   clusterIP: None
@@ -14,11 +15,11 @@ spec:
     - {name: peer, port: 2380}
     - {name: metrics, port: 2381}
 ---
-# Routes to the members of the quorum, or without one to all that serve stale reads.
+# Routes to the members that follow a leader.
 apiVersion: v1
 kind: Service
 metadata:
-  name: {{ quote .Release.Name }}
+  {{- include "holdfast.metadata" (list . "") | nindent 2 }}
   labels: {{ $labels }}
 spec:
   selector: {{ $labels }}
@@ -29,7 +30,7 @@ spec:
 apiVersion: networking.k8s.io/v1
 kind: NetworkPolicy
 metadata:
-  name: {{ quote .Release.Name }}
+  {{- include "holdfast.metadata" (list . "") | nindent 2 }}
 spec:
   podSelector: {matchLabels: {{ $labels }}}
   policyTypes: [Ingress]
@@ -41,7 +42,7 @@ spec:
       from:
         {{- toYaml . | nindent 8 }}
         - podSelector: {matchLabels: {{ include "holdfast.labels" (list $ "backup") }}}
-        - podSelector: {matchLabels: {{ include "holdfast.labels" (list $ "users") }}}
+        - podSelector: {matchLabels: {{ include "holdfast.labels" (list $ "access") }}}
         {{- with $.Values.agent.daemonSetNamespace }}
         - podSelector: {matchLabels: {{ include "holdfast.labels" (list $ "agent") }}}
           namespaceSelector: {matchLabels: {kubernetes.io/metadata.name: {{ quote . }}}}

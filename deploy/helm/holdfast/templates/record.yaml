@@ -1,10 +1,11 @@
 {{- /* What is known of the cluster on the volumes, even if the values have been lost or reset. */}}
-{{- $name := print .Release.Name "-record" }}
+{{- $cluster := include "holdfast.name" . }}
+{{- $name := print $cluster "-record" }}
 {{- $stored := (lookup "v1" "ConfigMap" .Release.Namespace $name).data | default dict }}
 {{- /* An installation without any of the old volumes begins afresh. */}}
 {{- $known := ternary $stored dict .Release.IsUpgrade }}
 {{- range until (int $stored.count) }}
-{{- $claim := printf "data-%s-%d" $.Release.Name . }}
+{{- $claim := printf "data-%s-%d" $cluster . }}
 {{- if lookup "v1" "PersistentVolumeClaim" $.Release.Namespace $claim }}
 {{- $known = $stored }}
 {{- end }}
@@ -23,7 +24,17 @@
 apiVersion: v1
 kind: ConfigMap
 metadata:
-  name: {{ $name }}
+  {{- include "holdfast.metadata" (list . "-record") | nindent 2 }}
   annotations: { {{- include "holdfast.lasting" . -}} }
 data: {{ toJson $record }}
 {{- end }}
+---
+# Without Helm's `lookup`, it is the API server that rejects another count. Argo CD applies this
+# object first, and stops at the error.
+apiVersion: v1
+kind: ConfigMap
+metadata:
+  {{- include "holdfast.metadata" (list . "-member-count") | nindent 2 }}
+  annotations: {argocd.argoproj.io/sync-wave: "-1"}
+immutable: true
+data: {count: {{ quote $record.count }}}

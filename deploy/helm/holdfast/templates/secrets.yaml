@@ -1,12 +1,12 @@
 {{- /* Each Secret is generated once, and then read back from the cluster. */}}
 {{- if .Values.tls.generate }}
-{{- $name := .Release.Name }}
+{{- $name := include "holdfast.name" . }}
 {{- $namespace := .Release.Namespace }}
 {{- if not (lookup "v1" "Secret" $namespace (print $name "-root-password")) }}
 apiVersion: v1
 kind: Secret
 metadata:
-  name: {{ $name }}-root-password
+  {{- include "holdfast.metadata" (list . "-root-password") | nindent 2 }}
   annotations: { {{- include "holdfast.lasting" . -}} }
 data:
   password: {{ randAlphaNum 32 | b64enc | quote }}
@@ -30,6 +30,7 @@ kind: Secret
 type: kubernetes.io/tls
 metadata:
   name: {{ $secret }}
+  namespace: {{ quote $namespace }}
   annotations: { {{- include "holdfast.lasting" $ -}} }
 data:
   tls.crt: {{ b64enc $ca.Cert }}
@@ -38,11 +39,14 @@ data:
 {{- $_ := set $authorities $kind $ca }}
 {{- end }}
 
-{{- $peers := print "*." (include "holdfast.peers" .) }}
+{{- $all := include "holdfast.peers" . }}
+{{- $peers := print "*." $all }}
 {{- $service := printf "%s.%s.svc" $name $namespace }}
 {{- $domain := print "." .Values.clusterDomain }}
 {{- $hosts := list $peers (print $peers $domain) $name (print $name "." $namespace)
-                   $service (print $service $domain) "localhost" }}
+                   $service (print $service $domain) "localhost"
+                   (print $name "-peers") (print $name "-peers." $namespace) $all
+                   (print $all $domain) }}
 {{- $wanted := dict "server" (dict "cn" "holdfast server" "ca" "client" "hosts" $hosts)
                     "peer" (dict "cn" "holdfast member" "ca" "member" "hosts" (list $peers)) }}
 {{- range concat (list "root" "agent") (.Values.clients | default dict | keys) }}
