@@ -3,16 +3,23 @@
 import base64
 import contextlib
 import io
+import os
 import sys
 import tempfile
 import tomllib
 import unittest
 from pathlib import Path
+from types import SimpleNamespace
+from unittest import mock
 
 sys.path.append(str(Path(__file__).resolve().parents[2] / "deploy/ansible/roles/holdfast/files"))
+import backups  # noqa: E402
 import cluster  # noqa: E402
 from directory import Directory  # noqa: E402
-from plan import Problem, make_plan  # noqa: E402
+from overlooked import misspelled_groups, unread_variables  # noqa: E402
+from plan import agent_settings, make_plan  # noqa: E402
+from problem import Problem  # noqa: E402
+from releases import check_releases  # noqa: E402
 
 cluster.HOLDFASTCTL = str(Path(sys.argv.pop(1)) / "bin/holdfastctl")
 
@@ -33,6 +40,82 @@ class Quorum(unittest.TestCase):
                 cluster.check_quorum_without("a", states)
 
 
+class Releases(unittest.TestCase):
+    def test_only_a_named_release_may_be_older(self):
+        for archive, present, release, downgrade_to, refusal in (
+                ("0.16.0", [], "", "", None), ("0.16.0", ["0.16.0", "0.9.0"], "0.16.0", "", None),
+                ("0.16.0", ["0.15.0"], "0.15.0", "", "holdfast_release is 0.15.0"),
+                ("0.9.0", ["0.9.0", "0.16.0"], "", "", "b has 0.16.0"), ("0.15.99", ["0.16.0"], "0.15.99", "", "downgrade"),
+                ("0.15.0", ["0.17.0"], "", "0.16.0", "downgrade_to=0.15.0"), ("0.16.0", ["0.17.0"], "", "0.16.0", None)):
+            with self.subTest((archive, present)), self.assertRaisesRegex(Problem, refusal) if refusal else contextlib.nullcontext():
+                check_releases({"release": release, "downgrade_to": downgrade_to}, dict.fromkeys("ab", archive), {"a": [], "b": present})
+
+
+class Backups(unittest.TestCase):
+    def setUp(self):
+        self.home = Path(self.enterContext(tempfile.TemporaryDirectory()))
+        self.script, self.cron = self.home / "holdfast-backup.sh", self.home / "cron"
+        self.enterContext(mock.patch("pwd.getpwuid", return_value=SimpleNamespace(pw_name="ops", pw_dir=str(self.home))))
+        self.enterContext(mock.patch.object(backups, "OLD_CRON_FILE", self.cron))
+
+    def with_the_users_job(self):
+        """Returns the clusters that get the user's job. No two clusters may share a job."""
+        plans = {name: backups.backup_plan(self.home / name) for name in ("prod", "staging", "eu/prod", "us/prod")}
+        for field in ("unit", "script"):
+            self.assertEqual(len({plan[field] for plan in plans.values()}), len(plans))
+        return [name for name, plan in plans.items() if (plan["unit"], plan["script"]) == ("holdfast-backup@ops", str(self.script))]
+
+    def test_the_users_job_stays_with_its_cluster(self):
+        self.assertEqual(self.with_the_users_job(), ["prod"])
+        for login, owners in (("~/prod", ["prod"]), ('"$HOME/eu/prod', ["eu/prod"]), (f"{self.home}/us/prod", ["us/prod"]),
+                              ("$base/staging", ["staging"]), ("/srv/prod", [])):
+            self.script.write_text(f". {login}/clients/root/env\n")
+            self.assertEqual(self.with_the_users_job(), owners, login)
+
+    def test_a_cluster_keeps_its_own_job_when_the_users_becomes_free(self):
+        (self.home / "prod").mkdir()
+        (self.home / "prod/holdfast-backup.sh").touch()
+        self.assertEqual(self.with_the_users_job(), [])
+
+    def test_the_cron_job_of_another_cluster_stays(self):
+        self.cron.write_text(backups.OLD_CRON_JOB.format("ops"))
+        self.assertEqual([backups.backup_plan(self.home / name)["has_cron_job"] for name in ("prod", "staging", "eu/prod")], [True, False, False])
+        self.cron.write_text(backups.OLD_CRON_JOB.format("ops") + " --after upload")
+        self.assertRaisesRegex(Problem, "not the recipe's job", backups.backup_plan, self.home / "prod")
+
+
+class Warnings(unittest.TestCase):
+    def test_misspelled_groups(self):
+        for groups, with_service, words in (
+                ({"holdfast_agent": ["a"]}, ["a"], "group holdfast_agent,"), ({"Holdfast-Agents": ["d"], "holdfast_agents": ["a"]}, [], "d is not in"),
+                ({"agents": ["d"]}, ["d"], "d has holdfast_service"), ({"holdfast_member": ["d"]}, [], "not in holdfast_members"),
+                ({"holdfast_agents": ["d"], "holdfast_agents_eu": ["d"], "holdfast_admins": ["e"], "holdfast": ["a", "d"]}, ["a", "d"], None)):
+            warnings = misspelled_groups({"holdfast_members": ["a"]} | groups, with_service)
+            self.assertEqual([words in one for one in warnings], [True] if words else [], warnings)
+
+    def test_variables_beside_an_importing_playbook(self):
+        folder = Path(self.enterContext(tempfile.TemporaryDirectory()))
+        os.makedirs(folder / "group_vars/all")
+        (folder / "group_vars/all/store.yml").write_text("holdfast_backup: false")
+        (folder / "group_vars/web.yml").write_text("port: 80")
+        [warning] = unread_variables([folder / "mine.yml"], [folder / "inventories/prod.yml"])
+        self.assertIn("store.yml", warning)
+        for source in (folder, folder / "prod.yml"):
+            self.assertEqual(unread_variables([folder / "mine.yml"], [source]), [])
+
+
+class Agents(unittest.TestCase):
+    def test_callers_get_the_agents_identity_only_on_request(self):
+        def listener(service, **variables):
+            return agent_settings("a", {"holdfast_service": "job", **variables}, {"job": service})["listen"][0]
+
+        writer = {"write": ["/jobs/"]}
+        self.assertNotIn("identity", listener(writer))
+        self.assertEqual(listener(writer, holdfast_agent_writes=True)["identity"], "agent")
+        self.assertRaisesRegex(Problem, "needs prefixes", listener, {"read": ["/"]}, holdfast_agent_writes=True)
+        self.assertRaisesRegex(Problem, "your own `listen`", listener, writer, holdfast_agent_writes=True, holdfast_agent_settings={"listen": []})
+
+
 class Preparation(unittest.TestCase):
     def setUp(self):
         self.dir = Path(self.enterContext(tempfile.TemporaryDirectory())) / "it's prod"
@@ -48,7 +131,7 @@ class Preparation(unittest.TestCase):
             "members": list(members), "agents": agents,
             "hosts": {name: {"ansible_host": f"127.0.0.{ord(name)}", **prefixed(hosts.get(name, {}))} for name in members},
             "common": prefixed({"dir": str(self.dir), "services": {}, "limits": {}, "backup": False, "renew": False, "renew_days": 90,
-                                "certificate_days": 730, "wait_seconds": 1, **(common or {})})})
+                                "certificate_days": 730, "wait_seconds": 1, "release": "", "downgrade_to": "", **(common or {})})})
         plan["machines"] = {name: {"has_data": name == "a" and installed, "running": False, "managed": False,
                                    "revocations": base64.b64encode(self.installed_lists),
                                    "settings": base64.b64encode((installed or "").encode())} for name in members}
@@ -79,6 +162,13 @@ class Preparation(unittest.TestCase):
         self.refuses("options of `rule limit`", common={"limits": {"/a/": {"max-size": 1}}})
         self.refuses("a dict, by prefix", common={"limits": ["/a/"]})
         self.refuses("must name one of", agents=["a"])
+        self.refuses("number of a release", common={"release": 0.16})
+        self.refuses("number of a release", common={"downgrade_to": True})
+
+    def test_a_second_cluster_is_told_to_take_another_directory(self):
+        self.prepare()
+        self.refuses("second cluster, set holdfast_dir", "xyz")
+        self.refuses("second cluster, set holdfast_dir", **{name: {"address": f"127.0.1.{ord(name)}"} for name in "abc"})
 
     def test_members_change_only_by_an_explicit_replacement(self):
         self.prepare("abce")

@@ -19,7 +19,7 @@ from harness.waiting import PATIENCE, eventually
 BUILD, ARCHIVE = (Path(path).resolve() for path in sys.argv[1:3])
 ROOTS = BUILD / "machines/roots"
 ADDRESSES = {"a": "10.0.0.1", "b": "10.0.0.2", "c": "10.0.0.3", "d": "10.0.0.4",
-             "admin": "10.0.0.9"}
+             "e": "10.0.0.5", "f": "10.0.0.6", "g": "10.0.0.7", "admin": "10.0.0.9"}
 WORK = Path("/run/machines")  # In memory, and in the caller's own mount namespace.
 
 
@@ -132,8 +132,8 @@ def boot(*names: str) -> list[Machine]:
 if __name__ == "__main__":
     outer = os.environ.setdefault("MACHINES_STARTER_PID", str(os.getpid()))
     isolate()
-    booted = boot(*ADDRESSES)
-    print("These machines are up:", ", ".join(f"{name} ({at})" for name, at in ADDRESSES.items()))
+    booted = boot("a", "b", "c", "d", "admin")
+    print("These machines are up:", ", ".join(f"{one.name} ({one.address})" for one in booted))
     print(f"Log in with: nsenter -t {os.environ['MACHINES_OUTER_PID']} -n -m ssh -F {WORK}/ssh admin")
     print(f"Ctrl-C or `kill {outer}` ends and discards them.", flush=True)
     signal.pthread_sigmask(signal.SIG_BLOCK, {signal.SIGINT, signal.SIGTERM})

@@ -8,9 +8,11 @@ HOLDFAST_OLD_RELEASES.
 
 import concurrent.futures
 import contextlib
+import copy
 import json
 import os
 import re
+import shlex
 import shutil
 import subprocess
 import sys
@@ -23,7 +25,7 @@ from pathlib import Path
 import yaml
 
 from harness.waiting import eventually
-from machines import BUILD, ROOTS, boot, isolate, shell
+from machines import ARCHIVE, BUILD, ROOTS, boot, isolate, shell
 
 SOURCE = Path(__file__).resolve().parents[2]
 OLD_PACKAGES = ROOTS / "0.14.0"
@@ -34,7 +36,10 @@ def blocks(page, languages):
 
 
 INVENTORY, COMMANDS = blocks((SOURCE / "docs/run/ansible.md").read_text(), "yaml|sh")[:2]
-UNPACK, PLAYBOOK, _ = COMMANDS.splitlines()
+RELEASE = ARCHIVE.name.split("-")[1]
+OLDER = re.sub(r"(?<=\.)\d+(?=\.)", lambda minor: str(int(minor[0]) - 1), RELEASE)
+INVENTORY = re.sub("(?<=holdfast_release: ).*", RELEASE, INVENTORY)
+SELECT, UNPACK, PLAYBOOK, _ = COMMANDS.splitlines()
 
 
 def say(text):
@@ -56,15 +61,37 @@ class Operator(unittest.TestCase):
         cls.admin, *cls.members = cls.boot("admin", "a", "b", "c")
         cls.inventory = yaml.safe_load(INVENTORY)
 
-    def play(self, options="", fails_with=None):
+    def play(self, options="", fails_with=None, inventory=None, archive=None, site=None):
         """Returns the number of tasks that have changed something."""
-        (self.admin.home / "inventory.yml").write_text(json.dumps(self.inventory))
-        done = self.admin.attempt(f"{PLAYBOOK} {options}")
+        (self.admin.home / "inventory.yml").write_text(yaml.safe_dump(inventory or self.inventory))
+        select = f"archive={ARCHIVE.name.removesuffix('.tar.gz').replace(RELEASE, archive)}" if archive else SELECT
+        done = self.admin.attempt(f"{select}; {UNPACK}; {PLAYBOOK.rpartition(' ')[0] + ' ' + site if site else PLAYBOOK} {options}")
+        self.output = done.stdout
         with open(BUILD / "machines/playbook.log", "a") as log:
             log.write(f"{self.id()}\n{done.stdout}")
         self.assertEqual(done.returncode != 0, bool(fails_with), done.stdout[-6000:])
         self.assertTrue((fails_with or "") in done.stdout, done.stdout[-6000:])
         return sum(map(int, re.findall(r" changed=(\d+)", done.stdout)))
+
+    def add_older_archive(self):
+        """Makes a copy of the archive whose programs report the previous release."""
+        new = ARCHIVE.name.removesuffix(".tar.gz")
+        old = new.replace(RELEASE, OLDER)
+        self.admin.run(f"""[ -e {old}.tar.gz ] && exit; cp -a {new} {old}
+            LC_ALL=C sed -i 's/{re.escape(RELEASE)}/{OLDER}/g' {old}/bin/holdfast*; tar -c {old} | gzip -1 >{old}.tar.gz""")
+
+    def releases(self, directory="prod"):
+        return [one["release"] for one in json.loads(self.admin.run(f"holdfastctl --service-dir {shlex.quote(directory)}/clients/root status -w json"))]
+
+    def timers(self):
+        return re.findall(r"holdfast-backup@(\S+)\.timer", self.admin.run("systemctl list-units --state=active --plain 'holdfast-backup@*.timer'"))
+
+    def assert_backs_up(self, instance, directory):
+        files = self.admin.home / f"{directory}-backup"
+        before = set(files.glob("*.hfb"))
+        self.admin.run(f"""holdfastctl --service-dir {shlex.quote(directory)}/clients/root put /backed-up yes
+            sudo systemctl start holdfast-backup@{instance}.service; holdfastctl backup verify {shlex.quote(files.name)}""")
+        self.assertTrue(set(files.glob("*.hfb")) - before)
 
     def ctl(self, arguments):
         return self.admin.run(f". prod/clients/root/env; holdfastctl {arguments}")
@@ -191,7 +218,7 @@ class Life(Operator):
 
     def test_5_two_runs_exclude_each_other(self):
         with concurrent.futures.ThreadPoolExecutor() as pool:
-            outputs = [done.stdout for done in pool.map(self.admin.attempt, [f"{PLAYBOOK} --limit localhost,b"] * 2)]
+            outputs = [done.stdout for done in pool.map(self.admin.attempt, [f"{SELECT}; {PLAYBOOK} --limit localhost,b"] * 2)]
         self.assertEqual(sorted(("Another run is changing this cluster. Wait for it.\"" in text, "failed=1" in text)
                                 for text in outputs), [(False, False), (True, True)], outputs)
 
@@ -230,6 +257,66 @@ class Life(Operator):
         self.ctl("put /config/limits 400")
         self.await_agent(a, "400")
 
+    def test_8_it_goes_back_only_when_told_to(self):
+        self.add_older_archive()
+        before = self.starts(), [one.run("readlink /opt/holdfast") for one in (self.admin, *self.members)]
+        unnamed = copy.deepcopy(self.inventory)
+        del unnamed["all"]["vars"]["holdfast_release"]
+        self.play(archive=OLDER, fails_with=f"holdfast_release is {RELEASE}")
+        self.play(archive=OLDER, inventory=unnamed, fails_with=f"would downgrade it to {OLDER}")
+        self.assertEqual((self.starts(), [one.run("readlink /opt/holdfast") for one in (self.admin, *self.members)]), before)
+        self.play(f"-e holdfast_downgrade_to={OLDER}", archive=OLDER, inventory=unnamed)
+        self.assertEqual(self.releases(), [OLDER] * 3)
+        self.play()  # Two archives are unpacked now.
+        self.assertEqual(self.releases(), [RELEASE] * 3)
+
+    def test_9_an_older_cluster_shares_the_administration_machine(self):
+        self.add_older_archive()
+        machines, directory = self.boot("e", "f", "g"), "staging 50%"
+        variables = {"holdfast_release": OLDER, "holdfast_services": {"job": {"read": ["/config/"], "write": ["/jobs/"]}}}
+        staging = {"all": {"vars": variables}, "holdfast_members": {"hosts": {one.name: {"ansible_host": one.address} for one in machines}},
+                   "holdfast_agent": {"hosts": {"e": {"holdfast_service": "job"}}}}
+        self.play(inventory=staging, fails_with="For a second cluster, set holdfast_dir")
+        self.assertIn("WARNING: The role ignores the group holdfast_agent,", self.output)
+        variables["holdfast_dir"] = f"~/{directory}"
+        staging["holdfast_agents"] = staging.pop("holdfast_agent")
+        self.play(inventory=staging)
+        self.assertNotIn("WARNING", self.output)
+        self.assertEqual((self.releases(directory), self.admin.run("holdfastctl --version")), ([OLDER] * 3, f"holdfastctl {RELEASE}"))
+        own, other = self.timers()
+        self.assert_backs_up(own, "prod")
+        self.assert_backs_up(other, directory)
+
+        put = "sudo holdfastctl --endpoints unix:///run/holdfast-agent/agent.sock put"
+        self.assertNotEqual(machines[0].attempt(f"{put} /jobs/1 done").returncode, 0)
+        variables["holdfast_agent_writes"] = True
+        self.admin.run(f"""mkdir -p mine/group_vars; echo 'holdfast_renew: true' >mine/group_vars/all.yml
+            echo "- import_playbook: $(echo ~/holdfast-{OLDER}-*/ansible/site.yml)" >mine/all.yml""")
+        self.play(inventory=staging, site="mine/all.yml")
+        self.assertIn("mine/group_vars/all.yml to an imported playbook", self.output)
+        self.assertNotIn("issued certificates", self.output)
+        self.assertEqual(machines[0].run(f"{put} /jobs/1 done"), "OK")
+        self.assertIn("permission denied", machines[0].attempt(f"{put} /config/limits 0").stdout)
+        self.assertEqual(self.play(), 0)
+
+
+class EarlierRole(Operator):
+    def test_a_cluster_of_the_role_of_0_15_keeps_its_inventory_and_its_backup_job(self):
+        subprocess.run(["git", "archive", "-o", self.admin.home / "old.tar", "--prefix=old/", "5171a2da:deploy/ansible"], cwd=SOURCE, check=True)
+        self.admin.run("tar -xf old.tar")
+        variables = self.inventory["all"]["vars"]
+        variables |= {"holdfast_dir": "~/store", "holdfast_archive": f"~/{ARCHIVE.name}"}
+        del variables["holdfast_limits"]
+        self.play(site="old/site.yml", fails_with="no variable holdfast_release")
+        del variables["holdfast_release"]
+        self.play(site="old/site.yml", archive=RELEASE)
+        script = self.admin.run("echo '# Edited.' >>holdfast-backup.sh; cat holdfast-backup.sh")
+        before = self.starts()
+        self.play(archive=RELEASE)
+        self.assertIn("WARNING: Set holdfast_release", self.output)
+        self.assertEqual((self.starts(), self.timers(), self.admin.run("cat holdfast-backup.sh")), (before, ["ops"], script))
+        self.assert_backs_up("ops", "store")
+
 
 class TakeOver(Operator):
     def test_an_upgrade_from_the_packages_of_0_14_fails_no_write(self):
@@ -243,23 +330,19 @@ class TakeOver(Operator):
         self.admin.run("\n".join(steps[:3]))
         for member in self.members:
             eventually(lambda: member.run("curl -fs 127.0.0.1:2381/readyz"), "a leader", tolerate=AssertionError)
-        self.admin.run("\n".join([steps[1], *steps[3:], "holdfastctl put /config/limits 100", UNPACK]))
-
-        def releases():
-            return [one["release"] for one in json.loads(self.ctl("status -w json"))]
-
-        self.assertEqual(releases(), ["0.14.0"] * 3)
+        self.admin.run("\n".join([steps[1], *steps[3:], "holdfastctl put /config/limits 100"]))
+        self.assertEqual([one["release"] for one in json.loads(self.ctl("status -w json"))], ["0.14.0"] * 3)
         self.assertTrue((self.admin.root / "etc/cron.d/holdfast-backup").exists())
         d, = self.boot("d")
         self.inventory["holdfast_agents"]["hosts"] = {"d": {"holdfast_service": "edge"}}
         with self.load():
             self.play()
         self.assert_restarted_in_turn()
-        self.assertEqual(releases(), [self.admin.run("/opt/holdfast/bin/holdfastd --version").split()[1]] * 3)
+        self.assertEqual(self.releases(), [RELEASE] * 3)
         self.await_agent(d, "100")
         self.admin.run("test ! -e /etc/cron.d/holdfast-backup; holdfastctl backup verify prod-backup")
         del self.inventory["holdfast_agents"], self.inventory["all"]  # Both are optional.
-        self.assertEqual(self.play(), 0)
+        self.assertEqual(self.play(archive=RELEASE), 0)
 
 
 if __name__ == "__main__":

@@ -1,4 +1,6 @@
 # docs/run/ansible.md describes these. The first group is for the whole cluster.
+holdfast_release: ""
+holdfast_downgrade_to: ""
 holdfast_dir: ~/prod
 holdfast_services: {}
 holdfast_limits: {}

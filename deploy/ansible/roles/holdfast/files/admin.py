@@ -8,37 +8,40 @@ import json
 import sys
 from pathlib import Path
 
+import cluster
 from cluster import Cluster, holdfastctl
 from directory import Directory
-from plan import Json, Problem, make_plan
+from plan import make_plan
+from problem import Json, Problem
+from releases import check_releases
 
 
 def doctor(plan: Json) -> str:
-    cluster = Cluster(Path(plan["dir"]))
+    remote = Cluster(Path(plan["dir"]))
     try:
-        return cluster.run("doctor")
+        return remote.run("doctor")
     except Problem as report:
         if plan["backup"]:
             raise
         # The operator's own backup job may not have run since the members started.
-        problems = json.loads(cluster.run("doctor", "-w", "json", codes=(0, 1)))["problems"]
+        problems = json.loads(remote.run("doctor", "-w", "json", codes=(0, 1)))["problems"]
         if any(one["kind"] != "backup" for one in problems):
             raise
         return str(report)
 
 
 def set_limits(plan: Json) -> None:
-    cluster = Cluster(Path(plan["dir"]))
+    remote = Cluster(Path(plan["dir"]))
 
     def current() -> list[Json]:
-        listed = json.loads(cluster.run("rule", "list", "-w", "json"))["limits"]
+        listed = json.loads(remote.run("rule", "list", "-w", "json"))["limits"]
         return [{name: value for name, value in one.items() if name.startswith("max_")}
                 for one in listed]
 
     before = current()
     for prefix, limits in plan["limits"].items():
-        cluster.run("rule", "limit", *(f"--{name}={value}" for name, value in limits.items()),
-                    "--", prefix)
+        remote.run("rule", "limit", *(f"--{name}={value}" for name, value in limits.items()),
+                   "--", prefix)
     if current() != before:
         print("changed the limits")
 
@@ -47,6 +50,10 @@ def main(command: str, name: str = "") -> None:
     given = json.load(sys.stdin)
     if command == "plan":
         print(json.dumps(make_plan(given)))
+        return
+    cluster.HOLDFASTCTL = f"{given['programs']}/holdfastctl"
+    if command == "releases":
+        check_releases(given, given["archives"], given["installed"])
     elif command == "prepare":
         Directory(given).prepare()
     elif command == "record":

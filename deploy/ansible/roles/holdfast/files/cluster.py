@@ -11,9 +11,9 @@ from collections.abc import Callable
 from dataclasses import dataclass
 from pathlib import Path
 
-from plan import Json, Problem, require
+from problem import Json, Problem, require
 
-HOLDFASTCTL = "/opt/holdfast/bin/holdfastctl"
+HOLDFASTCTL = ""  # admin.py sets it to that of the cluster's own archive.
 REQUEST_SECONDS = 5
 SPARE_SECONDS = 15  # Allows for an election, and for members to load renewed certificates.
 

@@ -11,7 +11,7 @@ import time
 from pathlib import Path
 
 from cluster import Cluster, holdfastctl, url, wait_for
-from plan import Json, require
+from problem import Json, require
 
 # These marks let a setting that leaves the inventory return to its earlier value.
 ADDED, OVERRIDDEN = "  # From the inventory.", "# The inventory overrides: "
@@ -106,6 +106,11 @@ class Directory:
     def _newcomers(self) -> list[str]:
         """Checks the inventory's members against the directory's, and returns the new ones."""
         known = Cluster(self._path).hosts
+        require({host.lower() for host in known.values()}
+                & {member["hosts"][0] for member in self._members.values()},
+                f"{self._path} belongs to the cluster at {', '.join(known.values())}, and this "
+                "inventory has none of those addresses. For a second cluster, set holdfast_dir to "
+                "a directory of its own. For the same cluster, set holdfast_address.")
         new = [name for name in self._members if not self._settings_file(name).exists()]
         require(len(new) <= 1, f"{', '.join(new)} are not in {self._path}/hosts. Use the names in "
                 "that file, and replace only one machine in each run.")

@@ -8,6 +8,14 @@ is_managed() {
   grep /opt/holdfast/ /etc/systemd/system/holdfastd.service &&
     readlink /opt/holdfast | grep -E '/holdfast-[0-9a-f]{12}$'
 }
+# Debian's packages count only until an archive has taken their place.
+releases() {
+  [ -e /opt/holdfast ] && bin=/opt/holdfast/bin || bin=/usr/bin
+  for program in "/proc/$pid/exe" $bin/holdfastd $bin/holdfast-agent; do
+    "$program" --version 2>/dev/null | sed -En 's/^holdfast\S* ([0-9]+(\.[0-9]+){2}).*/"\1"/p'
+  done
+}
+echo "releases: [$(releases | paste -sd,)]"
 echo "processor: $(uname -m)"
 echo "running: $(holds systemctl is-active holdfastd)"
 echo "program: '$(readlink "/proc/$pid/exe")'"

@@ -1,31 +1,19 @@
 """Checks the inventory's variables, and turns them into the plan that the other steps read."""
 
 import os
-import pwd
 import re
 from pathlib import Path
-from typing import Any
 
-Json = dict[str, Any]
+from backups import backup_plan
+from overlooked import misspelled_groups, playbooks_of, unread_variables
+from problem import Json, Problem, require
 
 NAME = re.compile(r"[A-Za-z0-9][A-Za-z0-9._@-]{0,63}")
 HOST = re.compile(r"[A-Za-z0-9:][A-Za-z0-9.:_-]*")
 OF_A_HOST = {"address": str, "names": list, "settings": dict, "replaces": str, "archive": str,
-             "service": str, "agent_settings": dict}
+             "service": str, "agent_settings": dict, "agent_writes": bool}
 LIMIT = re.compile(r"max-(bytes|keys|value-bytes|rate|byte-rate|delete|growth)")
 NOT_SETTABLE = re.compile(r"name|initial-(cluster|advertise).*|force-new-cluster")
-OLD_CRON_FILE = Path("/etc/cron.d/holdfast-backup")
-OLD_CRON_JOB = ("*/5 * * * * {} . ~/prod/clients/root/env && "
-                "holdfastctl backup ~/prod-backup --keep 7")
-
-
-class Problem(Exception):
-    """Its text tells the operator what to do."""
-
-
-def require(condition: object, message: str) -> None:
-    if not condition:
-        raise Problem(message)
 
 
 def are_texts(value: object) -> bool:
@@ -58,6 +46,9 @@ def cluster_plan(common: Json) -> Json:
         plan[name] = int(plan[name])
     require(plan["renew_days"] < plan["certificate_days"],
             "holdfast_renew_days must be less than holdfast_certificate_days.")
+    for name in ("release", "downgrade_to"):
+        require(re.fullmatch(r"(\d+\.\d+\.\d+)?", str(plan[name])),
+                f"holdfast_{name} must be the number of a release, such as 0.16.0.")
     plan["dir"] = os.path.normpath(os.path.expanduser(str(plan["dir"])))
     require(re.fullmatch(r"/[^*?[$]+", plan["dir"]),
             "holdfast_dir must be an absolute path without the characters * ? [ and $.")
@@ -101,8 +92,16 @@ def member_plan(name: str, variables: Json) -> Json:
 def agent_settings(host: str, variables: Json, services: Json) -> Json:
     name = variables.get("holdfast_service", "")
     require(name in services, f"{host}: holdfast_service must name one of holdfast_services.")
+    listener = {"address": "unix:/run/holdfast-agent/agent.sock"}
+    if variables.get("holdfast_agent_writes"):
+        require(services[name].get("write"),
+                f"{host}: holdfast_agent_writes needs prefixes in `write` of the service {name}.")
+        require("listen" not in variables.get("holdfast_agent_settings", {}),
+                f"{host}: with your own `listen`, give a listener `identity: agent` instead of "
+                "setting holdfast_agent_writes.")
+        listener["identity"] = "agent"
     return {"service_dir": "/etc/holdfast/agent",
-            "listen": [{"address": "unix:/run/holdfast-agent/agent.sock"}],
+            "listen": [listener],
             "plain_clients": True,
             "disk_dir": "/var/lib/holdfast-agent/copies",
             "prefixes": [{"prefix": prefix, "policy": "latest"}
@@ -110,21 +109,7 @@ def agent_settings(host: str, variables: Json, services: Json) -> Json:
             **variables.get("holdfast_agent_settings", {})}
 
 
-def backup_plan(directory: str) -> Json:
-    user = pwd.getpwuid(os.getuid())
-    script = Path(user.pw_dir, "holdfast-backup.sh")
-    advice = "Remove it, or set holdfast_backup to false and schedule the backups yourself."
-    require(not script.exists()
-            or f"/{Path(directory).name}/clients/" in script.read_text("utf-8"),
-            f"{script} does not back up the cluster of {directory}. {advice}")
-    require(not OLD_CRON_FILE.exists() or (
-        OLD_CRON_FILE.read_text("utf-8").strip() == OLD_CRON_JOB.format(user.pw_name)
-        and Path(directory) == Path(user.pw_dir, "prod")),
-        f"{OLD_CRON_FILE} is not the recipe's job for this cluster. {advice}")
-    return {"user": user.pw_name, "backup_script": str(script)}
-
-
-def make_plan(inventory: Json) -> Json:
+def checked_plan(inventory: Json) -> Json:
     hosts = inventory["hosts"]
     require(len(inventory["members"]) >= 3,
             "The group holdfast_members needs at least three hosts, so that one can restart.")
@@ -136,4 +121,21 @@ def make_plan(inventory: Json) -> Json:
             "Two members have the same address.")
     plan["agents"] = {host: agent_settings(host, hosts[host], plan["services"])
                       for host in inventory["agents"]}
-    return {**plan, **(backup_plan(plan["dir"]) if plan["backup"] else {})}
+    if plan["backup"]:
+        plan["backup_job"] = backup_plan(Path(plan["dir"]))
+    return plan
+
+
+def make_plan(inventory: Json) -> Json:
+    warnings = misspelled_groups(inventory.get("groups", {}), inventory.get("with_service", []))
+    if "pid" in inventory:
+        warnings += unread_variables(playbooks_of(inventory["pid"]),
+                                     list(map(Path, inventory["sources"])))
+    try:
+        plan = checked_plan(inventory)
+    except Problem as problem:
+        raise Problem(" ".join([str(problem), *warnings])) from None
+    if not plan["release"]:
+        warnings.append("Set holdfast_release in the group `all`. Without it, the site.yml of "
+                        "0.15.0 would downgrade this cluster without asking.")
+    return {**plan, "warnings": warnings}

@@ -19,10 +19,17 @@
       {%- for name in query('varnames', hf_common) -%}
       {%-   set _ = common.update({name: query('vars', name)[0]}) -%}
       {%- endfor -%}
-      {{ {'members': members, 'agents': agents, 'hosts': hosts, 'common': common} | to_json }}
+      {%- set with_service = [] -%}
+      {%- for host in groups.all if 'holdfast_service' in hostvars[host] -%}
+      {%-   set _ = with_service.append(host) -%}
+      {%- endfor -%}
+      {{ {'members': members, 'agents': agents, 'hosts': hosts, 'common': common,
+          'groups': groups, 'with_service': with_service, 'pid': hf_parent | int,
+          'sources': ansible_inventory_sources + [playbook_dir]} | to_json }}
   vars:
     ansible_become: false
-    hf_common: ^holdfast_(dir|services|limits|backup|renew|(certificate|renew)_days|wait_seconds)$
+    hf_common: "^holdfast_(release|downgrade_to|dir|services|limits|backup|renew|\
+      (certificate|renew)_days|wait_seconds)$"
   register: hf_checked
   changed_when: false
 
@@ -30,8 +37,10 @@
   ansible.builtin.set_fact:
     hf_plan: "{{ hf_checked.stdout | from_json }}"
 
-# Two runs could each find that a different member can be spared. A lookup runs in a child of
-# ansible-playbook, and `tail` holds the lock for as long as that parent lives.
+- ansible.builtin.import_tasks: warn.yml
+
+# Two runs could each find that a different member can be spared. `tail` holds the lock for as long
+# as ansible-playbook lives.
 - name: Keep other runs out
   ansible.builtin.shell: |
     set -e
@@ -39,7 +48,5 @@
     exec 9>{{ (hf_dir ~ '.lock') | quote }}
     flock -w 2 9 || { echo 'Another run is changing this cluster. Wait for it.' >&2; exit 1; }
     tail -f -s 0.2 --pid={{ hf_parent }} /dev/null >/dev/null 2>&1 &
-  vars:
-    ansible_become: false
-    hf_parent: "{{ lookup('file', '/proc/self/stat').rpartition(')')[2].split()[1] }}"
+  vars: {ansible_become: false}
   changed_when: false

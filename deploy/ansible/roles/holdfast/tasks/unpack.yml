@@ -51,6 +51,12 @@
         mv -T {{ hf_target }}.part {{ hf_target }}
       when: not hf_unpacked.stat.exists
 
-    - name: Note its directory
+    - name: Ask for its release
+      ansible.builtin.command: "{{ hf_target }}/bin/holdfastctl --version"
+      register: hf_asked
+      changed_when: false
+
+    - name: Note its directory and its release
       ansible.builtin.set_fact:
         hf_release: "{{ hf_target }}"
+        hf_version: "{{ hf_asked.stdout.split()[1] }}"

@@ -7,5 +7,7 @@ hf_login: ". {{ (hf_dir ~ '/clients/root/env') | quote }}"
 # $NAME and ~ in them.
 hf_admin: "{{ ansible_playbook_python | quote }} -B {{ (role_path ~ '/files/admin.py') | quote }}"
 hf_plan_json: "{{ hostvars.localhost.hf_plan | to_json }}"
+# The ansible-playbook of this run. A lookup runs in a child of that process.
+hf_parent: "{{ lookup('file', '/proc/self/stat').rpartition(')')[2].split()[1] }}"
 # It exists from the moment that a member's files change until the member has started with them.
 hf_pending: /run/holdfastd-restart-pending
