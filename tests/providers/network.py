@@ -98,7 +98,7 @@ class Network(contextlib.ExitStack):
 
         One program can then stand for the local clients of all sites, on one clock.
         """
-        _ip("link set lo up", f"address add {_HUB_ADDRESS}/32 dev lo")
+        _ip("link set lo up", f"address replace {_HUB_ADDRESS}/32 dev lo")
         for site, namespace in self._namespaces.items():
             device = f"local-{site}"
             _ip(f"link add {device} type veth peer name eth1",
