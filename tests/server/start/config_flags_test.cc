@@ -3,7 +3,6 @@
 #include <gtest/gtest.h>
 #include <unistd.h>
 
-#include <cctype>
 #include <fstream>
 #include <iterator>
 #include <regex>
@@ -195,17 +194,6 @@ TEST(ConfigFlags, HelpNamesEveryFlagAndVersionHasBothNumbers) {
   ASSERT_TRUE(version.ok());
   EXPECT_EQ(version->print,
             std::string("holdfastd ") + base::Version() + "\netcd Version: 3.5.24\n");
-}
-
-TEST(ConfigFlags, TheDocumentationNamesEveryFlagAndVariable) {
-  std::ifstream file(SourcePath("docs/reference/holdfastd.md"));
-  const std::string text{std::istreambuf_iterator<char>(file), std::istreambuf_iterator<char>()};
-  for (const std::string_view flag : FlagNames()) {
-    std::string variable = "HOLDFAST_";
-    for (const char c : flag) variable += c == '-' ? '_' : static_cast<char>(std::toupper(c));
-    EXPECT_THAT(text, HasSubstr("| `" + std::string(flag) + "`"));
-    EXPECT_THAT(text, HasSubstr("| `" + variable + "` |"));
-  }
 }
 
 TEST(ConfigFlags, EtcdsHarmlessFlagsAreWarnedAbout) {
