@@ -25,7 +25,7 @@ BUILT = {
 }
 # The files of the source tree, in the same way.
 COPIED = {
-    "": ("LICENSE", "CHANGELOG.md", "deploy/archive/install", "deploy/archive/cluster",
+    "": ("LICENSE", "NOTICE", "CHANGELOG.md", "deploy/archive/install", "deploy/archive/cluster",
          "deploy/archive/demo"),
     "libexec/holdfast": ("deps/members.sh", "deploy/archive/fonts.conf"),
     "include/holdfast": ("client/include/holdfast/holdfast.h",),

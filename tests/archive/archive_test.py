@@ -111,6 +111,7 @@ class Contents(Unpacked):
         for package in ("libssl3", "librocksdb7.8", "libstdc++6", "libbsd0", "libcairo2", "libcli11-dev"):
             self.assertIn("Copyright", (self.top / "licenses" / package).read_text())
             self.assertRegex((self.top / "licenses/bundled-libraries.txt").read_text(), rf"(?m)^{re.escape(package)} \d")
+        self.assertIn("The etcd Authors", (self.top / "NOTICE").read_text())
         self.assertEqual(Path(f"{ARCHIVE}.sha256").read_text().split(),
                          [hashlib.sha256(ARCHIVE.read_bytes()).hexdigest(), ARCHIVE.name])
 

@@ -43,7 +43,8 @@ class Contents(unittest.TestCase):
         metadata = email.message_from_string(self.read("/METADATA"))
         self.assertEqual((metadata["License"], metadata["Description-Content-Type"]), ("Apache-2.0", "text/markdown"))
         self.assertIn("import holdfast", metadata.get_payload())
-        self.assertEqual(self.read("/LICENSE"), (SOURCE / "LICENSE").read_text())
+        for name in ("LICENSE", "NOTICE"):
+            self.assertEqual(self.read(f"/{name}"), (SOURCE / name).read_text())
 
     def test_the_libraries_are_those_that_the_tests_run_with(self):
         versions = dict(line.split()[:2] for line in self.read("/bundled-libraries.txt").splitlines())
