@@ -66,6 +66,8 @@ class DrillRun {
   void Judge(bool must_bite = false);
   // The figure that shows the run, without phases: those are added. At most one.
   void SetPlot(Plot plot) { plot_ = std::move(plot); }
+  // A second figure with only the main result, which is written as NAME-summary.
+  void SetSummaryPlot(Plot plot) { summary_plot_ = std::move(plot); }
 
   // In short steps. Cancelled if the bench was interrupted.
   absl::Status Sleep(absl::Duration duration) const;
@@ -80,6 +82,7 @@ class DrillRun {
   const std::vector<std::string>& notes() const { return notes_; }
   const std::string& factor_text() const { return factor_text_; }
   const Plot& plot() const { return plot_; }
+  const Plot& summary_plot() const { return summary_plot_; }
   bool Fails(const Goal& goal) const;
   bool passed() const;
 
@@ -94,6 +97,7 @@ class DrillRun {
   std::vector<DrillTable> tables_;
   std::vector<std::string> notes_;
   Plot plot_;
+  Plot summary_plot_;
 };
 
 // One entry of `holdfast-bench drill list`.

@@ -23,11 +23,17 @@ namespace {
 absl::StatusOr<std::string> WritePlotOf(const DrillEntry& entry, const DrillRun& run,
                                         const Hardware& hardware) {
   if (run.plot().panels.empty()) return std::string();
-  Plot plot = run.plot();
-  plot.footer = fmt::format("holdfast-bench drill {} · {} cores, {} · seed {}", entry.name,
-                            hardware.cores, hardware.cpu_model, run.options().seed);
+  const auto write = [&](Plot plot, const std::string& files) {
+    plot.footer = fmt::format("holdfast-bench drill {} · {} cores, {} · seed {}", entry.name,
+                              hardware.cores, hardware.cpu_model, run.options().seed);
+    return WritePlot(plot, files);
+  };
   const std::string base = (std::filesystem::path(run.options().drill.out) / entry.name).string();
-  if (absl::Status status = WritePlot(plot, base); !status.ok()) return status;
+  absl::Status status = write(run.plot(), base);
+  if (status.ok() && !run.summary_plot().panels.empty()) {
+    status = write(run.summary_plot(), base + "-summary");
+  }
+  if (!status.ok()) return status;
   return base + ".svg, .png";
 }
 

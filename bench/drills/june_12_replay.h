@@ -53,6 +53,7 @@ class June12Replay {
   void AddTable();
   void AddLoginsTable();
   void AddPlot();
+  void AddSummaryPlot();
   Track::Totals During(size_t product) const;
   Track::Totals During(Need need) const;
   std::vector<const Track*> TracksOf(Need need) const;

@@ -132,6 +132,7 @@ void June12Replay::Report() {
   AddLoginsTable();
   if (agent_ != nullptr) agent_->AddTable();
   AddPlot();
+  AddSummaryPlot();
 }
 
 void June12Replay::AddTable() {
@@ -276,6 +277,44 @@ void June12Replay::AddPlot() {
   rate.limits.push_back({kHerdGoal * normal, "twice the normal rate"});
   plot.panels.push_back(std::move(rate));
   run_.SetPlot(std::move(plot));
+}
+
+void June12Replay::AddSummaryPlot() {
+  using Tracks = std::vector<const Track*>;
+  Plot plot = run_.timeline().NewPlot(
+      "Configuration and logins through an outage of the store",
+      fmt::format("The 2 h 36 min of 12 June 2025, replayed at {:.0f}x speed", run_.factor()));
+  plot.marks.clear();
+  const auto add = [&](const char* title, const Tracks& own, const Tracks& linearizable,
+                       const Tracks& serializable) {
+    PlotPanel panel = {.title = title, .y_label = "% served", .y_max = 110, .height = 0.7};
+    const auto line = [&](const Tracks& tracks, PlotLine style) {
+      if (tracks.empty()) return;
+      style.points = Track::ServedPercent(tracks, end_ns_);
+      panel.lines.push_back(std::move(style));
+    };
+    line(own, {.name = "Holdfast", .color = PlotColor::kBlue, .width = 7});
+    line(linearizable, {.name = "etcd", .color = PlotColor::kOrange, .width = 2.5});
+    line(serializable, {.name = "etcd, serializable reads",
+                        .color = PlotColor::kOrange,
+                        .dash = PlotDash::kDashed,
+                        .width = 2.5});
+    plot.panels.push_back(std::move(panel));
+  };
+  Tracks linearizable, serializable;
+  for (size_t i = 0; etcd_ != nullptr && i < tracks_.size(); ++i) {
+    if (ProductsOfJune12()[i].need != Need::kConfig) continue;
+    linearizable.push_back(&etcd_->linearizable(i));
+    serializable.push_back(&etcd_->serializable(i));
+  }
+  add("Reads of configuration", TracksOf(Need::kConfig), linearizable, serializable);
+  if (people_ != nullptr) {
+    const auto on_etcd = [&](bool stale) {
+      return etcd_ == nullptr ? Tracks() : Tracks{&people_->on_etcd(stale)};
+    };
+    add("Logins with a password", {&people_->track()}, on_etcd(false), on_etcd(true));
+  }
+  run_.SetSummaryPlot(std::move(plot));
 }
 
 }  // namespace holdfast::bench
