@@ -209,7 +209,8 @@ class FirstSteps(OnlyGlibc):
         print(f"first result after {first:.1f} s, all after {lines[-1][0]:.0f} s ... ", end="", flush=True)
         self.assertLess(first, 60)
         self.assertNotRegex(output, "Fontconfig|the row of people is skipped|the rows of the agent are skipped")
-        self.assertIn("<svg", (self.root / "tmp/drills/june-12.svg").read_text())
+        for plot in ("june-12", "june-12-summary"):
+            self.assertIn("<svg", (self.root / f"tmp/drills/{plot}.svg").read_text())
 
     def test_three_members_serve_a_c_program_and_the_bench(self):
         self.assertIn("up: --endpoints 127.0.0.1:2379,", run(*self.shell("/current/cluster up")))
