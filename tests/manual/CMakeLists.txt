@@ -6,7 +6,7 @@ file(GLOB pages CONFIGURE_DEPENDS RELATIVE ${PROJECT_SOURCE_DIR}
   ${PROJECT_SOURCE_DIR}/docs/run/*.md ${PROJECT_SOURCE_DIR}/docs/use/*.md)
 # These pages have no example to run. labels_test fails when one of them gets one.
 list(REMOVE_ITEM pages docs/run/build.md docs/run/proxy.md docs/run/sizing.md docs/run/web-ui.md
-  docs/run/ansible.md docs/run/archive.md docs/run/helm.md docs/use/mirrors.md)
+  docs/run/ansible.md docs/run/archive.md docs/run/helm.md docs/run/release.md docs/use/mirrors.md)
 # tests/agent/languages_test.py runs the examples of this page.
 list(REMOVE_ITEM pages docs/use/languages.md)
 foreach(page README.md docs/quickstart.md ${pages})
