@@ -17,6 +17,8 @@ class BuildWithLibrary(build_py):  # type: ignore[misc]
         super().run()
         if getattr(self, "editable_mode", False):
             return
+        # Debian 12's setuptools overlooks the NOTICE, and later ones deprecate its setting.
+        self.distribution.metadata.license_files = ["LICENSE", "NOTICE"]
         if tag := add_library(Path(self.build_lib, "holdfast")):
             if wheel := self.distribution.get_command_obj("bdist_wheel", create=False):
                 wheel.plat_name = tag

@@ -340,7 +340,7 @@ class Installing(Cluster):
             self.skipTest("this Python lacks pip, setuptools or wheel")
         for name in ("client/python", "deploy/release", "deploy/wheel"):
             shutil.copytree(SOURCE / name, self.folder / "checkout" / name, dirs_exist_ok=True)
-        for name in ("pyproject.toml", "setup.py", "LICENSE"):
+        for name in ("pyproject.toml", "setup.py", "LICENSE", "NOTICE"):
             shutil.copy(SOURCE / name, self.folder / "checkout")
         return self.python("-m", "pip", "install", "--no-index", "--no-build-isolation",
                            "--target", "site", "./checkout", PYTHONPATH="", **variables)
