@@ -30,8 +30,9 @@ def main() -> None:
                  "max_age": "1h"}]
     with holdfast.Client(endpoints=endpoints.split(","), name="holdfast-bench",
                          prefixes=prefixes) as client:
-        mirror = client.mirror(prefix)
-        assert mirror is not None
+        found = client.mirror(prefix)
+        assert found is not None
+        mirror = found  # mypy forgets the assertion inside a lambda.
         accounts = holdfast.Accounts(client, accounts_prefix)
         print(cpu_time_of(lambda: mirror.get(key).value),
               cpu_time_of(lambda: accounts.check_api_key(api_key).name))
