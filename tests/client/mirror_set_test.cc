@@ -146,9 +146,7 @@ TEST_F(MirrorSetTest, ANewWatchWithoutAProofAsksAgainSoonButNotForLong) {
   scheduler_->Advance(absl::Milliseconds(1000));
   EXPECT_EQ(line().requests.size(), 3u) << "the watch, its first mark, and one more";
   scheduler_->Advance(absl::Seconds(2));
-  const size_t before = line().requests.size();
-  scheduler_->Advance(absl::Seconds(1));
-  EXPECT_EQ(line().requests.size(), before + 1);
+  EXPECT_EQ(line().requests.size(), 6u) << "two more marks, and then one each second";
 }
 
 TEST_F(MirrorSetTest, MembersThatWereSilentForLongAreTriedAgainSoon) {
