@@ -47,7 +47,7 @@ def cluster_plan(common: Json) -> Json:
     require(plan["renew_days"] < plan["certificate_days"],
             "holdfast_renew_days must be less than holdfast_certificate_days.")
     for name in ("release", "downgrade_to"):
-        require(re.fullmatch(r"(\d+\.\d+\.\d+)?", str(plan[name])),
+        require(re.fullmatch(r"(\d+\.\d+\.\d+)?", str(plan.setdefault(name, ""))),
                 f"holdfast_{name} must be the number of a release, such as 0.16.0.")
     plan["dir"] = os.path.normpath(os.path.expanduser(str(plan["dir"])))
     require(re.fullmatch(r"/[^*?[$]+", plan["dir"]),
