@@ -51,8 +51,16 @@ absl::Duration ProbeRecord::OverdueAt(const Entry& entry) {
          round_trips * ExpectedRoundTrip(entry);
 }
 
+bool ProbeRecord::AllRefuse() const {
+  return std::ranges::all_of(entries_,
+                             [](const Entry& entry) { return entry.state == State::kRefuses; });
+}
+
 void ProbeRecord::SetState(Entry& entry, State state, absl::Duration now) {
   if (entry.state == state) return;
+  if (AllRefuse()) {  // The outage may be over for the others too.
+    for (Entry& other : entries_) other.due = std::min(other.due, now + kRefusedIntervalMin);
+  }
   if (entry.state != State::kUnknown) entry.healthy_from = now + kHealthyFor;
   entry.state = state;
   entry.since = now;
@@ -136,9 +144,11 @@ void ProbeRecord::OnProbeEnd(size_t endpoint, std::optional<absl::Duration> roun
     entry.due = now + std::clamp((now - entry.since) / 10, kProbeIntervalMin, kProbeIntervalMax);
   } else {
     // A refused connection costs a caller no time, so these probes only detect when the client can
-    // move back.
+    // move back. If all endpoints refuse, calls and mirrors keep trying each of them anyway.
     SetState(entry, State::kRefuses, now);
-    entry.due = now + std::clamp(now - entry.since, kRefusedIntervalMin, kMeasureEvery);
+    entry.due =
+        now + (AllRefuse() ? kMeasureEvery
+                           : std::clamp(now - entry.since, kRefusedIntervalMin, kMeasureEvery));
   }
 }
 

@@ -112,7 +112,8 @@ class ProbeRecord {
 
   static absl::Duration ExpectedRoundTrip(const Entry& entry);
   static absl::Duration OverdueAt(const Entry& entry);
-  static void SetState(Entry& entry, State state, absl::Duration now);
+  bool AllRefuse() const;
+  void SetState(Entry& entry, State state, absl::Duration now);
   void OnResponse(Entry& entry, absl::Duration round_trip, absl::Duration now);
   void OnUnresponsive(Entry& entry, absl::Duration now);
 

@@ -91,6 +91,26 @@ TEST(ProbeRecord, AFailedConnectionEndsTheBeliefThatAnEndpointResponds) {
   EXPECT_EQ(network.endpoints[1].probes, 1);
 }
 
+TEST(ProbeRecord, ProbesOnceAMinuteWhileAllRefuseAndSoonAfterOneReturns) {
+  ProbedNetwork network({1, 1, 1});
+  network.Run(Seconds(5));
+  for (size_t i = 0; i < network.endpoints.size(); ++i) {
+    network.endpoints[i].refuses = true;
+    network.record.OnNotConnected(i, network.now);
+  }
+  network.Run(Seconds(5));
+  for (auto& endpoint : network.endpoints) endpoint.probes = 0;
+  network.Run(Seconds(90));
+  for (auto& endpoint : network.endpoints) {
+    EXPECT_EQ(endpoint.probes, 1);
+    endpoint.refuses = false;
+  }
+  network.record.OnTraffic(0, network.now);
+  network.Run(Seconds(2));
+  EXPECT_EQ(network.record.state(1), ProbeRecord::State::kResponds);
+  EXPECT_EQ(network.record.state(2), ProbeRecord::State::kResponds);
+}
+
 TEST(ProbeRecord, BeginsWithTheEndpointThatRespondsMuchSooner) {
   ProbedNetwork net({70, 80, 1});
   EXPECT_EQ(net.record.FirstChoice(net.now), std::nullopt);
