@@ -4,7 +4,6 @@
 // that is mentioned below is the mirror's check against mass deletions.
 #pragma once
 
-#include <cstddef>
 #include <memory>
 #include <set>
 #include <string>
@@ -14,13 +13,9 @@
 namespace holdfast::internal {
 
 struct RejectedRecords {
-  // The maximum number of keys in `intended`, which is copied at each change. Further keys are left
-  // out, so they count as part of the bad change.
-  static constexpr size_t kIntendedKeysMax = 4096;
-
   MirrorSnapshot records = {};  // The newest snapshot.
-  // The keys that were changed or removed after the rejection, in steps that would have passed the
-  // guard by themselves. They are assumed not to be part of the bad change. May be null.
+  // The served keys whose change or removal may be a revocation, because it is not known to be part
+  // of the bad change. May be null.
   std::shared_ptr<const std::set<std::string>> intended = nullptr;
   // For the agent's mirrors: the keys that the first rejected revision deleted, if it deleted
   // several and was rejected by itself. May be null.

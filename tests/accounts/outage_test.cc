@@ -135,6 +135,42 @@ TEST_F(Losses, LaterRevocationsApplyButASecondMassDeletionDoesNot) {
   for (const char* name : {"x1", "y3"}) EXPECT_TRUE(Login(name).ok());
 }
 
+TEST_F(Losses, AnyNumberOfLaterRevocationsApply) {
+  constexpr int kRevoked = 5000;
+  AwaitRevision(PutMany("users/z", kRevoked, ToJson(ann)));
+  AwaitRevision(PutMany("keys/k", 10, ToJson(key.record)));
+  ExpectUpdateRejected(store.DeletePrefix("/a/keys/"), "were deleted");
+  ann.disabled = true;
+  ExpectUpdateRejected(PutMany("users/z", kRevoked, ToJson(ann)), "were deleted");
+  ExpectUpdateRejected(store.Delete("/a/users/y1"), "were deleted");
+  EXPECT_TRUE(FailsWith(Login("y1"), "was removed"));
+}
+
+TEST_F(Losses, AFullSyncAdmitsNoUserWhoMayHaveBeenRevokedBeforeTheLoss) {
+  store.StopServing();
+  ann.disabled = true;
+  store.Put("/a/users/x1", ToJson(ann));
+  const uint64_t loss = store.DeletePrefix("/a/users/x");
+  store.Compact();
+  store.ResumeServing();
+  ExpectUpdateRejected(loss, "were deleted");
+  EXPECT_TRUE(FailsWith(Login("x1"), "was removed"));
+  EXPECT_TRUE(Login("y1").ok());
+  ann.disabled = false;
+  AwaitRevision(PutMany("users/x", 69, ToJson(ann)));
+  EXPECT_TRUE(Login("x2").ok());
+}
+
+TEST_F(Losses, AFullSyncOfAReplacedStoreKeepsTheUsers) {
+  store.StopServing();
+  store.DeletePrefix("/a/users/x");
+  store.NewIncarnation();
+  store.ResumeServing();
+  ASSERT_TRUE(store.WaitUntil([&] { return client->mirror("/a/")->status().refused_revision != 0; },
+                              kAccountsWaitMax));
+  EXPECT_TRUE(Login("x1").ok());
+}
+
 TEST_F(Losses, AcceptingALossDoesNotCoverALaterOne) {
   ExpectUpdateRejected(store.DeletePrefix("/a/users/x"), "`holdfastctl accept /a/`");
   const uint64_t second = store.DeletePrefix("/a/users/y1");

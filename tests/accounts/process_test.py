@@ -305,6 +305,27 @@ class Services(Store):
     def test_no_restart_undoes_a_revocation_under_fail_closed(self) -> None:
         self.revoke_behind_a_mass_deletion(policy="fail-closed", max_age="1h")
 
+    def test_no_restart_undoes_a_revocation_that_a_full_sync_hides(self) -> None:
+        prefixes = [{"prefix": "/accounts/", "cluster_wait": "1h", "policy": "fail-closed", "max_age": "1h"}]
+        self.write("users", "".join(f"u{i}:{HASH}\n" for i in range(10)).encode())
+        self.run_accounts("import users")
+        self.open(prefixes)
+        self.client.close()
+        self.ctl("accounts disable u0")
+        self.ctl("del --prefix /accounts/users/u")
+        revision = int(self.json("put /accounts/seen 1")["header"]["revision"])
+        self.ctl(f"compact {revision}")
+        self.open(prefixes)
+        mirror = self.client.mirror("/accounts/")
+        eventually(lambda: mirror.status()["refused_revision"] == revision)
+        self.login()
+        self.refused("was removed", self.login, "u0")
+        self.client.close()
+        self.members[0].kill()
+        self.open(prefixes)
+        self.login()
+        self.refused("has changed in the store", self.login, "u0")
+
     def test_a_call_in_flight_survives_close(self) -> None:
         self.open()
         client, mirror = self.client, self.client.mirror("/accounts/")

@@ -60,17 +60,21 @@ RejectedRecords RejectedRecordsForAdopter(const RejectedRecords& last, const Ver
   RejectedRecords next = {.records = head.records, .intended = last.intended};
   auto intended = std::make_shared<std::set<std::string>>();
   if (last.intended != nullptr) *intended = *last.intended;
-  const auto add = [&intended](std::string_view key) {
-    if (intended->size() < RejectedRecords::kIntendedKeysMax) intended->emplace(key);
-  };
-  if (last.records.revision() != 0 && rule(last.records, head.records, {}).ok()) {
-    VersionStore::Diff(last.records, head.records, SIZE_MAX,
+  const auto add_changes_since = [&](const MirrorSnapshot& before) {
+    VersionStore::Diff(before, head.records, SIZE_MAX,
                        [&](std::string_view key, const EntryView* was, const EntryView*) {
-                         if (was != nullptr) add(key);
+                         if (was != nullptr && served.records.Find(key).has_value())
+                           intended->emplace(key);
                        });
+  };
+  const uint64_t since = std::max(last.records.revision(), served.revision);
+  if (head.SameHistory(served) && head.change_before_last > since && events.log_from() > since) {
+    add_changes_since(served.records);
+  } else if (last.records.revision() != 0 && rule(last.records, head.records, {}).ok()) {
+    add_changes_since(last.records);
   } else if (head.SameHistory(served)) {
-    const uint64_t since = std::max(last.records.revision(), served.revision);
-    std::ranges::for_each(KeysOfSmallChanges(events, since, served), add);
+    for (const std::string_view key : KeysOfSmallChanges(events, since, served))
+      intended->emplace(key);
   }
   next.intended = std::move(intended);
   return next;

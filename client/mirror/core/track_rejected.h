@@ -13,10 +13,12 @@
 
 namespace holdfast::internal {
 
-// Returns the head's records. If the step from `last` to `head` would have passed `rule` by itself,
-// the keys that it has changed or deleted are added to `intended`, up to
-// RejectedRecords::kIntendedKeysMax (4096). Those changes are assumed not to be part of the bad
-// one. If the step fails and had several revisions, the same applies to its small `events`.
+// Returns the head's records, and adds to `intended` the served keys that may have been revoked in
+// the step from `last` to `head`:
+// - If the step had several revisions and `events` lacks them, as after a full sync, these are all
+//   keys that differ. Any of them may have been revoked before the bad change removed it.
+// - If the step would have passed `rule` by itself, they are the keys that it has changed.
+// - Otherwise they are the keys of its small `events`.
 RejectedRecords RejectedRecordsForAdopter(const RejectedRecords& last, const Version& head,
                                           const Version& served, const Guard& rule,
                                           const ApprovalTracker& events);
