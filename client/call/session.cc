@@ -47,7 +47,7 @@ bool IsNoSpace(const absl::Status& status) {
   return ServerSaid(status).value_or("").ends_with("database space exceeded");
 }
 
-// Whether an open was refused for a full table of sessions. Members before 0.16.0 drop none.
+// Whether an open was refused for a full table of sessions. Members before 1.0.0 drop none.
 bool IsTableFull(const absl::Status& status) {
   return absl::IsResourceExhausted(status) && ServerSaid(status).has_value() && !IsNoSpace(status);
 }

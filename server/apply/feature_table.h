@@ -126,7 +126,7 @@ inline constexpr Feature kPrefixLimits = {
 // A limit on the bytes per second that a prefix accepts.
 inline constexpr Feature kByteRates = {
     .cluster_version = 10,
-    .release = "0.16.0",
+    .release = "1.0.0",
     .message =
         "holdfast: before the first rate in bytes, every member must confirm that its holdfastd "
         "supports such rates; nothing was changed"};

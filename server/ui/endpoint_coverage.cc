@@ -16,7 +16,7 @@ EndpointCoverage::EndpointCoverage(const v1::OverviewResponse& overview,
     if (!member.has_state()) continue;
     const auto checkup = std::ranges::find(checkups, member.id(), &v1::Checkup::author);
     if (checkup == checkups.end()) {
-      // A release before 0.16.0 does not give its id, so its endpoint would seem to lead nowhere.
+      // A release before 1.0.0 does not give its id, so its endpoint would seem to lead nowhere.
       reachable_.clear();
       return;
     }

@@ -82,7 +82,7 @@ void CheckWriteSessions(const MemberContext& member, const MetricsRegistry& metr
               .subject = subject,
               .text = text,
               .advice = "Writes continue. Have short-lived processes close their clients, or "
-                        "upgrade their library to 0.16.0. This shows who writes, and from where",
+                        "upgrade their library to 1.0.0. This shows who writes, and from where",
               .command = "holdfastctl history"},
              problems);
 }

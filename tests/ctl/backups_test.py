@@ -92,7 +92,7 @@ class Backups(Base):
 
     def test_the_first_limit_of_each_kind_says_that_it_prevents_a_downgrade(self):
         self.serve()
-        for option, release in ("--max-keys 5", "0.15.0"), ("--max-byte-rate 1M", "0.16.0"):
+        for option, release in ("--max-keys 5", "0.15.0"), ("--max-byte-rate 1M", "1.0.0"):
             self.ctl(f"rule limit /a/ {option}")
             self.assertIn(f"no longer go back to a release before {release}", self.said)
             self.ctl(f"rule limit /b/ {option}")

@@ -152,7 +152,7 @@ class Values(unittest.TestCase):
                           for more in ({}, {"priorityClassName": "high"}, {"priorityQuota": False})], [True, False, False])
 
     def test_an_agent_of_0_15_gets_no_setting_that_it_rejects(self) -> None:
-        for tag, agent, is_set in (("0.15.0", {}, False), ("0.15.99", {}, True), ("0.16.0", {}, True),
+        for tag, agent, is_set in (("0.15.0", {}, False), ("0.15.99", {}, True), ("1.0.0", {}, True),
                                    ("0.15.0", {"plainClients": True}, True), ("mine", {"plainClients": False}, False)):
             settings = self.objects({"image": {"tag": tag}, "agent": agent})["ConfigMap", "kv-sidecar"]["data"]["agent.json"]
             self.assertEqual("plain_clients" in settings, is_set, (tag, agent))

@@ -161,7 +161,7 @@ void WarnOfRaisedVersion(std::optional<uint32_t> before, const v1::PrefixLimits&
   io.err << fmt::format(
       "holdfastctl: this was the cluster's first {}, so its members can no longer go back to a "
       "release before {}\n",
-      has_rate ? "rate in bytes" : "limit", has_rate ? "0.16.0" : "0.15.0");
+      has_rate ? "rate in bytes" : "limit", has_rate ? "1.0.0" : "0.15.0");
 }
 
 }  // namespace
@@ -188,7 +188,7 @@ ExitCode SetLimits(const Common& common, const RolloutArgs& args, Io io) {
   // An older member ignores the field, and rejects the request only if it has no other limit.
   const bool has_byte_rate = request.limits().max_bytes_per_second() > 0;
   constexpr std::string_view kNeedsRelease =
-      "--max-byte-rate needs Holdfast 0.16.0 on every member";
+      "--max-byte-rate needs Holdfast 1.0.0 on every member";
   if (has_byte_rate && absl::IsInvalidArgument(response.status()))
     io.err << fmt::format("holdfastctl: note that {}\n", kNeedsRelease);
   if (!response.ok() && !absl::IsUnknown(response.status()))

@@ -610,7 +610,7 @@ HF_API hf_code hf_live_open(hf_client* client, hf_bytes key,
                             void* context, hf_live** out, hf_error** error);
 /* As hf_live_open, but it also opens if the key is missing or invalid. It then starts with the last
  * valid value that the disk cache has, or else with a copy of `default_value`, which is not passed
- * to `check`. Under a fail-closed policy, the key must still exist. Since 0.16.0. */
+ * to `check`. Under a fail-closed policy, the key must still exist. Since 1.0.0. */
 HF_API hf_code hf_live_open_with_default(hf_client* client, hf_bytes key, hf_bytes default_value,
                                          int (*check)(void* context, hf_bytes value, char* why,
                                                       size_t why_size),
@@ -632,7 +632,7 @@ HF_API void hf_live_on_change(const hf_live* live, void (*changed)(void* context
 HF_API void hf_live_free(hf_live* live);
 
 HF_API hf_bytes hf_value_bytes(const hf_value* value);
-/* Returns 1 for the `default_value` of hf_live_open_with_default, and otherwise 0. Since 0.16.0. */
+/* Returns 1 for the `default_value` of hf_live_open_with_default, and otherwise 0. Since 1.0.0. */
 HF_API int hf_value_is_default(const hf_value* value);
 HF_API void hf_value_free(hf_value* value);
 

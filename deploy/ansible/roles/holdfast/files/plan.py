@@ -48,7 +48,7 @@ def cluster_plan(common: Json) -> Json:
             "holdfast_renew_days must be less than holdfast_certificate_days.")
     for name in ("release", "downgrade_to"):
         require(re.fullmatch(r"(\d+\.\d+\.\d+)?", str(plan.setdefault(name, ""))),
-                f"holdfast_{name} must be the number of a release, such as 0.16.0.")
+                f"holdfast_{name} must be the number of a release, such as 1.0.0.")
     plan["dir"] = os.path.normpath(os.path.expanduser(str(plan["dir"])))
     require(re.fullmatch(r"/[^*?[$]+", plan["dir"]),
             "holdfast_dir must be an absolute path without the characters * ? [ and $.")
