@@ -172,16 +172,16 @@ class Parser {
   Override result_;
 };
 
-absl::Status Trusted(const struct stat& info, const std::string& path) {
+absl::Status Trusted(const struct stat& info, const std::string& path, uid_t service) {
   if (!S_ISREG(info.st_mode)) {
     return absl::FailedPreconditionError(
         base::ToAbsl(fmt::format("the override {} is not a regular file", path)));
   }
-  if (info.st_uid != geteuid() && info.st_uid != 0) {
+  if (info.st_uid != service && info.st_uid != 0) {
     return absl::FailedPreconditionError(
-        base::ToAbsl(fmt::format("the override {} is not used: it belongs to user {}, not to this "
-                                 "process's user ({}) or root; chown it",
-                                 path, info.st_uid, geteuid())));
+        base::ToAbsl(fmt::format("the override {} is not used: it belongs to user {}, not to the "
+                                 "service's user or root; run chown {} on it",
+                                 path, info.st_uid, service)));
   }
   if ((info.st_mode & S_IWOTH) != 0) {
     return absl::FailedPreconditionError(base::ToAbsl(fmt::format(
@@ -196,13 +196,13 @@ absl::Status WithPath(const absl::Status& status, const std::string& path) {
 }
 
 // nullopt: it is not there.
-absl::StatusOr<std::optional<std::string>> ReadTrusted(const std::string& path) {
+absl::StatusOr<std::optional<std::string>> ReadTrusted(const std::string& path, uid_t service) {
   const auto fd = OpenFile(path, O_RDONLY | O_NONBLOCK);
   if (absl::IsNotFound(fd.status())) return std::nullopt;
   if (!fd.ok()) return fd.status();
   struct stat info;
   if (fstat(fd->get(), &info) != 0) return DiskError("examine", path, errno);
-  if (absl::Status status = Trusted(info, path); !status.ok()) return status;
+  if (absl::Status status = Trusted(info, path, service); !status.ok()) return status;
   auto text = base::ReadAll(fd->get(), path, kOverrideBytesMax, DiskError);
   if (!text.ok()) return text.status();
   return *std::move(text);
@@ -276,8 +276,9 @@ absl::StatusOr<std::string> FormatOverride(const Override& content) {
   return root.dump(2) + "\n";
 }
 
-absl::StatusOr<Override> ReadOverride(const std::string& path, std::string_view prefix) {
-  const auto text = ReadTrusted(path);
+absl::StatusOr<Override> ReadOverride(const std::string& path, std::string_view prefix,
+                                      uid_t service) {
+  const auto text = ReadTrusted(path, service);
   if (!text.ok()) return text.status();
   if (!text->has_value()) return Override{};
   auto parsed = ParseOverride(**text, prefix);
@@ -308,7 +309,7 @@ absl::StatusOr<std::optional<Override>> OverrideFile::Poll() {
   if (mark == seen_ && !look_again_) return std::nullopt;
   timespec now;
   clock_gettime(CLOCK_REALTIME, &now);
-  auto text = ReadTrusted(path_);
+  auto text = ReadTrusted(path_, geteuid());
   if (!text.ok() && absl::IsInternal(text.status())) return Trouble(text.status());  // read again
   seen_ = mark;
   look_again_ = mark.there && Ns(now) - std::max(mark.modified_ns, mark.changed_ns) < kStampNs;

@@ -13,6 +13,8 @@
 // Threads: one at a time.
 #pragma once
 
+#include <unistd.h>
+
 #include <cstdint>
 #include <optional>
 #include <string>
@@ -47,7 +49,9 @@ absl::StatusOr<Override> ParseOverride(std::string_view text, std::string_view p
 absl::StatusOr<std::string> FormatOverride(const Override& content);
 
 // As it is now; not present: there is none. FailedPrecondition: not ours to trust.
-absl::StatusOr<Override> ReadOverride(const std::string& path, std::string_view prefix);
+// The file must belong to root or to `service`, the user of the process that would serve it.
+absl::StatusOr<Override> ReadOverride(const std::string& path, std::string_view prefix,
+                                      uid_t service = geteuid());
 
 // Reads the file when it changed.
 class OverrideFile {

@@ -199,7 +199,9 @@ TEST_F(CacheCtlTest, OverrideIsWrittenAddedToShownAndCleared) {
   EXPECT_EQ(Override(), kOk);
   EXPECT_FALSE((**last_good->PollOverride()).present);
   EXPECT_THAT(FilesWith(dir_.path(), "override"), ElementsAre());
+  EXPECT_EQ(err_.str(), "");
   EXPECT_EQ(Override(), kOk) << "again does no harm";
+  EXPECT_THAT(err_.str(), HasSubstr("had no override"));
 }
 
 TEST_F(CacheCtlTest, OverrideOfMistakesChangesNothing) {
@@ -248,15 +250,36 @@ TEST_F(CacheCtlTest, OverrideOfAPrefixThatNobodyMirrorsIsWarnedOf) {
 
 TEST_F(CacheCtlTest, OverrideByRootBelongsToTheService) {
   if (geteuid() != 0) GTEST_SKIP() << "needs root";
-  ASSERT_EQ(chown(dir_.path().c_str(), 1234, 1234), 0);
+  const std::string path = internal::OverridePath(dir_.path(), kPrefix);
+  const auto put = [&](const std::string& assignment) {
+    args_.put = {assignment};
+    EXPECT_EQ(Override(), kOk) << err_.str();
+    struct stat info = {};
+    EXPECT_EQ(stat(path.c_str(), &info), 0);
+    EXPECT_EQ(info.st_mode & 0777, 0600U);
+    return info.st_uid;
+  };
   args_.prefix = kPrefix;
-  args_.put = {"/config/a=1"};
   args_.note = "why";
+  ASSERT_EQ(chown(dir_.path().c_str(), 1234, 1234), 0);
+  EXPECT_EQ(put("/config/a=1"), 0U) << "root has written the cache, so the service runs as root";
+
+  ASSERT_EQ(chown(Newest().c_str(), 1234, 1234), 0);
+  EXPECT_EQ(put("/config/b=2"), 1234U) << "the service could not read root's file";
+  EXPECT_EQ(put("/config/c=3"), 1234U);
+  EXPECT_EQ(internal::ReadOverride(path, kPrefix, 1234).value().put.size(), 3U);
+  EXPECT_EQ(Verify(), kOk);
+
+  ASSERT_EQ(chown(path.c_str(), 4321, 4321), 0);
+  EXPECT_EQ(Verify(), kRefused);
+  EXPECT_THAT(out_.str(), HasSubstr("chown 1234"));
+
+  args_.prefix = "/other/";
+  args_.put = {"/other/a=1"};
   EXPECT_EQ(Override(), kOk);
-  struct stat info;
-  ASSERT_EQ(stat(internal::OverridePath(dir_.path(), kPrefix).c_str(), &info), 0);
-  EXPECT_EQ(info.st_uid, 1234U);
-  EXPECT_EQ(info.st_mode & 0777, 0600U);
+  struct stat info = {};
+  ASSERT_EQ(stat(internal::OverridePath(dir_.path(), "/other/").c_str(), &info), 0);
+  EXPECT_EQ(info.st_uid, 1234U) << "without a cache file, the directory's owner is the service";
 }
 
 }  // namespace

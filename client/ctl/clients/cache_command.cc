@@ -68,6 +68,25 @@ std::string TimeText(absl::Time time) {
   return absl::FormatTime("%Y-%m-%dT%H:%M:%SZ", time, absl::UTCTimeZone());
 }
 
+struct ServiceUser {
+  uid_t uid;
+  gid_t gid;
+};
+
+// Returns the user of the service whose cache files begin with `stem`. That is this process's own,
+// unless root acts for the owner of the newest cache file, or else of the directory.
+ServiceUser ServiceUserOf(const std::string& dir, const std::string& stem) {
+  const ServiceUser own = {.uid = geteuid(), .gid = getegid()};
+  if (own.uid != 0) return own;
+  const auto files = internal::ListCacheFiles(dir, stem);
+  const internal::CachePlace place = {.dir = dir, .stem = stem};
+  struct stat info = {};
+  const bool has_file = files.ok() && !files->generations.empty() &&
+                        lstat(place.PathOf(files->generations.front()).c_str(), &info) == 0;
+  if (!has_file && stat(dir.c_str(), &info) != 0) return own;
+  return {.uid = info.st_uid, .gid = info.st_gid};
+}
+
 // One override file; the prefix is known from the copies beside it, or was asked for.
 struct FoundOverride {
   std::string path;
@@ -104,7 +123,8 @@ absl::StatusOr<Contents> Examine(const CacheArgs& args, const Surroundings& surr
     if (args.prefix.has_value() && known == prefixes.end()) continue;
     FoundOverride found{.path = item.path(), .prefix = {}, .content = Override{}};
     if (known != prefixes.end()) found.prefix = known->second;
-    found.content = internal::ReadOverride(found.path, found.prefix.value_or(""));
+    found.content = internal::ReadOverride(found.path, found.prefix.value_or(""),
+                                           ServiceUserOf(args.dir, stem).uid);
     contents.overrides.push_back(std::move(found));
   }
   std::sort(contents.overrides.begin(), contents.overrides.end(),
@@ -233,25 +253,29 @@ absl::Status Merge(const CacheArgs& args, Override& content) {
   return absl::OkStatus();
 }
 
-// Whole or not at all, and readable by whoever the directory belongs to: root may be writing for a
-// service that is not.
-absl::Status WriteOverride(const std::string& dir, const std::string& path,
-                           const std::string& text) {
+// Writes the whole file or nothing. It keeps the owner and mode of the file that it replaces,
+// unless the service could then not read it.
+absl::Status WriteOverride(const std::string& path, const std::string& text,
+                           const ServiceUser& service) {
   auto file = base::AtomicFile::Create(fmt::format("{}.part-{}", path, getpid()));
   if (!file.ok()) return file.status();
-  struct stat owner;
-  if (stat(dir.c_str(), &owner) != 0) return internal::DiskError("examine", dir, errno);
-  if (geteuid() == 0 && fchown(file->fd(), owner.st_uid, owner.st_gid) != 0) {
+  KeepOwnerAndMode(file->fd(), AT_FDCWD, path);
+  struct stat info = {};
+  if (fstat(file->fd(), &info) != 0) return internal::DiskError("examine", path, errno);
+  const bool is_readable = info.st_uid == service.uid || (info.st_mode & S_IROTH) != 0 ||
+                           (info.st_gid == service.gid && (info.st_mode & S_IRGRP) != 0);
+  if (!is_readable && fchown(file->fd(), service.uid, service.gid) != 0) {
     return internal::DiskError("change the owner of", path, errno);
   }
-  KeepOwnerAndMode(file->fd(), AT_FDCWD, path);
   const absl::Status status = file->Append(text);
   return status.ok() ? file->Commit(path) : status;
 }
 
 ExitCode ClearOverride(const std::string& path, const CacheArgs& args, Io io) {
-  if (unlink(path.c_str()) != 0 && errno != ENOENT) {
-    return Fail(internal::DiskError("remove", path, errno), io);
+  if (unlink(path.c_str()) != 0) {
+    if (errno != ENOENT) return Fail(internal::DiskError("remove", path, errno), io);
+    io.err << "holdfastctl: warning: exactly this prefix had no override, so nothing has changed; "
+              "`holdfastctl cache show` lists the overrides\n";
   }
   if (absl::Status status = internal::SyncDirectory(args.dir); !status.ok()) {
     return Fail(status, io);
@@ -373,7 +397,8 @@ ExitCode CacheOverride(const Common& common, const CacheArgs& args, Io io) {
   }
   const std::string path = internal::OverridePath(args.dir, *args.prefix);
   if (args.clear) return ClearOverride(path, args, io);
-  auto content = internal::ReadOverride(path, *args.prefix);
+  const ServiceUser service = ServiceUserOf(args.dir, internal::CacheStem(*args.prefix));
+  auto content = internal::ReadOverride(path, *args.prefix, service.uid);
   if (!content.ok()) return Fail(content.status(), io);
   if (!change) return PrintOverride(common, path, *content, io);
   if (args.note.empty()) {
@@ -390,7 +415,7 @@ ExitCode CacheOverride(const Common& common, const CacheArgs& args, Io io) {
                     internal::kOverrideBytesMax),
         io);
   }
-  if (absl::Status status = WriteOverride(args.dir, path, *text); !status.ok()) {
+  if (absl::Status status = WriteOverride(path, *text, service); !status.ok()) {
     return Fail(status, io);
   }
   const auto files = internal::ListCacheFiles(args.dir, internal::CacheStem(*args.prefix));
