@@ -329,6 +329,7 @@ absl::Status CacheWriter::NoteClaim(const GenerationInfo& info) {
 // or trim the journal behind a step, and either would lose a revocation.
 bool CacheWriter::NeedsRepair(const Mine& held, bool is_journaled) {
   if (!tip_.file().has_value() || tip_.file()->header.store != held.store) return false;
+  if (is_journaled && journal_.IsForbidden()) return true;
   const GenerationContent& file = *tip_.file();
   if (seen_.digest != held.id.digest)
     return is_journaled && tip_.log().newest().revision < held.revision;

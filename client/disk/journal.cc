@@ -132,11 +132,13 @@ absl::StatusOr<std::vector<JournalChange>> Journal::ChangesAfter(
 }
 
 absl::Status Journal::Trim(const JournalPosition& cache_file, absl::FunctionRef<bool()> is_newest) {
-  if (log_.Bytes() == 0) return absl::OkStatus();
+  const bool is_forbidden = log_.IsForbidden();
+  if (log_.Bytes() == 0 && !is_forbidden) return absl::OkStatus();
   const std::lock_guard lock(mutex_);
   return log_.Rewrite([&]() -> std::optional<std::vector<std::string>> {
     const absl::StatusOr<RecordLog::Content> content =
-        log_.IsInvalidated() ? RecordLog::Content{.records = {}, .intact = false} : log_.Read();
+        is_forbidden || log_.IsInvalidated() ? RecordLog::Content{.records = {}, .intact = false}
+                                             : log_.Read();
     if (!content.ok() || !is_newest()) return std::nullopt;
     std::vector<std::string> kept;
     for (const JournalChange& change : PathFrom(cache_file, content->records))

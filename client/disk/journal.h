@@ -78,6 +78,8 @@ class Journal {
   bool LeadsTo(const JournalPosition& cache_file, const protocol::RecordDigest& digest);
   absl::Status Sync() const { return log_.Sync(); }
   uint64_t Bytes() const { return log_.Bytes(); }
+  // While this is true, this process can start from no cache file. Trim replaces such a journal.
+  bool IsForbidden() const { return log_.IsForbidden(); }
   // Makes the Trim of another process fail, if one has begun.
   void StopTrims() const { log_.StopRewrites(); }
   // Drops the truncated last change that ChangesAfter has found, if it has. What is appended behind

@@ -108,6 +108,10 @@ bool RecordLog::IsInvalidated() const {
   return lstat(path_.c_str(), &info) == 0 && S_ISLNK(info.st_mode);
 }
 
+bool RecordLog::IsForbidden() const {
+  return absl::IsPermissionDenied(OpenFile(path_, O_RDONLY | O_NOFOLLOW | O_NONBLOCK).status());
+}
+
 absl::Status RecordLog::Sync() const {
   const absl::StatusOr<Fd> fd = OpenFile(path_, O_RDONLY | O_NOFOLLOW | O_NONBLOCK);
   absl::Status status = fd.ok() ? base::SyncFile(fd->get(), path_, DiskError) : fd.status();

@@ -60,6 +60,8 @@ class RecordLog {
   // Replaces the file by a symbolic link, on which Read and Append fail. This needs no descriptor.
   void Invalidate() const;
   bool IsInvalidated() const;
+  // Returns true if this process may not read the file, as after root has created it.
+  bool IsForbidden() const;
 
  private:
   const std::string path_;

@@ -1,6 +1,7 @@
 // The change log of the disk cache: a change costs about its own size, and the guarantees of
 // docs/internals/disk-cache.md hold at every step of a write, with every torn tail, and for the
 // earlier releases that ignore the log.
+#include <sys/fsuid.h>
 #include <unistd.h>
 
 #include <algorithm>
@@ -20,6 +21,7 @@
 #include <gmock/gmock.h>
 #include <gtest/gtest.h>
 
+#include "absl/cleanup/cleanup.h"
 #include "base/rng.h"
 #include "client/ctl/clients/cache_command.h"
 #include "client/disk/cache_directory.h"
@@ -516,6 +518,23 @@ TEST_F(CacheAppendTest, AStepThatTheJournalHasLostIsWrittenAsAFile) {
   ASSERT_EQ(Confirm(*files), absl::OkStatus());
   std::filesystem::remove(PathWith(".journal"));
   ExpectRepair(*files, "revoked");
+}
+
+TEST_F(CacheAppendTest, AJournalThatRootHasLeftIsReplaced) {
+  // Root may read any file, so this thread acts as another user.
+  constexpr uid_t kNobody = 65534;
+  const uid_t user = geteuid() == 0 ? kNobody : geteuid();
+  ASSERT_EQ(chown(dir_.path().c_str(), user, static_cast<gid_t>(-1)), 0);
+  const int before = setfsuid(user);
+  const absl::Cleanup restore = [before] { setfsuid(before); };
+  mirror_.is_journaled = true;
+  const std::unique_ptr<LastGood> files = Begin({"revoked"});
+  ASSERT_EQ(Confirm(*files), absl::OkStatus());
+  WriteFile(PathWith(".journal"), "");
+  std::filesystem::permissions(PathWith(".journal"), std::filesystem::perms::none);
+  ASSERT_FALSE(Open()->Load(nullptr).ok());
+  ExpectRepair(*files, "revoked");
+  EXPECT_EQ(FirstValue(Cached()), "revoked");
 }
 
 TEST_F(CacheAppendTest, AStepFromBeforeThePrefixHadAJournalIsWrittenAsAFile) {
