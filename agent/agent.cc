@@ -50,12 +50,20 @@ void TrimMemoryPeriodically(internal::Scheduler* timers) {
 }
 
 // Returns true if `mirror` has every change that the old process served (Agent H2). Data from a
-// different store cannot be compared, so it does not count as behind.
+// different store cannot be compared, so it does not count as behind. The prefixes may differ.
 bool HasCaughtUpWith(const AgentMirror& mirror, const v1::AgentEstate::Ring& old) {
   if (old.changed_at() == 0) return true;
   const Position now = mirror.position();
   return now.revision != 0 && (now.origin != Origin{{old.cluster_id(), old.incarnation()}} ||
                                now.revision >= old.changed_at());
+}
+
+absl::Status CannotServe(std::string_view prefix, const MirrorStatus& status) {
+  const absl::Status& cause = status.refused_revision != 0 ? status.refused_why : status.denied;
+  return absl::FailedPreconditionError(fmt::format(
+      "the new agent could not serve the current data of {}: {}", base::EscapeForMessage(prefix),
+      cause.ok() ? "it is available neither from the disk cache nor from the store"
+                 : base::Message(cause)));
 }
 
 }  // namespace
@@ -148,19 +156,17 @@ absl::Status Agent::AwaitFirstFiles() {
 absl::Status Agent::AwaitMirrors(const v1::AgentEstate& state) {
   const absl::Duration wait_until = runtime_->Now() + kCatchUpTimeMax;
   for (const v1::AgentEstate::Ring& buffer : state.rings()) {
-    const AgentMirror* const mirror = MirrorFor(buffer);
-    while (mirror != nullptr && !HasCaughtUpWith(*mirror, buffer)) {
-      const MirrorStatus status = mirror->impl().status();
-      if (status.refused_revision == 0 && runtime_->Now() < wait_until) {
-        runtime_->Sleep(kAgentPollInterval);
+    for (const auto& mirror : mirrors_.all()) {
+      // A prefix that has become wider or narrower has keys that the old process serves.
+      if (!mirror->prefix().starts_with(buffer.prefix()) &&
+          !buffer.prefix().starts_with(mirror->prefix()))
         continue;
+      while (!HasCaughtUpWith(*mirror, buffer)) {
+        const MirrorStatus status = mirror->impl().status();
+        if (status.refused_revision != 0 || runtime_->Now() >= wait_until)
+          return CannotServe(mirror->prefix(), status);
+        runtime_->Sleep(kAgentPollInterval);
       }
-      return absl::FailedPreconditionError(
-          fmt::format("the new agent could not serve the current data of {}: {}",
-                      base::EscapeForMessage(mirror->prefix()),
-                      status.refused_revision != 0
-                          ? base::Message(status.refused_why)
-                          : "it is available neither from the disk cache nor from the store"));
     }
   }
   // Catch up with the cluster, because the old process has continued to follow it meanwhile, unless

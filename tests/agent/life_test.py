@@ -508,6 +508,19 @@ class GracefulReload(WithStore):
         self.assertIn("neither from the disk cache nor from the store", agent.try_reload())
         self.assertEqual(agent.client().local(KEY).value, "newest")
 
+    def test_a_reload_to_a_wider_or_narrower_prefix_needs_its_data(self) -> None:
+        agent = self.agent(prefix("/conf"))
+        self.store.put(KEY, "newest")
+        eventually(lambda: agent.client().local(KEY).value == "newest")
+        agent.file.write_text(json.dumps({**agent.settings, "prefixes": [prefix("/config/")]}))
+        agent.reload()
+        agent.await_predecessors()
+        self.kill_store()
+        for name in "/c", KEY:
+            agent.file.write_text(json.dumps({**agent.settings, "prefixes": [prefix(name)]}))
+            self.assertIn(f"could not serve the current data of {name}:", agent.try_reload())
+            self.assertEqual(agent.client().local(KEY).value, "newest")
+
     def test_while_an_update_is_held_back_after_a_reverted_one(self) -> None:
         many = {f"/config/many/{number}": "1" for number in range(20)}
         for settings, bad in (({"check": self.rejecting_check()}, "bad"), ({}, "x" * 9000), ({"max_bytes": 3000}, "x" * 9000)):
