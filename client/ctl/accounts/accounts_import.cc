@@ -4,8 +4,10 @@
 #include <fstream>
 #include <map>
 #include <system_error>
+#include <vector>
 
 #include <fmt/format.h>
+#include <fmt/ranges.h>
 
 #include "base/user_text.h"
 #include "client/ctl/accounts/accounts_handler.h"
@@ -51,6 +53,27 @@ absl::StatusOr<RecordsByKey> UsersOfFile(const AccountsArgs& args) {
   return users;
 }
 
+// A file that is imported again may still list users who have been removed since.
+absl::Status WarnOfRemovedUsers(AccountsHandler& handler, const RecordsByKey& users) {
+  constexpr size_t kNamesShownMax = 10;
+  const std::string folder = accounts::UserPath(handler.args.prefix, "");
+  const std::string tombstones = accounts::RemovalPath(handler.args.prefix, folder);
+  std::vector<std::string> names;
+  size_t count = 0;
+  absl::Status status = handler.ForEachEntry(tombstones, [&](const EntryView& entry) {
+    const std::string name(entry.key.substr(tombstones.size()));
+    if (users.contains(folder + name) && ++count <= kNamesShownMax)
+      names.push_back(base::EscapeForMessage(name));
+  });
+  if (status.ok() && count > 0) {
+    handler.io.err << fmt::format(
+        "holdfastctl: warning: this adds users again who were removed ({} in all): {}. If they "
+        "must not log in, remove them again, and delete them from the file\n",
+        count, fmt::join(names, ", "));
+  }
+  return status;
+}
+
 }  // namespace
 
 // Validates the whole file before it writes anything. Existing users are left unchanged, so an
@@ -62,6 +85,7 @@ AccountsResult ImportUsers(AccountsHandler& handler) {
   absl::Status status = handler.ForEachEntry(
       accounts::UserPath(handler.args.prefix, ""),
       [&](const EntryView& entry) { existing += users->erase(std::string(entry.key)); });
+  if (status.ok()) status = WarnOfRemovedUsers(handler, *users);
   for (auto next = users->begin(); status.ok() && next != users->end();) {
     Txn txn;
     for (; next != users->end() && txn.then_ops().size() < kWritesPerTxn; ++next) {
