@@ -192,6 +192,19 @@ class Commands(Store):
         self.run_accounts("approve")
         self.refused("user", self.login, "u2499")
 
+    def test_an_import_names_the_removed_users_that_it_adds_again(self) -> None:
+        self.write("users", f"bob:{HASH}\neve:{HASH}\n".encode())
+        self.assertNotIn("warning", self.start("accounts import users").communicate(timeout=PATIENCE)[1].decode())
+        self.run_accounts("remove eve")
+        self.assertIn("(1 in all): eve.", self.start("accounts import users").communicate(timeout=PATIENCE)[1].decode())
+
+    def test_a_waiting_signer_does_not_take_over_from_a_newer_one(self) -> None:
+        self.run_accounts("signer")
+        waiting = self.run_accounts("signer --after 1h")["id"]
+        newest = self.run_accounts("signer --after 0 --keep 2h")
+        record = json.loads(self.ctl(f"get /accounts/signers/{waiting} --print-value-only"))
+        self.assertLess(record["from"], newest["from"])
+
     def test_rotation_logs_nobody_out_unless_asked_to(self) -> None:
         self.open()
         self.add_signer_and_user()

@@ -1,5 +1,7 @@
 // The subcommands of `holdfastctl accounts` that manage signers, which are the keys that sign login
 // sessions (Accounts U7).
+#include <algorithm>
+
 #include <fmt/format.h>
 
 #include "base/jwt.h"
@@ -40,8 +42,11 @@ AccountsResult AddSigner(AccountsHandler& handler) {
       ForEachSigner(handler, [&](const std::string& id, const EntryView& entry, Signer& old) {
         const int64_t until = old.until.value_or(INT64_MAX);
         others = others || until > handler.now;
-        if (until > end) {
-          old.until = end;
+        // A signer that has yet to start must not take over from the new one.
+        const bool starts_later = until > handler.now && old.from.value_or(0) >= takeover;
+        if (until > end || starts_later) {
+          old.until = std::min(until, end);
+          if (starts_later) old.from = takeover - 1;
           txn.If({CompareUnchanged(entry)}).Then({Op::Put(entry.key, accounts::ToJson(old))});
         } else if (until <= handler.now && txn.then_ops().size() < kWritesPerTxn / 2) {
           txn.If({CompareUnchanged(entry)}).Then(SignerRemovalOps(handler, id));
