@@ -187,6 +187,18 @@ void MemberTls::RegisterMetrics(MetricsRegistry* registry, std::function<bool()>
         }
         return samples;
       });
+  registry->AddSamples("holdfast_tls_revoked_certificates",
+                       "Certificates on the revocation lists that this port uses.",
+                       MetricKind::kGauge, [this] {
+                         std::vector<MetricSample> samples;
+                         for (const Side* const side : active_sides_) {
+                           const std::optional<size_t> count = side->context->CountRevoked();
+                           if (!count.has_value()) continue;
+                           samples.push_back({{{"port", side == &peers_ ? "peer" : "client"}},
+                                              static_cast<double>(*count)});
+                         }
+                         return samples;
+                       });
   registry->AddGauge(
       "holdfast_tls_reload_failing",
       "1 while a TLS file cannot be loaded and its last valid content remains in use.",

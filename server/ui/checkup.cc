@@ -311,6 +311,10 @@ v1::Checkup TakeCheckup(const MemberContext& member, const MetricsRegistry& metr
       backup > 0)
     checkup.set_backup_age_seconds(
         std::abs(absl::ToUnixSeconds(member.runtime->WallTime()) - static_cast<int64_t>(backup)));
+  for (const MetricSample& port : metrics.Read("holdfast_tls_revoked_certificates")) {
+    (*checkup.mutable_revoked_certificates())[port.labels.front().second] =
+        static_cast<uint64_t>(port.value);
+  }
   if (member.access != nullptr) AddAccessToCheckup(member, clients, &checkup);
   AddClientsToCheckup(clients, member.runtime->Now(), &checkup);
   return checkup;

@@ -122,6 +122,30 @@ class ClusterExaminer {
                problems_);
   }
 
+  // Each member has its own files, so one that was down misses a revocation.
+  void CheckRevocations(const std::vector<v1::Checkup>& checkups) const {
+    std::map<std::string, uint64_t> longest;
+    for (const v1::Checkup& checkup : checkups) {
+      for (const auto& [port, count] : checkup.revoked_certificates())
+        longest[port] = std::max(longest[port], count);
+    }
+    for (const v1::Checkup& checkup : checkups) {
+      for (const auto& [port, most] : longest) {
+        const auto own = checkup.revoked_certificates().find(port);
+        if (own == checkup.revoked_certificates().end() || own->second == most) continue;
+        AddMemberProblem(
+            {"revocations", NameOf(checkup.author()),
+             fmt::format("may accept revoked {0} certificates, because its list has {1} and "
+                         "another member's has {2}",
+                         base::EscapeForMessage(port), own->second, most),
+             "Give every member the current revocation lists "
+             "(docs/run/production.md#revoke-a-certificate)",
+             ""},
+            problems_);
+      }
+    }
+  }
+
   void CheckBackup(const std::vector<v1::Checkup>& checkups, v1::Diagnosis* diagnosis) const {
     absl::Duration age = absl::InfiniteDuration();
     for (const v1::Checkup& checkup : checkups) {
@@ -265,6 +289,7 @@ v1::Diagnosis Diagnose(const v1::OverviewResponse& overview,
   cluster.CheckAlarms();
   cluster.CheckClocks();
   cluster.CheckVersions();
+  cluster.CheckRevocations(checkups);
   for (const v1::Checkup& checkup : checkups) AddProblemsOf(checkup, diagnosis.mutable_problems());
   cluster.CheckBackup(checkups, &diagnosis);
   DiagnoseClients(checkups, cluster.TimeWithoutQuorum(), &diagnosis, overview);

@@ -538,6 +538,18 @@ os.wait()""")
         c.start()
         self.names()
 
+    def test_a_member_that_has_missed_a_revocation(self):
+        self.add_service("shop --read /c/")
+        c = self.members[2]
+        c.stop()
+        shutil.copytree(self.folder / "p/members/c", self.folder / "old")
+        self.ctl("certs revoke p p/issued/clients/shop")
+        c.start(NEW, *(flag.replace("p/members/c", "old") for flag in c.flags))
+        self.assertIn("revoked client certificates, because its list has 0 and another member's has 1",
+                      self.names("revocations c")["text"])
+        shutil.copytree(self.folder / "p/members/c", self.folder / "old", dirs_exist_ok=True)
+        self.names()
+
     def test_certificates_that_expire(self):
         self.ctl("certs member p b --days 3")
         self.follow(self.names("member-certificate b"), DIR="p")

@@ -530,6 +530,15 @@ bool TlsContext::IsRevoked(const ssl_st* session) const {
   return AnyRevoked(SSL_get0_verified_chain(session), *state()->revocations.all);
 }
 
+std::optional<size_t> TlsContext::CountRevoked() const {
+  if (options_.trusted_ca_file.empty()) return std::nullopt;
+  const std::shared_ptr<const State> now = state();
+  size_t count = 0;
+  for (const auto& list : *now->revocations.all)
+    count += std::max(sk_X509_REVOKED_num(X509_CRL_get_REVOKED(list.get())), 0);  // -1 if empty.
+  return count;
+}
+
 std::vector<TlsContext::Validity> TlsContext::validities() const {
   const std::shared_ptr<const State> now = state();
   std::vector<Validity> files;

@@ -15,6 +15,7 @@
 #include <functional>
 #include <memory>
 #include <mutex>
+#include <optional>
 #include <string>
 #include <utility>
 #include <vector>
@@ -87,6 +88,9 @@ class TlsContext {
   // Returns whether a certificate in the other end's chain is on the current revocation lists. Call
   // it when revocations_version() has changed, and after a handshake during which it changed.
   bool IsRevoked(const ssl_st* session) const;
+  // Returns the number of certificates on the current revocation lists, or nullopt if this side
+  // checks no certificates.
+  std::optional<size_t> CountRevoked() const;
 
   // The period in which all certificates that are in use from one file are valid.
   struct Validity {

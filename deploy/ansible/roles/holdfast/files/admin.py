@@ -6,6 +6,7 @@ commands read that plan.
 
 import json
 import sys
+import time
 from pathlib import Path
 
 import cluster
@@ -15,17 +16,25 @@ from plan import make_plan
 from problem import Json, Problem
 from releases import check_releases
 
+TLS_RELOAD_SECONDS_MAX = 15
+
 
 def doctor(plan: Json) -> str:
     remote = Cluster(Path(plan["dir"]))
+
+    def kinds() -> set[str]:
+        problems = json.loads(remote.run("doctor", "-w", "json", codes=(0, 1)))["problems"]
+        return {one["kind"] for one in problems}
+
+    # Each member loads new revocation lists at its own time.
+    deadline = time.monotonic() + TLS_RELOAD_SECONDS_MAX
+    while "revocations" in kinds() and time.monotonic() < deadline:
+        time.sleep(1)
     try:
         return remote.run("doctor")
     except Problem as report:
-        if plan["backup"]:
-            raise
         # The operator's own backup job may not have run since the members started.
-        problems = json.loads(remote.run("doctor", "-w", "json", codes=(0, 1)))["problems"]
-        if any(one["kind"] != "backup" for one in problems):
+        if plan["backup"] or kinds() - {"backup"}:
             raise
         return str(report)
 
