@@ -30,6 +30,11 @@ class MethodAuthorizer final : public CallInterceptor {
       RecordDecision(context, request, Caller(), replaced);
       // A provisional store may yet become the caller's, so it says only that it has to wait.
       const bool is_provisional = host_.machine->served_store() != host_.machine->store_id();
+      if (!is_provisional && absl::IsUnavailable(replaced) && host_.access != nullptr) {
+        host_.access->RecordCheck(ClientAccess::CredentialOfStore(host_.machine->store_id()),
+                                  context->certificate_name(), context->peer(),
+                                  "it has seen a store that has replaced this one");
+      }
       return done(
           ToGrpc(is_provisional && absl::IsUnavailable(replaced) ? ErrNoLeader() : replaced));
     }

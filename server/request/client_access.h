@@ -13,6 +13,7 @@
 #include <vector>
 
 #include "base/runtime.h"
+#include "protocol/store_id.h"
 
 namespace holdfast::server {
 
@@ -28,6 +29,13 @@ class ClientAccess : public std::enable_shared_from_this<ClientAccess> {
   static constexpr size_t kRejectionsMax = 500;
   static constexpr size_t kAcceptancesMax = 200;
   static constexpr size_t kNameBytesMax = 64;
+
+  // Returns the credential under which a client is recorded that knows a newer store than `own`.
+  // It includes the id, so that the record no longer applies once the store has got a new one.
+  static std::string CredentialOfStore(const protocol::StoreId& own) {
+    return std::string(kStoreCredential) + own.ToText();
+  }
+  static constexpr std::string_view kStoreCredential = "store";
 
   struct Connection {
     std::string name;

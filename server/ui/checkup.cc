@@ -219,10 +219,15 @@ void AddAccessToCheckup(const MemberContext& member, ClientTable& clients, v1::C
       certificate->set_lasting(certificate->lasting() + 1);
   }
   const auto add = [&](const ClientAccess::Client& client, const ClientAccess::Rejection& known) {
+    const bool is_of_store = client.credential.starts_with(ClientAccess::kStoreCredential);
+    if (is_of_store &&
+        client.credential != ClientAccess::CredentialOfStore(member.machine->store_id()))
+      return;
     v1::Checkup::Rejection* const rejection = checkup->add_rejections();
     rejection->set_name(client.name);
     rejection->set_host(client.host);
-    rejection->set_credential(client.credential);
+    rejection->set_credential(is_of_store ? std::string(ClientAccess::kStoreCredential)
+                                          : client.credential);
     rejection->set_why(known.why);
     rejection->set_count(known.count);
     rejection->set_ms_ago(absl::ToInt64Milliseconds(member.runtime->Now() - known.last_at));

@@ -133,6 +133,11 @@ class ClientExaminer {
                     "If it was replaced, stop it, because it still serves old data. If it belongs "
                     "to this cluster, renew its certificates, and copy them there",
                     "holdfastctl certs member DIR NAME"});
+        } else if (one.credential() == "store") {
+          Add(who, {"locked-out", one.why(), text,
+                    "Find out which store you want (docs/run/two-stores.md). If it is this one, "
+                    "use `store keep` with `--over`. This lists its id",
+                    "holdfastctl store list"});
         } else if (one.credential() == "certificate") {
           Add(who, {"locked-out", one.why(), text,
                     "Stop it, or if it should have access, give it a new certificate",

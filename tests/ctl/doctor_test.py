@@ -169,6 +169,28 @@ class Members(Doctor):
         self.ctl(f"store keep {self.json('store list')['stores'][0]['store']}")
         self.names("few-voters", "force-new-cluster c")
 
+    def test_an_agent_that_has_seen_a_newer_store(self):
+        a, b, c = self.sound()
+        agent = self.agent({"prefix": "/c/", "policy": "latest"}, endpoints=[member.url for member in self.members])
+        eventually(lambda: self.ctl(f"--endpoints {agent} get /c/a"), tolerate=AssertionError)
+        for member in a, b, c:
+            member.stop()
+        c.start(NEW, "--force-new-cluster")
+        c.await_ready()
+        self.ctl(f"--endpoints {c.url} put /c/a 2")
+        eventually(lambda: self.ctl(f"--endpoints {agent} get /c/a") == "/c/a\n2\n", tolerate=AssertionError)
+        mistake = self.json(f"--endpoints {c.url} store list")["stores"][0]["store"]
+        c.stop()
+        a.start()
+        b.start()
+        self.endpoints = f"{a.url},{b.url}"
+        eventually(lambda: a.metrics()["etcd_server_has_leader"])
+        for _ in range(4):
+            self.start(f"--endpoints {agent} put /c/b 1").communicate(timeout=PATIENCE)
+        eventually(lambda: any("replaced this one" in one["text"] for one in self.diagnosis()["problems"]))
+        self.ctl(f"store keep {self.json('store list')['stores'][0]['store']} --over {mistake}")
+        eventually(lambda: all(one["kind"] != "locked-out" for one in self.diagnosis()["problems"]))
+
     def test_force_new_cluster_in_the_file_of_settings(self):
         self.write("settings.toml", b"ui = true\n")
         self.sound(f"--config-file={self.folder}/settings.toml")
