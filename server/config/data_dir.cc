@@ -425,4 +425,13 @@ absl::Status DataDir::WriteMember(uint32_t level) {
   return status;
 }
 
+absl::Status CheckDataDirIsPresent(const std::string& dir) {
+  const std::string path = fmt::format("{}/{}", dir, kMemberFile);
+  struct stat info = {};
+  if (stat(path.c_str(), &info) == 0 || errno != ENOENT) return absl::OkStatus();
+  return absl::FailedPreconditionError(fmt::format(
+      "{} is gone, so the data directory was deleted or moved while this member was running",
+      path));
+}
+
 }  // namespace holdfast::server

@@ -54,6 +54,10 @@ struct Predecessor {
   friend bool operator==(const Predecessor&, const Predecessor&) = default;
 };
 
+// Returns an error if `dir` has lost its member.json, as when it was deleted under a running
+// member.
+absl::Status CheckDataDirIsPresent(const std::string& dir);
+
 class DataDir {
  public:
   // 1, of release 0.1, had neither disk_id nor bootstrap; it is taken up, and written anew as 2.

@@ -13,6 +13,7 @@
 #include "base/strings.h"
 #include "base/timer.h"
 #include "server/config/compaction_policy.h"
+#include "server/config/data_dir.h"
 #include "server/maintenance/space_alarm.h"
 #include "wire/etcd/etcd_errors.h"
 
@@ -144,6 +145,9 @@ class SpaceGuard::Impl : public ApplyListener {
 
   void Tick() {
     const std::lock_guard lock(looking_);
+    // Writes to deleted files succeed, so the member would go on acknowledging them.
+    if (const absl::Status present = CheckDataDirIsPresent(data_dir_); !present.ok())
+      member_.on_fatal(present);
     compaction_bytes_ = member_.machine->store()->FitCompactions();
     const std::optional<DiskSpace> disk = ReadDiskSpace(data_dir_);
     if (!disk.has_value() && !std::exchange(blind_, true)) {

@@ -4,6 +4,8 @@
 #include <gtest/gtest.h>
 
 #include <atomic>
+#include <filesystem>
+#include <fstream>
 #include <thread>
 
 #include "absl/synchronization/notification.h"
@@ -13,6 +15,7 @@
 #include "server/peers/peers.h"
 #include "server/request/admission.h"
 #include "storage/damage.h"
+#include "tests/scratch_dir.h"
 #include "tests/server/peers/test_port.h"
 #include "tests/server/start/config_fakes.h"
 #include "wire/etcd/etcd_errors.h"
@@ -152,6 +155,29 @@ TEST(SpaceGuard, ARequestThatWouldPassTheQuotaIsRefusedAndRaisesTheAlarm) {
                    testing::TempDir(), {.quota_bytes = 5000, .reserve_bytes = -1});
   while (admission.CheckSpace(1000).ok()) std::this_thread::yield();
   EXPECT_EQ(pipeline.WaitForProposals(1)[0].alarm().member_id(), kSelf.value);
+  guard.Stop();
+}
+
+TEST(SpaceGuard, StopsAMemberWhoseDataDirectoryWasEmptied) {
+  FakeNode node;
+  FakeMachine machine;
+  FakePipeline pipeline(&machine);
+  node.set_status(LeadingStatus());
+  Admission admission(base::Runtime::System(), &node);
+  const ScratchDir dir;
+  std::ofstream(dir.path() + "/member.json") << "{}";
+  std::atomic<bool> has_stopped = false;
+  MemberContext member = {base::Runtime::System(), kIds, &node, &machine, &pipeline, &admission};
+  member.on_fatal = [&](const absl::Status& error) {
+    EXPECT_THAT(error.ToString(), testing::HasSubstr("member.json is gone"));
+    has_stopped = true;
+  };
+  SpaceGuard guard(member, dir.path(), {.reserve_bytes = -1});
+  guard.LookNow();
+  EXPECT_FALSE(has_stopped);
+  std::filesystem::remove(dir.path() + "/member.json");
+  guard.LookNow();
+  EXPECT_TRUE(has_stopped);
   guard.Stop();
 }
 
