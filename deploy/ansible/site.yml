@@ -19,10 +19,12 @@
   roles: [{role: holdfast, hf_step: prepare}]
 
 - name: Distribute certificates
-  hosts: holdfast_members
+  hosts: holdfast_members{{ ',holdfast_agents' if 'holdfast_agents' in groups else '' }}
   gather_facts: false
   become: true
-  roles: [{role: holdfast, hf_step: certificates}]
+  roles:
+    - {role: holdfast, hf_step: agent_certificate, when: "'holdfast_agents' in group_names"}
+    - {role: holdfast, hf_step: certificates, when: "'holdfast_members' in group_names"}
 
 - name: Start the members that do not run
   hosts: holdfast_members
@@ -67,7 +69,10 @@
   serial: [1, 100%]
   roles: [{role: holdfast, hf_step: agent}]
 
-- name: Check the cluster
+# A limit that depends on the size of the disks needs every member, so it comes after the agents.
+- name: Set the limits, and check the cluster
   hosts: localhost
   gather_facts: false
-  roles: [{role: holdfast, hf_step: doctor}]
+  roles:
+    - {role: holdfast, hf_step: limits}
+    - {role: holdfast, hf_step: doctor}

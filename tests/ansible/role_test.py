@@ -188,9 +188,13 @@ class Life(Operator):
     def test_3_no_restart_costs_the_quorum(self):
         a, b, c = self.members
         before = self.starts(a, b)
+        certificate = a.root / "etc/holdfast/agent/client.crt"
+        old = certificate.read_text()
+        self.ctl("certs client ~/prod edge")
         shell(f"ip link set {c.link} down")
         try:
             self.play("-T 5 -e '{holdfast_settings: {cache-bytes: 32M}}'", fails_with="not ready: c")
+            self.assertNotEqual(certificate.read_text(), old, "a failed run still gives the agent its new certificate")
         finally:
             shell(f"ip link set {c.link} up")
         self.assertEqual(self.starts(a, b), before)
