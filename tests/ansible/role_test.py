@@ -37,7 +37,9 @@ def blocks(page, languages):
 
 INVENTORY, COMMANDS = blocks((SOURCE / "docs/run/ansible.md").read_text(), "yaml|sh")[:2]
 RELEASE = ARCHIVE.name.split("-")[1]
-OLDER = re.sub(r"(?<=\.)\d+(?=\.)", lambda minor: str(int(minor[0]) - 1), RELEASE)
+# It replaces the release in the programs, so it must have the same length.
+MAJOR, MINOR, PATCH = map(int, RELEASE.split("."))
+OLDER = f"{MAJOR}.{MINOR - 1}.{PATCH}" if MINOR else f"{MAJOR - 1}.9.{PATCH}"
 INVENTORY = re.sub("(?<=holdfast_release: ).*", RELEASE, INVENTORY)
 SELECT, UNPACK, PLAYBOOK, _ = COMMANDS.splitlines()
 
