@@ -79,6 +79,8 @@ class Values(unittest.TestCase):
                              ("clients.root.read={/}", "root"), ("clients.A B.read={/}", "A B"),
                              ("clients.a.raed={/}", "raed"), ("clients.a.read[0]=", "read"),
                              ("limits./a/.max-size=1", "max-size"), ("image.digest=abc", "digest"),
+                             ("limits./a/.max-bytes=1.5G", "max-bytes"), ("limits./a/.max-keys=50k", "max-keys"),
+                             ("limits./a/.max-delete=30", "max-delete"), ("limits./a/.max-rate=9/s", "max-rate"),
                              ("fullnameOverride=a.b", "fullnameOverride"), ("enabled=false", "condition"),
                              (r"podLabels.app\.kubernetes\.io/name=x", "app.kubernetes.io/name"),
                              ("members.settings.client-cert-auth=false", "client-cert-auth"),
