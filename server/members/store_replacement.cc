@@ -49,8 +49,9 @@ absl::Status SourceIsRunning(const std::string& data_dir) {
 std::string ReplacedAdvice(const std::string& data_dir, const StoreId& own, const StoreId& newer) {
   return fmt::format(
       "this member's store {0}. Its data in {1} is unchanged, and may hold writes that the newer "
-      "store lacks. To use this machine again, move the directory aside and run `holdfastctl "
-      "member add` against the newer store. To read those writes, or to go back to this data, see "
+      "store lacks. To use this machine again, move the directory aside, and run `holdfastctl "
+      "member add` against the newer store unless that lists it. To read those writes, or to go "
+      "back to this data, see "
       "docs/run/two-stores.md",
       protocol::ReplacedBy(own, newer), data_dir);
 }

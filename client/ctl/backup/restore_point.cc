@@ -184,8 +184,9 @@ void WarnOfForcedRecovery(const std::vector<Generation>& all, const Generation& 
       before.store() == chosen.store() || (last.header.epoch() != 0 && Adjoins(before, chosen)))
     return;
   err << fmt::format(
-      "holdfastctl: WARNING: generation {} begins after a forced recovery, and lacks any writes "
-      "that this has lost. For the data before it, up to revision {} of {}, pass --generation {}\n",
+      "holdfastctl: WARNING: generation {} begins after a forced recovery or its undoing, and "
+      "lacks any writes that were lost in that step. Only if you want the data from before it, up "
+      "to revision {} of {}, pass --generation {}\n",
       chosen.number, last.revision, TimeText(last.unix_ms()), before.number);
 }
 
