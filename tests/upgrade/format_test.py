@@ -4,7 +4,7 @@
 See docs/internals/store.md.
 
 format_test.py BUILD_DIR [TEST...]     (built: holdfastd, holdfastctl)
-The cases with release 0.5.0 need HOLDFAST_OLD_RELEASES (see tests/harness/programs.py).
+The cases with earlier releases need HOLDFAST_OLD_RELEASES (see tests/harness/programs.py).
 """
 
 import shutil
@@ -12,7 +12,8 @@ import subprocess
 from pathlib import Path
 
 from harness.members import KEY, Member, Refusal
-from harness.programs import KEEP_FORMAT, NEW, RELEASE_0_5, needs_old_releases, old_program
+from harness.programs import (KEEP_FORMAT, NEW, RELEASE_0_5, RELEASE_0_12, RELEASE_0_14,
+                              needs_old_releases, old_program)
 from harness.waiting import PATIENCE, eventually
 from peers.under_load import STEADY, ClusterUnderLoad, main
 
@@ -234,6 +235,26 @@ class WithTheOldRelease(FormatCluster):
         a.call("cluster/member/remove", ID=self.learner_id(a))
         self.members.remove(late)
         self.verify_history()
+
+    def test_a_backup_that_an_earlier_release_has_written_is_restored(self):
+        for release in RELEASE_0_5, RELEASE_0_12, RELEASE_0_14:
+            with self.subTest(release):
+                old, = self.new_cluster([release])
+                self.start_members(old_program(release))
+                old.put(release)
+                backup = self.folder / f"{release}.hfb"
+                saved = holdfastctl(old, "snapshot", "save", backup)
+                self.assertEqual(saved.returncode, 0, saved.stderr)
+                old.stop()
+                new, = self.new_cluster([f"restored-{release}"])
+                restored = holdfastctl(new, "snapshot", "restore", backup, "--copy", "--data-dir", new.data,
+                                       "--name", new.name, self.initial_cluster_flag(),
+                                       "--initial-advertise-peer-urls", new.peer)
+                self.assertEqual(restored.returncode, 0, restored.stderr)
+                self.start_members()
+                self.assertEqual(new.get(), release)
+                new.stop()
+        self._verified = True
 
     def learner_id(self, asked):
         return next(one["ID"] for one in asked.call("cluster/member/list")["members"] if one.get("isLearner"))
