@@ -277,6 +277,9 @@ void AddCompare(CLI::App& app, Options& o) {
       ->capture_default_str();
   AddApi(compare, o, /*choose=*/false);
   AddLoadFlags(compare, o);
+  compare->get_option("--duration")
+      ->description("time to measure in each run (default 6s, or 3s with --rtt)");
+  compare->get_option("--runs")->default_str("3");
   AddDataFlags(compare, o);
   AddClusterFlags(compare, o);
   AddRoundTrips(compare, o);

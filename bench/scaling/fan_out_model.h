@@ -1,8 +1,8 @@
 // How many members serve a crowd of clients that watch (mirrors), and how long all of them need to
 // be back after an outage. docs/internals/bench.md explains it.
 //
-// Left out: clients' own machines, TLS (there is none yet), and events that share a message, which
-// makes their cost an upper bound.
+// Left out: clients' own machines, TLS, and events that share a message, which makes their cost an
+// upper bound.
 // Pure and deterministic. Threads: functions without state.
 #pragma once
 

@@ -24,7 +24,8 @@ namespace {
 constexpr char kFooter[] =
     "Exit codes:\n"
     "  0  success\n"
-    "  1  get, export: no such key; txn: the compares did not hold\n"
+    "  1  nothing was found; txn: the compares did not hold; doctor, apply --exit-code: there is "
+    "a problem or a difference\n"
     "  2  usage error, or a change was not confirmed; nothing was changed\n"
     "  3  unavailable: no quorum, no endpoint reachable, or data older than the bound; a write or "
     "membership change had no effect\n"

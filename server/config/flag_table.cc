@@ -511,8 +511,8 @@ constexpr Flag kFlags[] = {
          [](std::string_view v, Config* c) { return SetText(v, &c->client_tls.trusted_ca_file); }}),
     NeedsClientTls(
         {"client-cert-auth", kBooleanValue,
-         "Require client certificates. The member does not start without --trusted-ca-file "
-         "(default: false)",
+         "Require client certificates, and let a certificate's common name identify its user. "
+         "The member does not start without --trusted-ca-file (default: false)",
          [](std::string_view v, Config* c) { return SetBool(v, &c->client_tls.client_cert_auth); },
          NamesOf<kBooleanChoices>}),
     NeedsClientTls(

@@ -1,4 +1,4 @@
-// The batch door: holdfast.v1.Exchange (api/holdfast/exchange.proto, docs/internals/mirror.md).
+// The batch door: holdfast.v1.Exchange (api/holdfast/exchange.proto, docs/internals/client.md).
 // Decodes a batch, hands all its writes to the pipeline at once, asks for one read index for all
 // its reads, and sends replies as they come: whatever waits while a message is on its way goes with
 // the next.

@@ -1,10 +1,10 @@
 // What clients say of themselves (Mirror.Report), kept in memory for a while: who runs with which
 // data, and who refuses it.
 //
-// Reports are unverified. The only decision that rests on them is the refusal to stage a prefix
-// that holds revocations (Rollout S12). Limits: Options. What is too long in a report is cut, not
-// refused, but for the id and the number of prefixes; when the table is full, whoever was heard
-// longest ago goes. Threads: all methods from any thread.
+// Reports are unverified. Only the refusal to stage a prefix that holds revocations (Rollout S12)
+// and approvals by rules (Limits L6) rest on them. Limits: Options. What is too long in a report is
+// cut, not refused, but for the id and the number of prefixes; when the table is full, whoever was
+// heard longest ago goes. Threads: all methods from any thread.
 #pragma once
 
 #include <array>

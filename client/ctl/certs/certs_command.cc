@@ -37,8 +37,8 @@ CertsOutput OutputForNewMember(const PlannedMember& member) {
 }
 
 CertsOutput OutputForClient(const std::string& name) {
-  return {"clients/" + name,
-          "logs in as the user " + name + (name == "root" ? "" : ", which `user add` creates")};
+  return {"clients/" + name, "logs in as the user " + name +
+                                 (name == "root" ? "" : ", which `user add` creates if it is new")};
 }
 
 CertsResult InitCerts(const CertsArgs& args, Io io) {

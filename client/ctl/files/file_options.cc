@@ -63,7 +63,8 @@ void AddApply(CLI::App& app, CommandLine& line) {
                  "Fail if the source would reverse an undo, a rollback or a push");
   apply
       .add_option("--document", args.document,
-                  "Read this document of a YAML or .properties file; the first one is 1")
+                  "Read this document of a YAML or .properties file; the first one is 1. With "
+                  "all, #--- in a .properties file is only a comment")
       ->transform([](const std::string& text) {
         if (text == "all") return std::to_string(DocumentChoice::kAll);
         if (base::ParseInteger<int64_t>(text, 1, INT32_MAX).ok()) return text;

@@ -45,7 +45,7 @@ void AddWaitServed(CLI::App& write, Common& common) {
   write.add_flag("--wait-served{1m}")
       ->description(
           "Wait until all connected mirrors serve the write, or exit with 6; "
-          "--wait-served=DURATION sets the time limit")
+          "--wait-served=DURATION sets the time limit (default: 1m)")
       ->each([&common](const std::string& text) {
         absl::Duration& wait = common.wait_served.emplace();
         if (!base::ParseDuration(text, &wait) || wait <= absl::ZeroDuration())

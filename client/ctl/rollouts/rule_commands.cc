@@ -187,8 +187,7 @@ ExitCode SetLimits(const Common& common, const RolloutArgs& args, Io io) {
   }
   // An older member ignores the field, and rejects the request only if it has no other limit.
   const bool has_byte_rate = request.limits().max_bytes_per_second() > 0;
-  constexpr std::string_view kNeedsRelease =
-      "--max-byte-rate needs Holdfast 1.0.0 on every member";
+  constexpr std::string_view kNeedsRelease = "--max-byte-rate needs Holdfast 1.0.0 on every member";
   if (has_byte_rate && absl::IsInvalidArgument(response.status()))
     io.err << fmt::format("holdfastctl: note that {}\n", kNeedsRelease);
   if (!response.ok() && !absl::IsUnknown(response.status()))

@@ -2,19 +2,18 @@
 //
 //   UNAVAILABLE          no quorum, or no endpoint could be reached. A write had no effect.
 //   FAILED_PRECONDITION  too old for the bound that was asked for; see BestAvailable(). Also what
-//   the
-//                        server itself refuses with this code.
+//                        the server itself refuses with this code.
 //   DEADLINE_EXCEEDED    the deadline passed before anything was sent. No effect.
 //   UNKNOWN              a write was sent and got no definite answer; MaybeCommitted() is true.
 //                        Client::Resolve() asks again.
 //   ABORTED              another process writes in this client's session (fork(), a copied
-//   machine),
-//                        or the store was restored meanwhile. The write had no effect.
+//                        machine), or the store was restored meanwhile. The write had no effect.
 //   ALREADY_EXISTS       a transaction took effect once, and what it read is too large to be told
 //                        again: read it anew.
-//   RESOURCE_EXHAUSTED   held back: by this client's retry budget or by the server; see
-//   RetryAfter().
-//                        A write had no effect. Also a Scan larger than its limit.
+//   RESOURCE_EXHAUSTED   held back by this client's retry budget or by the server; see
+//                        RetryAfter(). A write had no effect. Also a Scan larger than its limit.
+//   OUT_OF_RANGE         the revision was compacted, as when a compaction overtakes a Scan.
+//   DATA_LOSS            a mirror has nothing to serve: no store, no disk cache and no defaults.
 //   CANCELLED            the Client was destroyed before anything was sent.
 //   UNAUTHENTICATED      the store wants a login, and ClientOptions::credentials give none that it
 //                        accepts. A write had no effect.
