@@ -66,6 +66,14 @@ absl::Status CannotServe(std::string_view prefix, const MirrorStatus& status) {
                  : base::Message(cause)));
 }
 
+absl::Status CannotFollow(std::string_view prefix, const MirrorStatus& status) {
+  return absl::FailedPreconditionError(
+      fmt::format("the new agent gets no updates of {}, although the old one does: {}",
+                  base::EscapeForMessage(prefix),
+                  status.denied.ok() ? "check its endpoints and certificates, and see its log"
+                                     : base::Message(status.denied)));
+}
+
 }  // namespace
 
 Agent::Agent(base::Runtime* runtime, Config config, Directory directory,
@@ -161,28 +169,49 @@ absl::Status Agent::AwaitMirrors(const v1::AgentEstate& state) {
       if (!mirror->prefix().starts_with(buffer.prefix()) &&
           !buffer.prefix().starts_with(mirror->prefix()))
         continue;
-      while (!HasCaughtUpWith(*mirror, buffer)) {
-        const MirrorStatus status = mirror->impl().status();
-        if (status.refused_revision != 0 || runtime_->Now() >= wait_until)
-          return CannotServe(mirror->prefix(), status);
-        runtime_->Sleep(kAgentPollInterval);
-      }
+      if (absl::Status status = AwaitMirror(*mirror, buffer, wait_until); !status.ok())
+        return status;
     }
   }
-  // Catch up with the cluster, because the old process has continued to follow it meanwhile, unless
-  // the cluster is unreachable.
+  CatchUpWithCluster();  // The old process has continued to follow it meanwhile.
+  return absl::OkStatus();
+}
+
+absl::Status Agent::AwaitMirror(const AgentMirror& mirror, const v1::AgentEstate::Ring& old,
+                                absl::Duration wait_until) {
+  while (!HasCaughtUpWith(mirror, old)) {
+    const MirrorStatus status = mirror.impl().status();
+    if (status.refused_revision != 0 || runtime_->Now() >= wait_until)
+      return CannotServe(mirror.prefix(), status);
+    runtime_->Sleep(kAgentPollInterval);
+  }
+  // With wrong endpoints or credentials, the disk cache would be served, and no revocation arrive.
+  while (old.is_following()) {
+    const MirrorStatus status = mirror.impl().status();
+    if (status.link == Link::kLive || status.refused_revision != 0) break;
+    if (runtime_->Now() >= wait_until) return CannotFollow(mirror.prefix(), status);
+    runtime_->Sleep(kAgentPollInterval);
+  }
+  return absl::OkStatus();
+}
+
+std::set<const AgentMirror*> Agent::CatchUpWithCluster() {
+  std::set<const AgentMirror*> current;
   std::mutex mutex;
   base::SteadyCondVar all_done;
   size_t waiting = mirrors_.all().size();
   for (const auto& mirror : mirrors_.all()) {
-    mirror->catch_up().AwaitCurrent(CatchUp::kQueryTimeMax, [&](CatchUp::Verdict) {
-      const std::lock_guard lock(mutex);
-      if (--waiting == 0) all_done.Signal();
-    });
+    mirror->catch_up().AwaitCurrent(CatchUp::kQueryTimeMax,
+                                    [&, one = mirror.get()](CatchUp::Verdict verdict) {
+                                      const std::lock_guard lock(mutex);
+                                      if (verdict == CatchUp::Verdict::kCurrent)
+                                        current.insert(one);
+                                      if (--waiting == 0) all_done.Signal();
+                                    });
   }
   std::unique_lock lock(mutex);
   all_done.Wait(&lock, [&waiting] { return waiting == 0; });
-  return absl::OkStatus();
+  return current;
 }
 
 AgentMirror* Agent::MirrorFor(const v1::AgentEstate::Ring& buffer) const {
@@ -259,9 +288,15 @@ absl::StatusOr<pid_t> Agent::GracefulReload(SuccessorOptions options) {
   options.descriptors = listening_;
   if (directory_.lock().valid()) options.descriptors.push_back(directory_.lock().get());
   absl::StatusOr<pid_t> successor = StartSuccessor(runtime_, options, [this] {
+    // A mirror may still count as live just after an outage has begun, so ask the cluster.
+    const std::set<const AgentMirror*> current = CatchUpWithCluster();
     v1::AgentEstate state = ExportEventBuffers(/*for_disk=*/false);
-    for (v1::AgentEstate::Ring& buffer : *state.mutable_rings())
-      buffer.set_served(mirrors_.hub().HandOver(MirrorFor(buffer)->topic()));
+    for (v1::AgentEstate::Ring& buffer : *state.mutable_rings()) {
+      const AgentMirror* const mirror = MirrorFor(buffer);
+      buffer.set_served(mirrors_.hub().HandOver(mirror->topic()));
+      buffer.set_is_following(current.contains(mirror) &&
+                              mirror->impl().status().link == Link::kLive);
+    }
     authorizer_.SaveForReload(&state);
     return state;
   });

@@ -11,6 +11,7 @@
 
 #include <atomic>
 #include <memory>
+#include <set>
 #include <string>
 #include <vector>
 
@@ -57,6 +58,10 @@ class Agent {
  private:
   absl::Status TakeOverFrom(const Predecessor& predecessor);
   absl::Status AwaitMirrors(const v1::AgentEstate& state);
+  absl::Status AwaitMirror(const AgentMirror& mirror, const v1::AgentEstate::Ring& old,
+                           absl::Duration wait_until);
+  // Waits briefly for the cluster, and returns the mirrors that it has confirmed as current.
+  std::set<const AgentMirror*> CatchUpWithCluster();
   absl::Status CheckKeepsOverrides(const v1::AgentEstate& state) const;
   absl::Status AwaitFirstFiles();
   absl::Status CheckReloadFits();

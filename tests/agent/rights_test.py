@@ -4,6 +4,7 @@
 rights_test.py BUILD_DIR SOURCE_DIR [TEST...]     (built: holdfast-agent, holdfastd, holdfastctl)
 """
 
+import json
 import os
 import pwd
 import time
@@ -262,6 +263,14 @@ class ByToken(WithUsers):
         self.assertNotIn(alice.token, self.subject.log)
         self.subject.start()
         self.assert_reads_only_config(self.subject.client(alice.token, self.address_by_token))
+
+    def test_a_reload_to_a_user_that_may_not_follow_a_prefix_fails(self) -> None:
+        alice = {"user": "alice", "password": "password of alice"}
+        self.subject.file.write_text(json.dumps({**self.subject.settings, "credentials": alice}))
+        self.assertIn("gets no updates of /secrets/", self.subject.try_reload())
+        self.store.put(SECRET, "revoked")
+        bob = self.caller("bob")
+        eventually(lambda: bob.local(SECRET).value == "revoked")
 
     def test_permissions_are_checked_as_by_a_member(self) -> None:
         self.add_user("carol", "/config/a/", "/config/single")
