@@ -4,6 +4,8 @@
 #include <sys/stat.h>
 
 #include <sstream>
+#include <thread>
+#include <vector>
 
 #include <gmock/gmock.h>
 #include <gtest/gtest.h>
@@ -248,6 +250,25 @@ TEST_F(CacheCtlTest, OverrideOfAPrefixThatNobodyMirrorsIsWarnedOf) {
   EXPECT_THAT(err_.str(), HasSubstr("warning: no disk cache of /config found"));
 }
 
+TEST_F(CacheCtlTest, OverridesAtTheSameTimeAreAllKept) {
+  constexpr size_t kCommands = 8;
+  args_.prefix = kPrefix;
+  args_.note = "why";
+  std::vector<std::jthread> commands;
+  commands.reserve(kCommands);
+  for (size_t i = 0; i < kCommands; ++i) {
+    commands.emplace_back([this, i] {
+      CacheArgs args = args_;
+      args.put = {"/config/" + std::to_string(i) + "=1"};
+      std::istringstream in;
+      std::ostringstream out;
+      EXPECT_EQ(CacheOverride(common_, args, Io{in, out, out}), kOk) << out.str();
+    });
+  }
+  commands.clear();
+  EXPECT_EQ(InForce().put.size(), kCommands);
+}
+
 TEST_F(CacheCtlTest, OverrideByRootBelongsToTheService) {
   if (geteuid() != 0) GTEST_SKIP() << "needs root";
   const std::string path = internal::OverridePath(dir_.path(), kPrefix);
@@ -265,6 +286,8 @@ TEST_F(CacheCtlTest, OverrideByRootBelongsToTheService) {
   EXPECT_EQ(put("/config/a=1"), 0U) << "root has written the cache, so the service runs as root";
 
   ASSERT_EQ(chown(Newest().c_str(), 1234, 1234), 0);
+  EXPECT_EQ(Verify(), kRefused);
+  EXPECT_THAT(out_.str(), HasSubstr("the service cannot read it"));
   EXPECT_EQ(put("/config/b=2"), 1234U) << "the service could not read root's file";
   EXPECT_EQ(put("/config/c=3"), 1234U);
   EXPECT_EQ(internal::ReadOverride(path, kPrefix, 1234).value().put.size(), 3U);

@@ -1,5 +1,7 @@
 #include "client/ctl/clients/cache_command.h"
 
+#include <fcntl.h>
+#include <sys/file.h>
 #include <sys/stat.h>
 #include <unistd.h>
 
@@ -15,6 +17,7 @@
 
 #include "absl/time/time.h"
 #include "base/atomic_file.h"
+#include "base/file.h"
 #include "base/strings.h"
 #include "client/common/claim.h"
 #include "client/ctl/file_owner.h"
@@ -87,6 +90,11 @@ ServiceUser ServiceUserOf(const std::string& dir, const std::string& stem) {
   return {.uid = info.st_uid, .gid = info.st_gid};
 }
 
+bool MayRead(const ServiceUser& service, const struct stat& file) {
+  return service.uid == 0 || file.st_uid == service.uid || (file.st_mode & S_IROTH) != 0 ||
+         (file.st_gid == service.gid && (file.st_mode & S_IRGRP) != 0);
+}
+
 // One override file; the prefix is known from the copies beside it, or was asked for.
 struct FoundOverride {
   std::string path;
@@ -123,8 +131,15 @@ absl::StatusOr<Contents> Examine(const CacheArgs& args, const Surroundings& surr
     if (args.prefix.has_value() && known == prefixes.end()) continue;
     FoundOverride found{.path = item.path(), .prefix = {}, .content = Override{}};
     if (known != prefixes.end()) found.prefix = known->second;
-    found.content = internal::ReadOverride(found.path, found.prefix.value_or(""),
-                                           ServiceUserOf(args.dir, stem).uid);
+    const ServiceUser service = ServiceUserOf(args.dir, stem);
+    found.content = internal::ReadOverride(found.path, found.prefix.value_or(""), service.uid);
+    // Only root can read a file that the service cannot.
+    if (struct stat info = {}; found.content.ok() && geteuid() == 0 &&
+                               stat(found.path.c_str(), &info) == 0 && !MayRead(service, info)) {
+      found.content = absl::PermissionDeniedError(
+          fmt::format("the override {} is not used: the service cannot read it; run chown {} on it",
+                      found.path, service.uid));
+    }
     contents.overrides.push_back(std::move(found));
   }
   std::sort(contents.overrides.begin(), contents.overrides.end(),
@@ -262,9 +277,7 @@ absl::Status WriteOverride(const std::string& path, const std::string& text,
   KeepOwnerAndMode(file->fd(), AT_FDCWD, path);
   struct stat info = {};
   if (fstat(file->fd(), &info) != 0) return internal::DiskError("examine", path, errno);
-  const bool is_readable = info.st_uid == service.uid || (info.st_mode & S_IROTH) != 0 ||
-                           (info.st_gid == service.gid && (info.st_mode & S_IRGRP) != 0);
-  if (!is_readable && fchown(file->fd(), service.uid, service.gid) != 0) {
+  if (!MayRead(service, info) && fchown(file->fd(), service.uid, service.gid) != 0) {
     return internal::DiskError("change the owner of", path, errno);
   }
   const absl::Status status = file->Append(text);
@@ -396,6 +409,9 @@ ExitCode CacheOverride(const Common& common, const CacheArgs& args, Io io) {
         io);
   }
   const std::string path = internal::OverridePath(args.dir, *args.prefix);
+  // Two commands that add to the override must take turns. Some file systems have no locks.
+  const base::OwnedFd lock(open(args.dir.c_str(), O_RDONLY | O_DIRECTORY | O_CLOEXEC));
+  if (lock.valid() && (change || args.clear)) flock(lock.get(), LOCK_EX);
   if (args.clear) return ClearOverride(path, args, io);
   const ServiceUser service = ServiceUserOf(args.dir, internal::CacheStem(*args.prefix));
   auto content = internal::ReadOverride(path, *args.prefix, service.uid);
