@@ -279,6 +279,7 @@ absl::Status CacheWriter::WriteFile(RecordScan records, const GenerationInfo& in
   file_options.before_step = options_.before_step;
   auto file = base::AtomicFile::Create(UniqueName(place_.PathOf("part")), std::move(file_options));
   if (!file.ok()) return file.status();
+  GiveToService(file->fd(), place_.PathOf(name));
   const auto content = WriteGeneration(header, records, *file);
   if (!content.ok()) return content.status();
   const Mine mine{{name.number, 0, content->digest}, info.store, info.revision};

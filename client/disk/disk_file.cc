@@ -5,12 +5,31 @@
 #include <unistd.h>
 
 #include <cerrno>
+#include <optional>
+#include <tuple>
 
 #include <fmt/format.h>
 
 #include "base/rng.h"
 
 namespace holdfast::internal {
+namespace {
+
+// Returns the status of the lock file of the prefix that `path` belongs to, if GiveToService
+// applies.
+std::optional<struct stat> LockFileOfService(const std::string& path) {
+  if (geteuid() != 0) return std::nullopt;
+  const std::string stem = path.substr(0, path.find('.', path.rfind('/') + 1));
+  struct stat dir = {};
+  struct stat lock = {};
+  if (stat(base::DirectoryOf(path).c_str(), &dir) != 0 || dir.st_uid == 0 ||
+      lstat((stem + ".lock").c_str(), &lock) != 0 || lock.st_uid != dir.st_uid) {
+    return std::nullopt;
+  }
+  return lock;
+}
+
+}  // namespace
 
 absl::Status MakeDirectories(const std::string& path) {
   for (size_t end = path.find('/', 1);; end = path.find('/', end + 1)) {
@@ -35,9 +54,22 @@ absl::Status SyncDirectory(const std::string& path) {
 }
 
 absl::StatusOr<Fd> OpenFile(const std::string& path, int flags) {
+  // Only a new file may change its owner, because an existing name could lead anywhere.
+  if ((flags & O_CREAT) != 0 && LockFileOfService(path).has_value()) {
+    if (Fd created = Fd::Open(path, flags | O_EXCL, 0600); created.valid()) {
+      GiveToService(created.get(), path);
+      return created;
+    }
+  }
   Fd fd = Fd::Open(path, flags, 0600);
   if (!fd.valid()) return DiskError("open", path, errno);
   return fd;
+}
+
+// If this fails, the service replaces the file once it reaches the cluster.
+void GiveToService(int fd, const std::string& path) {
+  if (const std::optional<struct stat> lock = LockFileOfService(path))
+    std::ignore = fchown(fd, lock->st_uid, lock->st_gid);
 }
 
 base::AtomicFileOptions LibraryFileOptions() { return {.own = base::OwnDescriptor<Fd>}; }

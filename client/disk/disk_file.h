@@ -23,7 +23,12 @@ absl::Status MakeDirectories(const std::string& path);
 // Unlike base::SyncDirectory, it leaves no descriptor in a child that is forked during the fsync.
 absl::Status SyncDirectory(const std::string& path);
 // Mode 0600, close on exec; and its locks are this process's alone (client/common/descriptor.h).
+// A file that it creates goes through GiveToService.
 absl::StatusOr<Fd> OpenFile(const std::string& path, int flags);
+// If root runs a service once, its files must not lock the service's user out of the cache. This
+// gives `fd`, which was just created at `path`, to the user who owns both the directory and the
+// lock file of that prefix. It does nothing unless this process is root.
+void GiveToService(int fd, const std::string& path);
 
 // Returns the options for a base::AtomicFile that leaves no descriptor in a forked child.
 base::AtomicFileOptions LibraryFileOptions();

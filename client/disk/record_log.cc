@@ -75,6 +75,7 @@ absl::Status RecordLog::Rewrite(
   options.is_durable = false;
   auto file = base::AtomicFile::Create(path_ + ".part", std::move(options));
   if (!file.ok()) return file.status();
+  GiveToService(file->fd(), path_);
   const std::optional<std::vector<std::string>> records = choose();
   if (!records.has_value()) return absl::OkStatus();
   ByteEncoder out;

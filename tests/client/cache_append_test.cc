@@ -2,6 +2,7 @@
 // docs/internals/disk-cache.md hold at every step of a write, with every torn tail, and for the
 // earlier releases that ignore the log.
 #include <sys/fsuid.h>
+#include <sys/stat.h>
 #include <unistd.h>
 
 #include <algorithm>
@@ -12,6 +13,7 @@
 #include <map>
 #include <memory>
 #include <optional>
+#include <set>
 #include <sstream>
 #include <string>
 #include <utility>
@@ -518,6 +520,31 @@ TEST_F(CacheAppendTest, AStepThatTheJournalHasLostIsWrittenAsAFile) {
   ASSERT_EQ(Confirm(*files), absl::OkStatus());
   std::filesystem::remove(PathWith(".journal"));
   ExpectRepair(*files, "revoked");
+}
+
+TEST_F(CacheAppendTest, RootGivesItsFilesToTheServiceThatOwnsTheCache) {
+  if (geteuid() != 0) GTEST_SKIP() << "needs root";
+  constexpr uid_t kService = 1234;
+  const auto owners = [this] {
+    std::set<uid_t> found;
+    for (const auto& file : std::filesystem::directory_iterator(dir_.path())) {
+      struct stat info = {};
+      if (lstat(file.path().c_str(), &info) == 0) found.insert(info.st_uid);
+    }
+    return found;
+  };
+  ASSERT_EQ(chown(dir_.path().c_str(), kService, kService), 0);
+  mirror_.is_journaled = true;
+  Begin();
+  EXPECT_EQ(owners(), std::set<uid_t>{0}) << "the directory's owner has never had this data";
+
+  for (const auto& file : std::filesystem::directory_iterator(dir_.path())) {
+    if (file.path().extension() != ".lock") std::filesystem::remove(file.path());
+  }
+  ASSERT_EQ(chown(PathWith(".lock").c_str(), kService, kService), 0);
+  const std::unique_ptr<LastGood> files = Begin({"revoked"});
+  ASSERT_EQ(Confirm(*files), absl::OkStatus());
+  EXPECT_EQ(owners(), std::set<uid_t>{kService});
 }
 
 TEST_F(CacheAppendTest, AJournalThatRootHasLeftIsReplaced) {
