@@ -216,6 +216,17 @@ class Preparation(unittest.TestCase):
         self.prepare(common=common | {"renew": True})
         directory.require_unrevoked()
 
+    def test_no_revocation_costs_the_quorum(self):
+        self.prepare()
+        cluster.holdfastctl("certs", "revoke", self.dir, self.dir / "issued/members/b")
+        directory = Directory({"dir": self.dir, "members": "abc"})
+        for ready, is_refused in ("abc", False), ("ab", True), ("ac", False), ("a", False):
+            with self.subTest(ready), mock.patch.object(cluster.Cluster, "is_ready", lambda _, name: name in ready):
+                if is_refused:
+                    self.assertRaisesRegex(Problem, "of b are revoked", directory.require_quorum_without_revoked)
+                else:
+                    directory.require_quorum_without_revoked()
+
     def test_a_setting_stays_text_and_can_be_withdrawn(self):
         self.prepare()
         before = self.file.read_text()

@@ -49,8 +49,12 @@ def set_limits(plan: Json) -> None:
 
     before = current()
     for prefix, limits in plan["limits"].items():
-        remote.run("rule", "limit", *(f"--{name}={value}" for name, value in limits.items()),
-                   "--", prefix)
+        try:
+            remote.run("rule", "limit", *(f"--{name}={value}" for name, value in limits.items()),
+                       "--", prefix)
+        except Problem as error:
+            raise Problem(f"The limits of {prefix} were not set. Certificates, settings and agents "
+                          f"are up to date on the machines that responded.\n{error}") from error
     if current() != before:
         print("changed the limits")
 
@@ -65,6 +69,7 @@ def main(command: str, name: str = "") -> None:
         check_releases(given, given["archives"], given["installed"])
     elif command == "prepare":
         Directory(given).prepare()
+        Directory(given).require_quorum_without_revoked()
     elif command == "record":
         Directory(given).record()
     elif command == "ready":

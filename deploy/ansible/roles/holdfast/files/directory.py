@@ -165,6 +165,20 @@ class Directory:
                         f"have access, run `holdfastctl certs {kind} {self._path} {name}` and "
                         "the playbook.")
 
+    def require_quorum_without_revoked(self) -> None:
+        """Refuses revocation lists that would lock out members which the quorum needs."""
+        revoked = {name for name in self._members
+                   if self._is_revoked(self._path / "members" / name)}
+        if not revoked:
+            return
+        cluster = Cluster(self._path)
+        ready = set(filter(cluster.is_ready, cluster.hosts))
+        majority = len(cluster.hosts) // 2 + 1
+        require(len(ready) < majority or len(ready - revoked) >= majority,
+                f"The certificates of {', '.join(sorted(revoked))} are revoked, and the quorum "
+                "would be lost without them. No member has got the revocation yet. Run "
+                f"`holdfastctl certs member {self._path} NAME` for each, and the playbook again.")
+
     def _is_due(self, certificate: str, hosts: list[str]) -> bool:
         file = self._path / certificate
         if not file.exists():
