@@ -2,6 +2,7 @@
 // update (Accounts U1, U2 and U4).
 #include <utility>
 
+#include "client/mirror/approval_tracker.h"
 #include "tests/accounts/service.h"
 
 namespace holdfast::accounts {
@@ -133,6 +134,52 @@ TEST_F(Losses, LaterRevocationsApplyButASecondMassDeletionDoesNot) {
   EXPECT_TRUE(FailsWith(accounts->CheckSession(session), "signer was removed"));
   for (const char* name : {"y1", "y2"}) EXPECT_TRUE(FailsWith(Login(name), "removed"));
   for (const char* name : {"x1", "y3"}) EXPECT_TRUE(Login(name).ok());
+}
+
+TEST_F(Losses, ADeletionOfSeveralUsersAppliesThoughItArrivesWithAMassDeletion) {
+  store.StopServing();
+  store.DeletePrefix("/a/users/x1");
+  store.DeletePrefix("/a/users/x");
+  const uint64_t last = store.DeletePrefix("/a/users/y3");
+  store.ResumeServing();
+  ExpectUpdateRejected(last, "were deleted");
+  for (const char* name : {"x1", "x15", "y3"}) EXPECT_TRUE(FailsWith(Login(name), "was removed"));
+  for (const char* name : {"x2", "y2"}) EXPECT_TRUE(Login(name).ok());
+}
+
+TEST_F(Losses, SmallDeletionsApplyThoughTheirSumIsRejected) {
+  store.StopServing();
+  uint64_t last = 0;
+  for (int i = 0; i < 40; ++i) last = store.Delete("/a/users/x" + std::to_string(i));
+  store.ResumeServing();
+  ExpectUpdateRejected(last, "40 records");
+  for (const char* name : {"x0", "x39"}) EXPECT_TRUE(FailsWith(Login(name), "was removed"));
+  EXPECT_TRUE(Login("x40").ok());
+}
+
+TEST_F(Losses, ALargeRevocationAppliesThoughAMassDeletionHidesIt) {
+  store.StopServing();
+  ann.disabled = true;
+  PutMany("users/x", 69, ToJson(ann));
+  store.DeletePrefix("/a/users/x");
+  const uint64_t last = store.DeletePrefix("/a/users/y");
+  store.ResumeServing();
+  ExpectUpdateRejected(last, "were deleted");
+  EXPECT_TRUE(FailsWith(Login("x1"), "was removed"));
+  EXPECT_TRUE(Login("y1").ok());
+}
+
+TEST_F(Losses, ARevocationAppliesThoughItsEventHasOverflowedTheLog) {
+  store.StopServing();
+  ann.disabled = true;
+  store.Put("/a/users/x1", ToJson(ann));
+  const std::string long_name(1000, 'n');
+  PutMany("other/" + long_name, static_cast<int>(internal::kChangeLogBytesMax / 1000), "");
+  const uint64_t last = store.DeletePrefix("/a/users/x");
+  store.ResumeServing();
+  ExpectUpdateRejected(last, "were deleted");
+  EXPECT_FALSE(Login("x1").ok());
+  EXPECT_TRUE(Login("y1").ok());
 }
 
 TEST_F(Losses, AnyNumberOfLaterRevocationsApply) {

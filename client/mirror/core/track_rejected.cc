@@ -1,7 +1,7 @@
 #include "client/mirror/core/track_rejected.h"
 
 #include <algorithm>
-#include <map>
+#include <optional>
 #include <utility>
 #include <vector>
 
@@ -27,27 +27,45 @@ std::shared_ptr<const Keys> MassDeletion(const MirrorSnapshot& before,
   return std::ranges::count_if(*deleted, is_whole) > 1 ? deleted : nullptr;
 }
 
-// Returns the served keys that were changed after `since` by other revisions than the mass changes.
-// Those are the largest revision, and any that only deletes keys, unless it deletes just one.
-std::vector<std::string_view> KeysOfSmallChanges(const ApprovalTracker& events, uint64_t since,
-                                                 const Version& served) {
-  struct Revision {
-    std::vector<std::string_view> keys;
-    bool puts = false;
-  };
-  std::map<uint64_t, Revision> revisions;
-  size_t largest = 0;
-  for (const ApprovalTracker::Change& one : events.log()) {
-    if (one.revision <= since) continue;
-    Revision& revision = revisions[one.revision];
-    revision.puts |= one.bytes.has_value();
-    if (served.records.Find(one.key).has_value()) revision.keys.push_back(one.key);
-    largest = std::max(largest, revision.keys.size());
+// Applies an event to `replay`. Events have no values, so one that is no longer in `head` is taken
+// to be harmless to the guard. Its key then counts as intended, because it may have been revoked.
+void Replay(const ApprovalTracker::Change& event, const MirrorSnapshot& head,
+            const MirrorSnapshot& before, VersionStore& replay) {
+  if (!event.bytes.has_value()) return replay.Delete(event.key);
+  const std::optional<EntryView> newest = head.Find(event.key);
+  if (newest.has_value() && newest->mod_revision == event.revision) {
+    replay.Put(*newest);
+  } else if (!before.Find(event.key).has_value()) {
+    replay.Put({.key = event.key});
   }
+}
+
+// Replays the events after the revision `since` on `base`, the records at that revision. Returns
+// the keys of each revision that passes `rule` by itself or has only one event.
+std::vector<std::string_view> KeysOfAcceptableRevisions(const ApprovalTracker& events,
+                                                        uint64_t since, const MirrorSnapshot& base,
+                                                        const MirrorSnapshot& head,
+                                                        const Guard& rule) {
+  VersionStore replay;
+  base.Scan("", [&](const EntryView& entry) {
+    replay.Put(entry);
+    return true;
+  });
+  MirrorSnapshot before = replay.Build(since);
   std::vector<std::string_view> keys;
-  for (const auto& [number, revision] : revisions) {
-    if (revision.keys.size() < largest && (revision.puts || revision.keys.size() == 1))
-      keys.insert(keys.end(), revision.keys.begin(), revision.keys.end());
+  const auto& log = events.log();
+  auto event = std::ranges::upper_bound(log, since, {}, &ApprovalTracker::Change::revision);
+  while (event != log.end()) {
+    const uint64_t revision = event->revision;
+    const size_t kept = keys.size();
+    for (; event != log.end() && event->revision == revision; ++event) {
+      Replay(*event, head, before, replay);
+      keys.push_back(event->key);
+    }
+    MirrorSnapshot after = replay.Build(revision);
+    if (keys.size() > kept + 1 && !rule(before, after, {}).ok()) keys.resize(kept);
+    before = std::move(after);
+    replay.Publish(before, {});  // This frees the earlier versions.
   }
   return keys;
 }
@@ -72,9 +90,11 @@ RejectedRecords RejectedRecordsForAdopter(const RejectedRecords& last, const Ver
     add_changes_since(served.records);
   } else if (last.records.revision() != 0 && rule(last.records, head.records, {}).ok()) {
     add_changes_since(last.records);
-  } else if (head.SameHistory(served)) {
-    for (const std::string_view key : KeysOfSmallChanges(events, since, served))
-      intended->emplace(key);
+  } else if (head.SameHistory(served) && head.change_before_last > since) {
+    const MirrorSnapshot& base = last.records.revision() == since ? last.records : served.records;
+    for (const auto key : KeysOfAcceptableRevisions(events, since, base, head.records, rule)) {
+      if (served.records.Find(key).has_value()) intended->emplace(key);
+    }
   }
   next.intended = std::move(intended);
   return next;
