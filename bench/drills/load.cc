@@ -71,6 +71,7 @@ void MirrorReader::Run() {
 void MirrorReader::Read(int64_t due_ns) {
   uint64_t shown = 0;
   bool there = false;
+  const int64_t began_ns = BootNs();
   const absl::StatusOr<Freshness> fresh = mirror_->Visit(key_, [&](const EntryView* entry) {
     there = entry != nullptr;
     if (there) shown = entry->mod_revision;
@@ -89,7 +90,9 @@ void MirrorReader::Read(int64_t due_ns) {
   const absl::Duration age = fresh->MaxAge();
   track_->Add(due_ns,
               fresh->grade() == Grade::kReduced ? CallOutcome::kReduced : CallOutcome::kServed);
-  track_->AddAge(due_ns, age);
+  // The age keeps growing if this thread is delayed, and a policy limits the age at the read.
+  const absl::Duration delay = absl::Nanoseconds(BootNs() - began_ns);
+  track_->AddAge(due_ns, std::max(age - delay, absl::ZeroDuration()));
   age_s_.store(absl::ToDoubleSeconds(age), std::memory_order_relaxed);
   if (fresh->proof() != Proof::kProven) unproven_.fetch_add(1, std::memory_order_relaxed);
   if (oracle_ != nullptr) oracle_->Read(shown, at_ns, age, fresh->proof());
