@@ -60,7 +60,7 @@ class Doctor(Changes):
         member.start(NEW, "--disk-reserve-bytes=1000T")
         member.await_log("low on space")
         self.names(f"low-space {member.name}")
-        eventually(lambda: member.metrics()["holdfast_turning_clients_away"])
+        member.await_turning_clients_away()
         return member
 
     def follow(self, problem, **placeholders):

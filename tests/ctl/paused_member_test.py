@@ -85,7 +85,7 @@ class Paused(Doctor):
         eventually(lambda: self.paused.call("kv/range", key="L2MvYQ==", serializable=True)["kvs"], tolerate=Refusal)
         for member in self.members[:2]:
             member.start()
-        eventually(lambda: self.paused.metrics()["holdfast_turning_clients_away"])
+        self.paused.await_turning_clients_away()
 
     def test_a_change_of_the_members_does_not_count_on_it(self):
         a, b, _ = self.members

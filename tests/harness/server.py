@@ -96,6 +96,11 @@ class Server:
         page = self.request("GET", "/metrics")[1].decode()
         return {name: float(value) for name, value in re.findall(r"(?m)^(\w.*) (\S+)$", page)}
 
+    def await_turning_clients_away(self, turns_away: bool = True) -> None:
+        """Waits for that state or its end. Its start closes every connection (Wire W12)."""
+        eventually(lambda: self.metrics()["holdfast_turning_clients_away"] == turns_away,
+                   f"holdfast_turning_clients_away to be {turns_away:d}", tolerate=ConnectionError)
+
     def await_status(self, path: str, status: int = 200) -> None:
         """Waits until the port is open and `path` returns `status`. Fails if the process ends."""
         def responds() -> bool:

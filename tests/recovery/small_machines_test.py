@@ -234,7 +234,7 @@ class SmallMachines(OperatorTest):
         self.assertRegex(self.diagnosis(), r"has a disk that is 8\d % full")
         warning.unlink()
         neighbors = [self.leave_free(self.member, 48 * MIB)]
-        eventually(lambda: self.member.metrics()["holdfast_turning_clients_away"])
+        self.member.await_turning_clients_away()
         self.assertRegex(self.diagnosis(), r"(?s)has paused.*remove other files")
         self.ctl("put", "/config/limit", "300")
         with self.refused("UNAVAILABLE"):
@@ -264,7 +264,7 @@ class SmallMachines(OperatorTest):
         eventually(lambda: "NOSPACE" in self.ctl("alarm", "list"))
         self.ctl("del", "--prefix", "/data/000")
         # It may have paused for a moment, before the leader noticed that the quorum needs it.
-        eventually(lambda: not short.metrics()["holdfast_turning_clients_away"])
+        short.await_turning_clients_away(False)
         output("holdfastctl", self.endpoints(short), "--timeout=30s", "compact", "--all")
         self.assertIn("too full", run("holdfastctl", self.endpoints(short), "defrag").stderr)
         down.start(self.program)
