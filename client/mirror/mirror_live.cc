@@ -150,8 +150,9 @@ std::vector<Entry> MirrorImpl::KnownRecordsOf(std::string_view key) {
   if (files_ != nullptr && info.usable) records = files_->RecordsOf(info.store, key);
   if (remembered.has_value()) InsertByRevision(*std::move(remembered), &records);
   if (served.has_value()) records.insert(records.begin(), *std::move(served));
-  const auto repeated = std::ranges::unique(records, {}, &Entry::value);
-  records.erase(repeated.begin(), repeated.end());
+  // Clang 14 cannot compile std::ranges::unique.
+  const auto has_same_value = [](const Entry& a, const Entry& b) { return a.value == b.value; };
+  records.erase(std::unique(records.begin(), records.end(), has_same_value), records.end());
   return records;
 }
 
