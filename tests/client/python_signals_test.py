@@ -62,6 +62,14 @@ value.on_change(lambda _: told.put(mask()))
 parsed = client.live("/c/a", mask)
 write("/c/a", "1"); print(int(told.get(), 16), int(parsed.value, 16))"""), ["0", "0"])
 
+    def test_a_callback_ignores_the_mask_of_a_main_thread_that_is_starting_a_program(self):
+        self.assertEqual(self.python(self.preamble() + """
+import signal
+told = queue.SimpleQueue()
+value.on_change(lambda _: told.put(signal.pthread_sigmask(signal.SIG_BLOCK, []))); told.get()
+signal.pthread_sigmask(signal.SIG_BLOCK, signal.valid_signals())  # As subprocess does for vfork().
+write("/c/a", "1"); print(len(told.get()))"""), ["0"])
+
     def test_our_handler_ends_the_process_only_while_it_is_installed(self):
         program = self.preamble() + """
 import ctypes, signal
