@@ -165,6 +165,18 @@ TEST_F(WitnessTest, ACommittedEntryThatIsCutOff) {
   ExpectFailure("which is committed");
 }
 
+TEST_F(WitnessTest, OnlyAMemberInAnEarlierTermMayCutACommittedEntry) {
+  for (const uint64_t member : {1, 2, 3}) Write(member, {EntryOf(1, 1)});
+  Elect(1, 3);
+  for (const uint64_t member : {1, 2}) Write(member, {EntryOf(2, 3)});
+  witness_.SawCommitted(NodeId(1), Index(1), Term(1));
+  Commit(1, 3, 2);
+  witness_.SawTruncation(NodeId(3), Index(1), Term(1), /*durable_term=*/Term(2));
+  EXPECT_TRUE(witness_.ok()) << witness_.failure();
+  witness_.SawTruncation(NodeId(2), Index(1), Term(1), /*durable_term=*/Term(3));
+  ExpectFailure("which is committed");
+}
+
 TEST_F(WitnessTest, AnEntryAppliedBeforeItIsCommitted) {
   Write(1, {EntryOf(1, 1)});
   witness_.SawApplied(NodeId(1), *EntryOf(1, 1));

@@ -113,7 +113,7 @@ std::string SimDisk::WriteEntries(const storage::LogBatch& batch) {
 void SimDisk::CutFrom(Index index) {
   if (index > last()) return;
   ++truncations_;
-  witness_->SawTruncation(member_, index, *TermAt(index));
+  witness_->SawTruncation(member_, index, *TermAt(index), hard_state_.term);
   while (last() >= index) {
     bytes_ -= entries_.back()->bytes();
     entries_.pop_back();

@@ -76,8 +76,11 @@ void Witness::SawEntries(Term prev_term, const std::vector<EntryRef>& entries) {
   }
 }
 
-void Witness::SawTruncation(NodeId member, Index first, Term term) {
+void Witness::SawTruncation(NodeId member, Index first, Term term, Term durable_term) {
   if (!IsCommitted(first, term)) return;
+  const auto commit = std::ranges::find_if(
+      leaders_, [first](const auto& reign) { return reign.second.furthest_commit >= first; });
+  if (commit != leaders_.end() && durable_term < commit->first) return;
   Fail(fmt::format("member {} cut its log from {} (term {}) on, which is committed", member.value,
                    first.value, term.value));
 }

@@ -49,8 +49,10 @@ class Witness {
   // --- logs ---
   // Log matching (paper 5.3), by induction: an (index, term) has one content and one predecessor.
   void SawEntries(Term prev_term, const std::vector<storage::EntryRef>& entries);
-  // A member cut its log on disk from here on: nothing of that may be committed.
-  void SawTruncation(NodeId member, Index first, Term term);
+  // A member cut its log on disk from the entry (first, term) on. Raft lets it cut a committed
+  // entry only while `durable_term` is below the term of the commit. The commit has then not
+  // counted its copy, and a leader of an earlier term may still replace that.
+  void SawTruncation(NodeId member, Index first, Term term, Term durable_term);
   // A mark's term and membership are those of the log at its index (C8).
   void SawMark(NodeId member, const storage::LogMark& mark);
   // C8: `membership` is what a member takes to be in force with a log that ends at (last, term).
