@@ -402,6 +402,12 @@ void Network::HealEverything() {
   }
 }
 
+int64_t Network::DrainedAtNs() const {
+  int64_t drained_ns = world_.now_ns;
+  for (const Link& way : links_) drained_ns = std::max(drained_ns, way.busy_until_ns);
+  return drained_ns;
+}
+
 void Network::Hint(NodeId member, NodeId peer, bool lost, int64_t within_ns) {
   if (!world_.Exists(member)) return;
   const Member& told = world_.member(member);

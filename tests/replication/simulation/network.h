@@ -44,6 +44,8 @@ class Network {
   void SlowSomething();
   void EndCut(uint32_t cut);
   void HealEverything();
+  // Returns the time at which every link with a limited rate will have sent what it has now.
+  int64_t DrainedAtNs() const;
   bool IsCut(NodeId from, NodeId to) const { return link(from, to).cuts > 0; }
   // Tells those whose connection to `member` breaks (or comes back), sooner or later.
   void BreakConnections(NodeId member);

@@ -186,7 +186,8 @@ int64_t World::RecoveryLimitNs() {
 
 bool World::Recover() {
   Heal();
-  const int64_t deadline_ns = now_ns + RecoveryLimitNs();
+  // The faults may have caused repeated messages, which a slow link must deliver before new ones.
+  const int64_t deadline_ns = network.DrainedAtNs() + RecoveryLimitNs();
   std::string lacking = "nothing was looked at";
   while (witness.ok() && now_ns < deadline_ns) {
     RunUntil(now_ns + kLookEveryNs);
