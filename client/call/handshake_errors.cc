@@ -25,7 +25,7 @@ bool Mentions(std::string_view message, std::initializer_list<std::string_view> 
 
 bool WasClosedByServer(std::string_view message) {
   return Mentions(message, {"Socket closed", "Connection reset", "Broken pipe", "read failed",
-                            "write failed", "Unwrap failed"});
+                            "write failed", "Wrap failed", "Unwrap failed"});
 }
 
 // gRPC 1.51 reports its own time limit only as a failed read or write, without a socket's error.

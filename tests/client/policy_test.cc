@@ -12,6 +12,7 @@
 #include "base/rng.h"
 #include "client/call/endpoint_set.h"
 #include "client/call/fresh_gate.h"
+#include "client/call/handshake_errors.h"
 #include "client/call/outcome.h"
 #include "client/call/retry_budget.h"
 #include "client/call/rpc.h"
@@ -403,6 +404,16 @@ TEST(AgeReport, BelievesOnlyWhatTheSpecificationSays) {
     EXPECT_EQ(ParseAgeReport(bad, "proven", "leader").age, std::nullopt) << bad;
   }
   EXPECT_EQ(ParseAgeReport("1", "proven", "somebody").source, Source::kUnknown);
+}
+
+// Which error gRPC reports depends on what it was doing when the server closed the connection.
+TEST(ExplainHandshake, RecognizesEachErrorOfAClosedConnection) {
+  const Endpoint endpoint = ParseEndpoint("127.0.0.1:2379").value();
+  const std::string stem = "failed to connect to all addresses; last error: UNAVAILABLE: ";
+  for (const char* error : {"Socket closed", "Broken pipe", "Wrap failed", "Unwrap failed"}) {
+    EXPECT_TRUE(ExplainHandshake(endpoint, stem + error).has_value()) << error;
+  }
+  EXPECT_FALSE(ExplainHandshake(endpoint, stem + "Failed to connect to remote host").has_value());
 }
 
 }  // namespace
