@@ -18,7 +18,8 @@ namespace holdfast::internal {
 // - If the step had several revisions and `events` lacks them, as after a full sync, these are all
 //   keys that differ. Any of them may have been revoked before the bad change removed it.
 // - If the step would have passed `rule` by itself, they are the keys that it has changed.
-// - Otherwise they are the keys of each of its revisions that would have passed `rule` by itself.
+// - Otherwise they are the keys of each of its revisions that has only one event, or that would
+//   have passed `rule` by itself.
 RejectedRecords RejectedRecordsForAdopter(const RejectedRecords& last, const Version& head,
                                           const Version& served, const Guard& rule,
                                           const ApprovalTracker& events);
