@@ -185,9 +185,11 @@ int64_t World::RecoveryLimitNs() {
 }
 
 bool World::Recover() {
+  // Copies of old responses make a leader repeat its appends, which a slow link must deliver before
+  // new ones. In a run without such copies, a long queue is the leader's own fault.
+  const bool had_echoes = options.echo > 0;
   Heal();
-  // The faults may have caused repeated messages, which a slow link must deliver before new ones.
-  const int64_t deadline_ns = network.DrainedAtNs() + RecoveryLimitNs();
+  const int64_t deadline_ns = (had_echoes ? network.DrainedAtNs() : now_ns) + RecoveryLimitNs();
   std::string lacking = "nothing was looked at";
   while (witness.ok() && now_ns < deadline_ns) {
     RunUntil(now_ns + kLookEveryNs);
