@@ -572,6 +572,20 @@ os.wait()""")
         shutil.copytree(self.folder / "p/members/c", self.folder / "old", dirs_exist_ok=True)
         self.names()
 
+    def test_a_deleted_user_has_no_access_at_a_member_with_old_revocation_lists(self):
+        self.add_service("shop --read /c/")
+        self.deliver("shop")
+        c = self.members[2]
+        self.write("shop/endpoints", c.url.encode())
+        self.ctl("--service-dir shop get /c/a")
+        c.stop()
+        shutil.copytree(self.folder / "p/members/c", self.folder / "old")
+        self.ctl("certs revoke p p/issued/clients/shop")
+        self.ctl(f"{self.login} user delete shop")
+        c.start(NEW, *(flag.replace("p/members/c", "old") for flag in c.flags))
+        self.names("revocations c")
+        self.assertIn("permission denied", self.ctl("--service-dir shop get /c/a", REFUSED))
+
     def test_certificates_that_expire(self):
         self.ctl("certs member p b --days 3")
         self.follow(self.names("member-certificate b"), DIR="p")
