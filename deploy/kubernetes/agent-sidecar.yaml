@@ -41,7 +41,7 @@ spec:
         seccompProfile: {type: RuntimeDefault}
       initContainers:
         - name: holdfast-agent
-          image: REGISTRY/holdfast:0.15.0
+          image: REGISTRY/holdfast:1.0.0
           # Makes this a sidecar: it starts before the service and stops after it.
           restartPolicy: Always
           command: [holdfast-agent]

@@ -79,7 +79,7 @@ spec:
         seccompProfile: {type: RuntimeDefault}
       containers:
         - name: holdfastd
-          image: REGISTRY/holdfast:0.15.0
+          image: REGISTRY/holdfast:1.0.0
           command: [holdfastd]
           args:
             - --name=$(POD_NAME)
