@@ -134,7 +134,10 @@ void ImportOverSlowLinks(World& world, Dice dice) {
       put.set_key("/import");
       put.set_value(value);
       while (*is_running) {
+        // The job's own links are as slow, because a single member has no link that limits it.
+        const Moment sent_at = Now() + absl::Seconds(value.size()) / kLinkBytesPerSecond;
         if (!job.Put(put).ok()) Sleep(absl::Seconds(1));
+        if (Now() < sent_at) Sleep(sent_at - Now());
       }
     });
     Sleep(absl::Milliseconds(50));
