@@ -167,7 +167,8 @@ void AddMember(World& world, Member* member, bool as_standby, Dice& dice) {
   AwaitAllVoters(world);
 }
 
-// Returns the member's incarnation, or an empty string while it does not serve linearizable reads.
+// Returns the incarnation that the member sends with a read, or an empty string if it sends none. A
+// member that is joining or contested refuses the read, and sends "0".
 std::string IncarnationOf(const World& world, const Member* member) {
   EtcdClient client(member->Address(), world.RootUser());
   return client.Range(RequestFor<etcdserverpb::RangeRequest>("/started"))
@@ -183,8 +184,10 @@ std::string CurrentIncarnation(World& world) {
 
 // Waits until the member has all writes that were acknowledged before the call.
 void AwaitCaughtUp(World& world, const Member* member) {
-  world.Require("a read from " + member->name(),
-                [&] { return !IncarnationOf(world, member).empty(); });
+  world.Require("a read from " + member->name(), [&] {
+    EtcdClient client(member->Address(), world.RootUser());
+    return client.Range(RequestFor<etcdserverpb::RangeRequest>("/started")).status.ok();
+  });
 }
 
 // Makes the spare machine a standby, and returns it once it has the data.
