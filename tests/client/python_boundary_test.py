@@ -101,7 +101,9 @@ class WrongValues(Base):
     def test_odd_values_raise_only_ordinary_exceptions(self):
         odd = [None, True, -1, 0, 2**31, 2**63, 2**64, 10**400, -10**400, 1e300, float("nan"),
                float("inf"), 1j, "", "\0", "\ud800", "x" * 5000, b"\xff\0", bytearray(b"/c/a"),
-               memoryview(b"/c/a")[::2], [], [None], {}, {1: 2}, (), int, object(), *self.objects]
+               memoryview(b"/c/a")[::2], [], [None], {}, {1: 2}, (), int, object()]
+        # A watch is an endless iterable, so a call that takes it for a list would wait for ever.
+        odd += [one for one in self.objects if not isinstance(one, holdfast.Watch)]
         functions = list(self.functions()) + [
             kind for name in holdfast.__all__ if isinstance(kind := getattr(holdfast, name), type)
             and kind not in (holdfast.Error, holdfast.Client)]
