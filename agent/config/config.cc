@@ -230,8 +230,7 @@ PrefixConfig ParsePrefixConfig(ConfigFields& fields, const PrefixOptions& prefix
     if (other.files.has_value()) directories.push_back(other.files->directory);
   }
   settings.files = ParseFilesConfig(fields, prefix, directories);
-  for (const char* const field : {"probation", "quarantine_at_once"})
-    RejectField(fields, field, "does not apply to the agent: data cannot crash it");
+  RejectField(fields, "probation", "does not apply to the agent: data cannot crash it");
   RejectField(fields, "validator_timeout",
               R"(does not apply to the agent: see "check_timeout" in "files")");
   RejectField(fields, "startup_wait",
@@ -289,9 +288,10 @@ std::string DescribeListener(const ListenerConfig& listener) {
 std::string DescribePrefix(const PrefixOptions& one, const PrefixConfig& settings) {
   constexpr std::array kRules = {"fail-static", "fail-closed", "fail-open", "never-stale"};
   const Policy& policy = one.policy;
-  std::string text =
-      fmt::format("prefix {}: {}", base::EscapeForMessage(one.prefix),
-                  !policy.quarantines() ? "latest" : kRules.at(static_cast<size_t>(policy.rule())));
+  std::string text = fmt::format("prefix {}: {}", base::EscapeForMessage(one.prefix),
+                                 policy.rule() == Policy::Rule::kFailStatic && !policy.quarantines()
+                                     ? "latest"
+                                     : kRules.at(static_cast<size_t>(policy.rule())));
   if (policy.rule() == Policy::Rule::kNeverStale) return text + "\n";
   if (policy.rule() != Policy::Rule::kFailStatic) {
     text += " after " + absl::FormatDuration(policy.max_age());

@@ -119,6 +119,16 @@ class ConfigFields {
     return it == object_.end() ? nullptr : &*it;
   }
 
+  // Accepts a setting of an earlier release that has only one value left, which has no effect. Any
+  // other value is an error that says `behavior`: what always happens, and what to do about it.
+  void Fixed(const char* name, const json& only, std::string_view behavior) {
+    const json* const value = Find(name);
+    Exclude(name);
+    fixed_.push_back(name);
+    if (value != nullptr && *value != only)
+      Fail(name, fmt::format("can only be {}, so remove it: {}", only.dump(), behavior));
+  }
+
   bool Has(const char* name) const { return object_.is_object() && object_.contains(name); }
   // Removes `name` from the known fields, because it does not apply here. Returns true if the
   // object has it.
@@ -150,6 +160,7 @@ class ConfigFields {
   const json& object_;
   const std::string path_;
   std::vector<std::string_view> known_;
+  std::vector<std::string_view> fixed_;  // Accepted, but not offered in messages.
   absl::Status status_;
 };
 

@@ -24,27 +24,27 @@ using Fields = ConfigFields;
 
 // Which fields belong to which rule; a rule's own field anywhere else is a mistake.
 absl::StatusOr<Policy> ParseRule(Fields& fields) {
-  std::string rule = "fail-static";
+  std::string rule = "latest";
   fields.Text("policy", &rule);
   absl::Duration max_age;
   const bool bounded = fields.Duration("max_age", &max_age);
-  std::string proof_name = "proven";
+  std::string proof_name = "estimated";
   const bool with_proof = fields.Text("at_least", &proof_name);
-  Proof proof = Proof::kProven;
-  if (proof_name == "estimated") {
-    proof = Proof::kEstimated;
+  Proof proof = Proof::kEstimated;
+  if (proof_name == "proven") {
+    proof = Proof::kProven;
   } else if (proof_name == "unknown") {
     proof = Proof::kUnknown;
-  } else if (proof_name != "proven") {
+  } else if (proof_name != "estimated") {
     fields.Fail("at_least", "must be \"proven\", \"estimated\" or \"unknown\"");
   }
   const bool closed = rule == "fail-closed";
   const bool open = rule == "fail-open";
   if ((closed || open) && !bounded) fields.Fail("max_age", "is missing: this policy needs it");
-  if (bounded && !closed && !open) {
-    fields.Fail("max_age", "applies only to the policies \"fail-closed\" and \"fail-open\"");
+  if ((bounded || with_proof) && !closed && !open) {
+    fields.Fail(bounded ? "max_age" : "at_least",
+                "applies only to the policies \"fail-closed\" and \"fail-open\"");
   }
-  if (with_proof && !closed) fields.Fail("at_least", "applies only to the policy \"fail-closed\"");
   if (closed) return Policy::FailClosedAfter(max_age, proof);
   if (rule == "latest") return Policy::Latest();
   if (rule == "never-stale") return Policy::NeverStale();
@@ -53,7 +53,7 @@ absl::StatusOr<Policy> ParseRule(Fields& fields) {
     if (!fields.Entries("defaults", &defaults)) {
       fields.Fail("defaults", "are missing: this policy serves them");
     }
-    return Policy::FailOpenAfter(max_age, std::move(defaults));
+    return Policy::FailOpenAfter(max_age, std::move(defaults), proof);
   }
   if (rule != "fail-static") {
     fields.Fail(
@@ -91,7 +91,8 @@ void ParseModifiers(Fields& fields, Policy& policy) {
   if (fields.Bool("trials", &flag) && !flag) policy.NoTrials();
   if (fields.Duration("validator_timeout", &duration)) policy.ValidatorTimeout(duration);
   if (fields.Duration("probation", &duration)) policy.Probation(duration);
-  if (fields.Bool("quarantine_at_once", &flag) && flag) policy.QuarantineAtOnce();
+  fields.Fixed("quarantine_at_once", false,
+               "the first crash quarantines a change for a minute, and the next for an hour");
   if (fields.Duration("startup_wait", &duration)) policy.StartupWait(duration);
   if (fields.Duration("cluster_wait", &duration)) policy.ClusterWait(duration);
   if (fields.Duration("forget_when_denied", &duration)) policy.ForgetWhenDenied(duration);
@@ -181,7 +182,7 @@ absl::Status ParseCredentials(const json& object, Credentials* credentials) {
 absl::Status ConfigFields::Status() {
   if (!object_.is_object()) return status_;
   for (const auto& [name, value] : object_.items()) {
-    if (std::find(known_.begin(), known_.end(), name) != known_.end()) continue;
+    if (std::ranges::count(known_, name) + std::ranges::count(fixed_, name) > 0) continue;
     std::string fields;
     for (const std::string_view field : known_) {
       fields += fmt::format("{}{}", fields.empty() ? "" : ", ", field);

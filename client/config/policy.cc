@@ -1,21 +1,16 @@
 #include "holdfast/policy.h"
 
 #include <algorithm>
-#include <limits>
 #include <utility>
 
 namespace holdfast {
 
-Policy Policy::Latest() {
-  Policy policy;
-  policy.always_guards_deletes_ = false;
-  policy.hold_if_grows_ = std::numeric_limits<double>::infinity();
-  policy.probation_ = absl::ZeroDuration();
-  policy.quarantines_ = false;
-  return policy;
-}
+Policy Policy::Latest() { return Policy(); }
 
-Policy Policy::FailStatic() { return Policy(); }
+Policy Policy::FailStatic() {
+  Policy policy;
+  return policy.HoldIfDeletes(policy.hold_if_deletes_).HoldIfGrows(2).Probation(absl::Seconds(60));
+}
 
 Policy Policy::FailClosedAfter(absl::Duration max_age, Proof at_least) {
   Policy policy;
@@ -23,16 +18,14 @@ Policy Policy::FailClosedAfter(absl::Duration max_age, Proof at_least) {
   policy.max_age_ = max_age;
   policy.at_least_ = at_least;
   policy.class_name_ = "auth";
-  policy.always_guards_deletes_ = false;
-  policy.hold_if_grows_ = std::numeric_limits<double>::infinity();
   return policy;
 }
 
-Policy Policy::FailOpenAfter(absl::Duration max_age, std::vector<Entry> defaults) {
+Policy Policy::FailOpenAfter(absl::Duration max_age, std::vector<Entry> defaults, Proof at_least) {
   Policy policy;
   policy.rule_ = Rule::kFailOpen;
   policy.max_age_ = max_age;
-  policy.at_least_ = Proof::kProven;
+  policy.at_least_ = at_least;
   policy.defaults_ = std::move(defaults);
   return policy;
 }
@@ -94,11 +87,6 @@ Policy& Policy::IgnoreAccept() {
 
 Policy& Policy::NoTrials() {
   no_trials_ = true;
-  return *this;
-}
-
-Policy& Policy::QuarantineAtOnce() {
-  quarantine_at_once_ = true;
   return *this;
 }
 

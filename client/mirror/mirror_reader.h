@@ -40,7 +40,7 @@ class MirrorReader {
  public:
   struct Options {
     std::string prefix;
-    Policy policy = Policy::FailStatic();
+    Policy policy = Policy::Latest();
     std::shared_ptr<const base::Clock> clock;  // Measures ages.
     // The fraction by which `clock` may run slow.
     double max_clock_slow = base::kDefaultMaxClockSlow;

@@ -24,7 +24,6 @@ constexpr size_t kRolloutsForRepeat = 3;
 constexpr auto kQuarantineTable = std::to_array<std::pair<unsigned, absl::Duration>>({
     {kWasOverruled, absl::ZeroDuration()},
     {kIsFirstCrashOnDecision, absl::ZeroDuration()},
-    {kHasBlamedChange | kIsAtOnce, kLongQuarantine},
     {kHasBlamedChange | kIsRepeat, kLongQuarantine},
     {kHasBlamedChange | kHasAllBlamedChanges | kIsMarkedBad, kLongQuarantine},
     {kHasBlamedChange, kFirstQuarantine},
@@ -96,7 +95,6 @@ unsigned Quarantine::FactsOf(const Incident& incident, const Candidate& data,
   if (facts == 0) return 0;
   if (incident.was_overruled) facts |= kWasOverruled;
   if (incident.marked_why.has_value()) facts |= kIsMarkedBad;
-  if (policy_->quarantine_at_once()) facts |= kIsAtOnce;
   if (blame.decision != 0) facts |= kIsFirstCrashOnDecision;
   std::set<int64_t> rollouts;
   for (const Incident& other : incidents_) {
@@ -166,8 +164,7 @@ std::vector<std::string> Quarantine::AddCrashes(const std::vector<DeadTrial>& cr
     const absl::Time noted_at = crash.noted_at.value_or(wall);
     const absl::Time died_by =
         std::min({noted_at + policy_->probation(), crash.found_at.value_or(wall), wall});
-    const absl::Duration age =
-        policy_->quarantine_at_once() ? absl::ZeroDuration() : wall - died_by;
+    const absl::Duration age = wall - died_by;
     if (age > kCrashRememberedFor) {
       expired.push_back(crash.path);
     } else if (crash.trial.BlamesData()) {
@@ -205,11 +202,11 @@ void Quarantine::BlameContentOf(const Loaded& file) {
 }
 
 // That a change has caused a crash is a guess, which any decision overrules. Where the service has
-// spoken, by MarkBad or QuarantineAtOnce, the decision must be about a blamed key.
+// spoken, by MarkBad, the decision must be about a blamed key.
 void Quarantine::OnDecision(std::string_view key, Decision at) {
   for (Incident& incident : incidents_) {
     const Trial& blame = incident.record.trial;
-    const bool is_guess = !incident.marked_why.has_value() && !policy_->quarantine_at_once();
+    const bool is_guess = !incident.marked_why.has_value();
     if (is_guess || blame.set || std::ranges::count(blame.changes, key, &Suspect::key) > 0)
       incident.was_overruled |= CameBefore(incident.record, at);
   }

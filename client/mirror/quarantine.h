@@ -32,7 +32,6 @@ enum QuarantineFact : unsigned {
   kIsFirstCrashOnDecision = 1U << 3U,
   kIsMarkedBad = 1U << 4U,
   kIsRepeat = 1U << 5U,  // The snapshot has all that this and an earlier incident blame in common.
-  kIsAtOnce = 1U << 6U,  // Policy::QuarantineAtOnce.
 };
 
 // Returns how long the incident holds the snapshot back.

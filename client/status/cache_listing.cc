@@ -55,13 +55,16 @@ absl::StatusOr<std::vector<GenerationListing>> ListGenerations(const std::string
   if (!files.ok()) return files.status();
   std::map<std::string, std::vector<GenerationName>> by_stem;
   for (const GenerationName& name : files->generations) by_stem[name.stem].push_back(name);
-  // The service's policy is unknown, so every crash counts.
-  const Policy strictest = Policy::FailStatic().QuarantineAtOnce();
+  const Policy with_probation = Policy::FailStatic();
   std::vector<GenerationListing> all;
   for (const auto& [stem, names] : by_stem) {
     std::vector<DeadTrial> crashes = ReadDeadTrials(dir, stem, /*tidy=*/false);
-    for (DeadTrial& crash : crashes) crash.trial.decision = 0;
-    Quarantine quarantine(&strictest);
+    // The service's policy is unknown, so every crash counts as if it had just happened.
+    for (DeadTrial& crash : crashes) {
+      crash.trial.decision = 0;
+      crash.noted_at = crash.found_at = std::nullopt;
+    }
+    Quarantine quarantine(&with_probation);
     quarantine.AddCrashes(crashes, surroundings.wall().now, {});
     CacheReader reader(dir, names, surroundings, base::kDefaultMaxClockSlow);
     for (const GenerationName& name : names) {

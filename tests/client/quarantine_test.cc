@@ -188,10 +188,10 @@ TEST_F(QuarantineTest, ASkippedFileDoesNotReturnAfterTheClusterHasCorrectedIt) {
 }
 
 TEST(QuarantineTable, EveryCombinationOfFactsHasTheDocumentedLength) {
-  for (unsigned facts = 0; facts < 2 * internal::kIsAtOnce; ++facts) {
+  for (unsigned facts = 0; facts < 2 * internal::kIsRepeat; ++facts) {
     const auto is = [facts](unsigned fact) { return (facts & fact) != 0; };
     int minutes = 1;
-    if (is(internal::kIsRepeat) || is(internal::kIsAtOnce)) minutes = 60;
+    if (is(internal::kIsRepeat)) minutes = 60;
     if (is(internal::kIsMarkedBad) && is(internal::kHasAllBlamedChanges)) minutes = 60;
     if (is(internal::kWasOverruled) || is(internal::kIsFirstCrashOnDecision)) minutes = 0;
     if (!is(internal::kHasBlamedChange)) minutes = 0;
@@ -212,7 +212,7 @@ TEST_F(QuarantineTest, RestartsDoNotMoveTheAnnouncedEnd) {
 }
 
 TEST_F(QuarantineTest, OnlyALaterApprovalOfItsKeysEndsAQuarantine) {
-  Start(Policy::FailStatic().QuarantineAtOnce());
+  Start();
   Commit({{"/a/k", ValueOfSize(10'000)}});
   Accept();
   ASSERT_TRUE(ServesNewestAfterPoll());
@@ -299,17 +299,6 @@ TEST_F(QuarantineTest, ACrashedCacheFileStaysUnusedAfterItsKeyIsDeleted) {
   uplinks_->on_load = nullptr;
   Restart();
   EXPECT_EQ(Value("/a/added"), "none");
-}
-
-TEST_F(QuarantineTest, AnOptionMakesTheFirstQuarantineLastAnHour) {
-  Start(Policy::FailStatic().QuarantineAtOnce());
-  Commit({{"/a/k", "new"}});
-  Crash();
-  AdvanceAndSave(absl::Minutes(59));
-  EXPECT_EQ(Value("/a/k"), "good");
-  EXPECT_FALSE(mirror().rejection_cause()->is_short);
-  AdvanceAndSave(absl::Minutes(1));
-  EXPECT_TRUE(ServesNewest());
 }
 
 TEST_F(QuarantineTest, MarkBadDoesNotLeadBackToDataThatWasMarkedBad) {
@@ -506,7 +495,7 @@ TEST_F(QuarantineTest, ARejectedDecisionDoesNotClearTheRecordOfACrash) {
 }
 
 TEST_F(QuarantineTest, ADecisionAboutAQuarantinedKeyEndsItsQuarantine) {
-  Start(Policy::FailStatic().QuarantineAtOnce());
+  Start();
   Commit({{"/a/k", "new"}});
   MarkBadFor(absl::Seconds(1));
   CommitDecision({{"/a/other", "2"}});

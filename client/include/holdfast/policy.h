@@ -10,6 +10,7 @@
 #include <cstddef>
 #include <cstdint>
 #include <functional>
+#include <limits>
 #include <optional>
 #include <string>
 #include <vector>
@@ -33,9 +34,9 @@ class Policy {
   enum class Rule { kFailStatic, kFailClosed, kFailOpen, kNeverStale };
 
   // --- the rule: exactly one ---
-  // Serves the newest data that passes the service's validators and parsers, at any age. Use it for
-  // configuration. It rejects nothing else, except data beyond MaxBytes and a replaced store that
-  // lacks many of the keys. Its rule() is kFailStatic.
+  // The default. It serves the newest data that passes the service's validators and parsers, at any
+  // age. It rejects nothing else, except data beyond MaxBytes and a replaced store that lacks many
+  // of the keys. Its rule() is kFailStatic.
   static Policy Latest();
   // Like Latest, but with HoldIfDeletes, HoldIfGrows and Probation turned on.
   static Policy FailStatic();
@@ -44,9 +45,12 @@ class Policy {
   // while the store is away, and how long an outage of the store logins survive.
   // Any change of such a prefix may be a revocation. So it has no probation, and its guards hold
   // no change of the running store unless HoldIfDeletes or HoldIfGrows is called.
-  static Policy FailClosedAfter(absl::Duration max_age, Proof at_least = Proof::kProven);
-  // As FailClosedAfter, but then serves `defaults` (key and value are read), of Source::kDefault.
-  static Policy FailOpenAfter(absl::Duration max_age, std::vector<Entry> defaults);
+  // After a reboot, the age is estimated from the wall clock. Proof::kProven distrusts that clock.
+  static Policy FailClosedAfter(absl::Duration max_age, Proof at_least = Proof::kEstimated);
+  // Like Latest, but beyond this age it serves `defaults` (key and value are read), of
+  // Source::kDefault.
+  static Policy FailOpenAfter(absl::Duration max_age, std::vector<Entry> defaults,
+                              Proof at_least = Proof::kEstimated);
   // No copy is ever kept or served: for single-use tokens and locks. Only linearizable reads are
   // answered, whatever a read's options say.
   static Policy NeverStale();
@@ -66,14 +70,14 @@ class Policy {
   // The time that all validators and the parsers of live values have together for one update, in
   // place of their budgets.
   Policy& ValidatorTimeout(absl::Duration timeout);
-  // Refuses a set in which more than this share of the keys served now is gone (default 0.3; of at
-  // least kDeleteGuardFloor keys; for FailStatic, also if all are gone), until it is accepted. 1:
-  // never. What leads back to keys that were served lately is a repair, and passes.
+  // Refuses a set in which more than this share of the keys served now is gone (FailStatic: 0.3; of
+  // at least kDeleteGuardFloor keys; for FailStatic, also if all are gone), until it is accepted.
+  // 1: never. What leads back to keys that were served lately is a repair, and passes.
   // Keys with a lease may go in any number. If the store was replaced they count too, and 1 means
   // the default.
   Policy& HoldIfDeletes(double fraction);
-  // Refuses a set more than so many times as large as any that was served lately (default 2; sets
-  // above kGrowthGuardFloor bytes), until it is accepted. Infinity: never.
+  // Refuses a set more than so many times as large as any that was served lately (FailStatic: 2;
+  // sets above kGrowthGuardFloor bytes), until it is accepted. Infinity: never.
   Policy& HoldIfGrows(double factor);
   // What these two guards hold is accepted by Mirror::MarkAccepted in this process, or for all
   // mirrors by `holdfastctl accept`, `rollback` and `undo`. With this the store has no such say.
@@ -81,13 +85,10 @@ class Policy {
   // The mirror never serves a proposed change on trial, but only what the store has committed. That
   // is always so for FailClosedAfter.
   Policy& NoTrials();
-  // New data becomes last-known-good once the process has served it for so long (default 60 s), or
-  // by MarkGood. If the process ends before, the next start begins with what was good before it.
+  // New data becomes last-known-good once the process has served it for so long (FailStatic: 60 s),
+  // or by MarkGood. If the process ends before, the next start begins with what was good before it.
   // It has no effect on FailClosedAfter.
   Policy& Probation(absl::Duration duration);
-  // After one crash in probation, the changes are held back for a minute, and for an hour only if
-  // a process crashes on them again. With this, each later process holds them back for an hour.
-  Policy& QuarantineAtOnce();
   // How long Client::Open waits for the store's data (default 5 s).
   Policy& StartupWait(absl::Duration wait);
   // Client::Open uses the disk cache once the cluster has been silent for this long (default
@@ -131,7 +132,6 @@ class Policy {
   bool ignore_accept() const { return ignore_accept_; }
   bool no_trials() const { return no_trials_; }
   absl::Duration probation() const { return probation_; }
-  bool quarantine_at_once() const { return quarantine_at_once_; }
   // False if the mirror ignores the crashes that other processes have recorded in its disk cache.
   bool quarantines() const { return quarantines_; }
   absl::Duration startup_wait() const { return startup_wait_; }
@@ -153,14 +153,13 @@ class Policy {
   bool memory_only_ = false;
   bool ignore_accept_ = false;
   bool no_trials_ = false;
-  bool always_guards_deletes_ = true;
-  bool quarantine_at_once_ = false;
-  bool quarantines_ = true;
+  bool always_guards_deletes_ = false;
+  bool quarantines_ = false;
   std::vector<ValidatorTerms> validators_;
   std::optional<absl::Duration> validator_timeout_;
   double hold_if_deletes_ = 0.3;
-  double hold_if_grows_ = 2.0;
-  absl::Duration probation_ = absl::Seconds(60);
+  double hold_if_grows_ = std::numeric_limits<double>::infinity();
+  absl::Duration probation_ = absl::ZeroDuration();
   absl::Duration startup_wait_ = absl::Seconds(5);
   std::vector<Entry> defaults_;
   std::string class_name_ = "config";
@@ -170,7 +169,7 @@ class Policy {
 
 struct PrefixOptions {
   std::string prefix;  // not empty; no two overlap
-  Policy policy = Policy::FailStatic();
+  Policy policy = Policy::Latest();
 };
 
 }  // namespace holdfast

@@ -100,7 +100,7 @@ void MirrorCore::RecordProbation() {
 }
 
 void MirrorCore::RecordDecision() {
-  if (!has_cache_ || SkipsProbation() || policy().quarantine_at_once()) return;
+  if (!has_cache_ || SkipsProbation()) return;
   Emit(effect::RecordDecision{{served().store.incarnation, served().last_decision}});
 }
 
