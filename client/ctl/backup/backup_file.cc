@@ -13,8 +13,8 @@
 #include <limits>
 #include <utility>
 
+#include "base/file_owner.h"
 #include "base/strings.h"
-#include "client/ctl/file_owner.h"
 #include "client/ctl/progress.h"
 
 namespace holdfast::ctl {
@@ -255,7 +255,7 @@ absl::Status DurableFile::Truncate(uint64_t bytes) {
 
 absl::Status DurableFile::Commit(const std::string& path) {
   const std::string& to = path.empty() ? path_ : path;
-  KeepOwnerAndMode(file_.fd(), AT_FDCWD, to);
+  base::KeepOwnerAndMode(file_.fd(), AT_FDCWD, to);
   if (absl::Status status = Sync(); !status.ok()) return status;
   at_termination_.reset();
   return file_.Commit(to);

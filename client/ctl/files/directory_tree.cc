@@ -16,9 +16,9 @@
 
 #include "base/atomic_file.h"
 #include "base/file.h"
+#include "base/file_owner.h"
 #include "base/strings.h"
 #include "base/user_text.h"
-#include "client/ctl/file_owner.h"
 #include "client/files/key_files.h"
 
 namespace holdfast::ctl {
@@ -159,7 +159,8 @@ absl::Status ReplaceFileIn(const base::OwnedFd& parent, const TreePath& path,
   absl::Status status = file.status();
   if (status.ok()) {
     ++changes->written;
-    if (!KeepOwnerAndMode(file->fd(), parent.get(), name)) changes->owner_changed.push_back(path);
+    if (!base::KeepOwnerAndMode(file->fd(), parent.get(), name))
+      changes->owner_changed.push_back(path);
     status = file->Append(bytes);
   }
   if (status.ok()) status = file->Commit(name);

@@ -1,4 +1,4 @@
-// Preserves the owner, group and mode of a file that holdfastctl replaces.
+// Preserves the owner, group and mode of a file that is replaced.
 #pragma once
 
 #include <fcntl.h>
@@ -7,7 +7,7 @@
 
 #include <string>
 
-namespace holdfast::ctl {
+namespace holdfast::base {
 
 // Copies the owner, group and mode of the file `replaced` in `directory` to the new file `fd`. Does
 // nothing unless `replaced` is a regular file. Returns false if any of them could not be preserved:
@@ -22,4 +22,4 @@ inline bool KeepOwnerAndMode(int fd, int directory, const std::string& replaced)
   return fchmod(fd, keeps_group ? old.st_mode & ACCESSPERMS : as_others) == 0 && keeps_both;
 }
 
-}  // namespace holdfast::ctl
+}  // namespace holdfast::base
