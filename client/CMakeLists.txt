@@ -60,7 +60,9 @@ add_library(holdfast_client STATIC
   disk/decision_file.cc disk/orderly_exit.cc mirror/core/core_start.cc mirror/mirror_open.cc
   status/cache_listing.cc status/mirror_log.cc mirror/mirror_metrics.cc mirror/mirror_fork.cc
   mirror/exit_report.cc
-  versions/record_batch.cc versions/store_records.cc
+  disk/cluster_caches.cc disk/time_file.cc mirror/mirror_time.cc mirror/own_write_wait.cc
+  mirror/core/override_ends.cc
+  versions/expiry_index.cc versions/record_batch.cc versions/store_records.cc
   versions/key_tree.cc versions/pins.cc versions/shard_table.cc versions/snapshot.cc
   versions/version_store.cc c/c_bridge.cc c/c_txn.cc c/c_watch.cc
   ${holdfast_inner_objects})

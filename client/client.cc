@@ -23,6 +23,7 @@
 #include "client/config/tls_files.h"
 #include "client/engine.h"
 #include "client/mirror/mirror_set.h"
+#include "client/mirror/own_write_wait.h"
 #include "etcd/rpc.pb.h"
 
 namespace holdfast {
@@ -518,6 +519,13 @@ class Client::Impl {
 
 absl::StatusOr<std::unique_ptr<Client>> Client::Open(Options options) {
   if (const absl::Status status = options.Validate(); !status.ok()) return status;
+  const auto needs_default_dir = [](const PrefixOptions& one) {
+    return !one.policy.memory_only() && !one.policy.disk_dir().has_value();
+  };
+  if (options.disk_dir.empty() && std::ranges::any_of(options.prefixes, needs_default_dir) &&
+      internal::DefaultCacheDir().empty()) {
+    return internal::NoCacheDirError();
+  }
   if (const absl::Status status = internal::GrpcUse::Check(); !status.ok()) return status;
   std::unique_ptr<Client> client(new Client(std::make_unique<Impl>(options)));
   // With prefixes there may be something to serve until the files are mended.
@@ -764,9 +772,12 @@ std::string Client::Metrics() const {
 
 absl::StatusOr<WriteResult> Client::Resolve(const absl::Status& maybe_committed,
                                             const WriteOptions& options) {
-  return WaitFor<WriteResult>(impl_->loop(), [&](Done<WriteResult> done) {
-    impl_->Resolve(maybe_committed, options, std::move(done));
-  });
+  const internal::OwnWriteWait wait(impl_->mirrors(), options.deadline);
+  // The status does not say which keys were written.
+  return wait.AfterChangeIn({.key = std::string(1, '\0'), .range_end = std::string(1, '\0')},
+                            WaitFor<WriteResult>(impl_->loop(), [&](Done<WriteResult> done) {
+                              impl_->Resolve(maybe_committed, options, std::move(done));
+                            }));
 }
 
 Result<std::optional<Entry>> Client::Get(std::string_view key, const ReadOptions& options) {
@@ -792,24 +803,34 @@ Result<RangeResult> Client::Range(const RangeQuery& query, const ReadOptions& op
 
 absl::StatusOr<WriteResult> Client::Put(std::string_view key, std::string_view value,
                                         const WriteOptions& options) {
-  return WaitFor<WriteResult>(impl_->loop(),
-                              [&](auto done) { Put(key, value, options, std::move(done)); });
+  const internal::OwnWriteWait wait(impl_->mirrors(), options.deadline);
+  return wait.AfterPut(key, WaitFor<WriteResult>(impl_->loop(), [&](auto done) {
+                         Put(key, value, options, std::move(done));
+                       }));
 }
 
 absl::StatusOr<WriteResult> Client::Delete(std::string_view key, const WriteOptions& options) {
-  return WaitFor<WriteResult>(impl_->loop(),
-                              [&](auto done) { Delete(key, options, std::move(done)); });
+  const internal::OwnWriteWait wait(impl_->mirrors(), options.deadline);
+  return wait.AfterChangeIn(RangeQuery::Key(key),
+                            WaitFor<WriteResult>(impl_->loop(), [&](auto done) {
+                              Delete(key, options, std::move(done));
+                            }));
 }
 
 absl::StatusOr<WriteResult> Client::DeletePrefix(std::string_view prefix,
                                                  const WriteOptions& options) {
-  return WaitFor<WriteResult>(impl_->loop(),
-                              [&](auto done) { DeletePrefix(prefix, options, std::move(done)); });
+  const internal::OwnWriteWait wait(impl_->mirrors(), options.deadline);
+  return wait.AfterChangeIn(RangeQuery::Prefix(prefix),
+                            WaitFor<WriteResult>(impl_->loop(), [&](auto done) {
+                              DeletePrefix(prefix, options, std::move(done));
+                            }));
 }
 
 absl::StatusOr<TxnResult> Client::Commit(const Txn& txn, const WriteOptions& options) {
-  return WaitFor<TxnResult>(impl_->loop(),
-                            [&](auto done) { Commit(txn, options, std::move(done)); });
+  const internal::OwnWriteWait wait(impl_->mirrors(), options.deadline);
+  return wait.AfterCommit(txn, WaitFor<TxnResult>(impl_->loop(), [&](auto done) {
+                            Commit(txn, options, std::move(done));
+                          }));
 }
 
 }  // namespace holdfast

@@ -25,6 +25,9 @@ inline constexpr int64_t kAttributesRequiredLease = -1;
 // the limit.
 absl::Status CheckKeyAttributes(int64_t ttl_seconds, int64_t expires, size_t metadata_bytes);
 
+// Returns true if a key with this expiry has expired by `time`. Both are in Unix seconds.
+inline bool HasExpired(int64_t expires, int64_t time) { return expires > 0 && expires <= time; }
+
 // In these templates, `Put` is etcdserverpb::PutRequest.
 template <class Put>
 bool HasAttributes(const Put& put) {

@@ -5,6 +5,7 @@
 #include "base/proto_buffer.h"
 #include "base/user_text.h"
 #include "etcd/rpc.pb.h"
+#include "protocol/key_attributes.h"
 #include "wire/etcd/call_terms.h"
 
 namespace holdfast::workers_kv {
@@ -26,8 +27,9 @@ ExpiryClock::KeyState ExpiryClock::Reading::StateOf(int64_t expires, int64_t mod
   const auto was_hidden = [&](const StepBack& step) {
     return expires <= step.reached && mod_revision <= step.revision;
   };
-  if (expires <= earliest || std::ranges::any_of(steps_back, was_hidden)) return KeyState::kExpired;
-  return expires <= latest ? KeyState::kInDoubt : KeyState::kAlive;
+  if (protocol::HasExpired(expires, earliest) || std::ranges::any_of(steps_back, was_hidden))
+    return KeyState::kExpired;
+  return protocol::HasExpired(expires, latest) ? KeyState::kInDoubt : KeyState::kAlive;
 }
 
 ExpiryClock::Reading ExpiryClock::Read(absl::Duration uptime, absl::Time wall) const {

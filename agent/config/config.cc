@@ -217,7 +217,9 @@ PrefixConfig ParsePrefixConfig(ConfigFields& fields, const PrefixOptions& prefix
     fields.Fail("check", R"(must name a program, such as ["/usr/local/bin/check-config"])");
   }
   settings.strict = ParseEitherOr(fields, "linearizable", "or-stale", "strict");
-  settings.keep_leased = ParseEitherOr(fields, "leased", "fresh", "keep");
+  fields.Fixed(
+      "leased", prefix.policy.rule() == Policy::Rule::kFailClosed ? "fresh" : "keep",
+      R"(a key with a lease needs fresh data under "fail-closed", and under no other policy)");
   settings.workers_kv = IsWorkersKvPrefix(prefix.prefix);
   fields.Bool("workers_kv", &settings.workers_kv);
   settings.trials_cancel_watches = prefix.policy.quarantines();  // False only for "latest".
@@ -236,7 +238,7 @@ PrefixConfig ParsePrefixConfig(ConfigFields& fields, const PrefixOptions& prefix
   RejectField(fields, "startup_wait",
               "does not apply to the agent: it starts without waiting for the store");
   if (prefix.policy.rule() == Policy::Rule::kNeverStale) {
-    for (const char* name : {"check", "linearizable", "leased"}) {
+    for (const char* name : {"check", "linearizable"}) {
       RejectField(fields, name, R"(applies only to a mirror, and a "never-stale" prefix has none)");
     }
   }
@@ -296,10 +298,9 @@ std::string DescribePrefix(const PrefixOptions& one, const PrefixConfig& setting
   if (policy.rule() != Policy::Rule::kFailStatic) {
     text += " after " + absl::FormatDuration(policy.max_age());
   }
-  text += fmt::format(
-      ", linearizable {}, leased {}, max_bytes {}, hold_if_deletes {}, hold_if_grows {}",
-      settings.strict ? "strict" : "or-stale", settings.keep_leased ? "keep" : "fresh",
-      policy.max_bytes(), policy.hold_if_deletes(), policy.hold_if_grows());
+  text += fmt::format(", linearizable {}, max_bytes {}, hold_if_deletes {}, hold_if_grows {}",
+                      settings.strict ? "strict" : "or-stale", policy.max_bytes(),
+                      policy.hold_if_deletes(), policy.hold_if_grows());
   if (!policy.always_guards_deletes()) text += ", deletions rejected only if the store is replaced";
   if (settings.workers_kv) text += ", Workers KV";
   if (policy.ignore_accept()) text += ", ignore_accept";

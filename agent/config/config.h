@@ -65,8 +65,6 @@ struct PrefixConfig {
   // If true, a linearizable read fails when it cannot be confirmed, instead of returning stale
   // data.
   bool strict = false;
-  // If true, keys with a lease are served even from old data, although they may have expired.
-  bool keep_leased = false;
   // The prefix holds keys of the Cloudflare Workers KV API, where a deletion may be a logout.
   bool workers_kv = false;
   bool has_accounts = false;  // A listener checks logins against it.

@@ -19,8 +19,6 @@ namespace {
 // The validator's time limit. A check program is killed sooner, so the rest of this time is for
 // writing a large snapshot to its input.
 constexpr absl::Duration kCheckBudget = absl::Minutes(1);
-// A fail-open mirror turns to its defaults by the clock alone, without publishing anything.
-constexpr absl::Duration kCheckDefaultsEvery = absl::Seconds(1);
 
 constexpr absl::Duration kLogCheckEvery = absl::Seconds(1);
 
@@ -122,15 +120,9 @@ void AgentMirror::FollowReads(std::optional<std::string> handed_over) {
   };
   if (!on_disk()) ForgetServedKeys();
   hub_.FollowReads(topic_, {on_disk() ? served_path_ : "", std::move(handed_over), defaults});
-  if (fails_open) CheckDefaultsRegularly();
 }
 
 void AgentMirror::ForgetServedKeys() const { ServedFile(served_path_).Remove(); }
-
-void AgentMirror::CheckDefaultsRegularly() {
-  hub_.CheckDefaults(topic_);
-  scheduler_.After(kCheckDefaultsEvery, [this] { CheckDefaultsRegularly(); });
-}
 
 bool AgentMirror::ForbidsForwarding() const {
   if (settings_.validates()) return true;

@@ -147,7 +147,6 @@ class AgentMirror final : public internal::MirrorTap {
   void DropServedWrites(const Position& served);
   void QueryRevision();
   void DropOldVersions();
-  void CheckDefaultsRegularly();
 
   const PrefixOptions& options_;
   const PrefixConfig& settings_;

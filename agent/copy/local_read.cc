@@ -118,7 +118,6 @@ void FillKeyValue(const EntryView& record, mvccpb::KeyValue* out, bool keys_only
 void LocalRead::Walk(const KeySpan& span, absl::FunctionRef<bool(const EntryView&)> visit) {
   const auto on_record = [&](const EntryView& record) {
     if (!span.unbounded() && record.key >= span.end) return false;
-    if (record.lease != 0 && leased_key_.empty()) leased_key_ = record.key;
     return visit(record);
   };
   if (!span.is_single_key()) return records_.ScanFrom(span.begin, on_record);

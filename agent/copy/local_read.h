@@ -6,7 +6,6 @@
 #include <cstddef>
 #include <cstdint>
 #include <optional>
-#include <string>
 #include <vector>
 
 #include "absl/status/status.h"
@@ -49,10 +48,6 @@ class LocalRead {
                         etcdserverpb::RangeResponse* out);
   absl::Status Evaluate(const etcdserverpb::TxnRequest& request, etcdserverpb::TxnResponse* out);
 
-  // Returns a key with a lease on which the response depends, or an empty string if there is none.
-  // Call it after Evaluate. In old data, such a key may already have expired.
-  const std::string& leased_key() const { return leased_key_; }
-
  private:
   // Calls `visit` for each record in `span`, until it returns false.
   void Walk(const KeySpan& span, absl::FunctionRef<bool(const EntryView&)> visit);
@@ -62,7 +57,6 @@ class LocalRead {
   const int64_t revision_;
   const size_t bytes_max_;
   size_t bytes_ = 0;
-  std::string leased_key_;
 };
 
 }  // namespace holdfast::agent

@@ -7,6 +7,7 @@
 //
 //   - deleted keys,
 //   - keys at which an override, a trial or the defaults have appeared or disappeared,
+//   - keys that have expired in stale data,
 //   - keys that changed at a revision that was served before, after a crash or a restore.
 //
 // Each change of the served state is first described as a ServedUpdate, which the owner saves
@@ -42,14 +43,15 @@ inline constexpr size_t kReplacedRecordsBytesMax = size_t{16} << 20;
 
 // What the reads of one mirror return.
 struct ServedState {
-  MirrorSnapshot records;  // They include any override or trial.
+  MirrorSnapshot records;  // They include any override or trial, and no expired key.
   internal::VersionInfo info;
   std::optional<MirrorSnapshot> defaults = std::nullopt;  // Set while reads return them instead.
 
   const MirrorSnapshot& shown() const { return defaults.has_value() ? *defaults : records; }
   // Returns true if reads of `key` return something other than the cluster's record.
   bool IsLocal(std::string_view key) const {
-    return defaults.has_value() || (info.hidden != nullptr && info.hidden->contains(key));
+    return defaults.has_value() || (info.hidden != nullptr && info.hidden->contains(key)) ||
+           internal::VersionStore::Hides(records, key);
   }
   // Returns true if `record` is the cluster's, and was written after `revision`. The record of a
   // trial can have any mod_revision.
@@ -68,7 +70,7 @@ struct KeyChange {
   enum class Kind : uint8_t {
     kEvent = 1,  // A deletion that the event buffer delivers too.
     kStore = 2,  // Any other change between two records of the cluster.
-    kLocal = 3,  // A change to or from an override, a trial or a default.
+    kLocal = 3,  // A change to or from an override, a trial, a default or an expired key.
   };
   Kind kind = Kind::kStore;
   int64_t through = 0;  // A client at this position or before may lack the change.

@@ -87,15 +87,6 @@ void WatchHub::FollowReads(Topic* topic, FollowOptions options) {
   if (deletions.has_value()) ExtendBefore(topic, base, *deletions);
 }
 
-void WatchHub::CheckDefaults(Topic* topic) {
-  const std::lock_guard updating(topic->update_mutex_);
-  const ServedState* const served = topic->changes_.state();
-  if (served != nullptr &&
-      served->defaults.has_value() != topic->defaults_(served->info.usable).has_value()) {
-    TakeStep(topic, /*saves=*/true);
-  }
-}
-
 bool WatchHub::MayHaveRestamped(const Topic* topic, std::string_view key, int64_t mod_revision) {
   const std::lock_guard lock(mutex_);
   const ServedChanges& changes = topic->changes_;

@@ -5,6 +5,7 @@
 
 #include "base/invariant.h"
 #include "base/strings.h"
+#include "client/common/claim.h"
 #include "wire/etcd/etcd_errors.h"
 
 namespace holdfast::agent {
@@ -80,7 +81,7 @@ void WatchHub::OnPublished(Topic* topic, const MirrorSnapshot& records,
                            const internal::VersionInfo& info, Freshness fresh) {
   const std::lock_guard updating(topic->update_mutex_);
   const bool has_lost_data = topic->published_.info.usable && !info.usable;
-  topic->published_ = {records, info};
+  topic->published_ = {internal::VersionStore::WithoutExpired(records, info.expired_until), info};
   if (has_lost_data) {
     topic->file_.Remove();
     const std::lock_guard lock(mutex_);
@@ -96,6 +97,7 @@ void WatchHub::OnPublished(Topic* topic, const MirrorSnapshot& records,
   const ServedChanges::Cursor first_new_change = topic->changes_.End();
   const EventBuffer::Change change = buffer.OnPublished(records, info);
   topic->fresh_ = std::move(fresh);
+  topic->time_at_boot_ = info.time_at_boot;
   if (step.has_value())
     ApplyStep(topic, *std::move(step), before, change.kind == EventBuffer::Change::kEvents, &wakes);
   const auto invalidate = [&](const auto& index) {
@@ -379,6 +381,11 @@ void WatchHub::Stream::ServeNext() {
     // The cluster knows this mirror only by its reports, so one is due as soon as it connects.
     extension.set_report_revision(std::max<uint64_t>(watch.topic->report_revision, 1));
     extension.set_from_agent(true);
+    if (const auto& clock = internal::FreshnessAccess::Clock(fresh);
+        clock != nullptr && watch.topic->time_at_boot_ != absl::InfinitePast()) {
+      const absl::Duration uptime = absl::Nanoseconds(clock->Sample().boot_ns);
+      extension.set_time_ms(absl::ToUnixMillis(watch.topic->time_at_boot_ + uptime));
+    }
     bookmark->MergeFromString(extension.SerializeAsString());
     if (watch.behind || fresh.proof() == Proof::kUnknown) continue;
     const int64_t age_us =

@@ -72,7 +72,8 @@ class WatchHub {
    private:
     friend class WatchHub;
     EventBuffer buffer_;
-    Freshness fresh_;  // The freshness at the end of the buffer.
+    Freshness fresh_;                                 // The freshness at the end of the buffer.
+    absl::Time time_at_boot_ = absl::InfinitePast();  // As in VersionInfo.
     // Sent in bookmarks. It is nonzero during a staged rollout, and changes with each of its steps.
     int64_t rollouts_ = 0;
     std::unordered_map<std::string, std::set<Watch*>> by_key_;
@@ -127,8 +128,6 @@ class WatchHub {
   };
   // Lets the watches of `topic` follow reads. Call it after Restore, and before the first watch.
   void FollowReads(Topic* topic, FollowOptions options);
-  // Call this regularly if a mirror's reads can turn to its defaults as its data grows old.
-  void CheckDefaults(Topic* topic);
   // Returns true if a watch may have reported `key` with this mod_revision, but with a value that
   // the cluster's record of that revision does not have (Agent W9).
   bool MayHaveRestamped(const Topic* topic, std::string_view key, int64_t mod_revision);

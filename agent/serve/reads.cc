@@ -94,8 +94,11 @@ class ReadCall : public std::enable_shared_from_this<ReadCall> {
   absl::Status NoDataError() const;
   void SendPart();
 
-  Result<MirrorSnapshot> Snapshot() const {
-    return mirror_->impl().SnapshotFor(keys_.begin, keys_.end);
+  // Once the cluster has confirmed the data, only its own deletions end a key.
+  Result<MirrorSnapshot> Snapshot(bool confirmed = false) const {
+    using Lifetimes = internal::MirrorReader::Lifetimes;
+    return mirror_->impl().SnapshotFor(keys_.begin, keys_.end,
+                                       confirmed ? Lifetimes::kIgnore : Lifetimes::kApply);
   }
   bool strict() const { return mirror_->settings().strict && !plan_.serializable; }
   bool is_workers_kv_read() const { return call_->context().Metadata(kWorkersKvKey).has_value(); }
@@ -266,7 +269,7 @@ void ReadCall::ForwardToMember(bool or_mirror) {
 }
 
 void ReadCall::RespondFromMirror(bool confirmed) {
-  const Result<MirrorSnapshot> now = Snapshot();
+  const Result<MirrorSnapshot> now = Snapshot(confirmed);
   if (now.ok()) return Respond(*now, now->fresh, confirmed);
   // The cluster is reachable again, but the mirror has not noticed that yet.
   if (confirmed && !mirror_->ForbidsForwarding()) return ForwardToMember(/*or_mirror=*/true);
@@ -360,15 +363,6 @@ void ReadCall::Respond(Read<MirrorSnapshot> version, const Freshness& now, bool 
   LocalRead read(version.value, newest);
   absl::Status status = past ? absl::OkStatus() : CheckReadOptions(reported);
   if (status.ok()) status = Evaluate(read, version, newest);
-  // A lease expires only with a quorum, so an old mirror would show expired keys forever (Agent
-  // R3).
-  if (status.ok() && !read.leased_key().empty() && !mirror_->settings().keep_leased && !confirmed &&
-      !now.Within(kFreshWithin)) {
-    status = absl::FailedPreconditionError(fmt::format(
-        "holdfast: \"{}\" has a lease, which may have expired: leased keys are served only from "
-        "data that is proven to be at most {} old, or with \"leased\": \"keep\"",
-        base::Printable(read.leased_key()), absl::FormatDuration(kFreshWithin)));
-  }
   trailers_ = FreshnessTrailers(agent_, reported, version.incarnation);
   if (!status.ok()) return call_->Reject(status, trailers_);
   CountAndLabel(agent_, confirmed, version.fresh, &trailers_);
@@ -435,7 +429,7 @@ std::optional<Reply> TryGetFromMirror(const AgentContext& agent, const grpc::Byt
   if (!now.ok() || now->fresh.superseded()) return std::nullopt;
   LocalRead read(now->value, static_cast<int64_t>(now->fresh.revision()));
   RangeResponse response;
-  if (!read.Evaluate(request, &response).ok() || !read.leased_key().empty()) return std::nullopt;
+  if (!read.Evaluate(request, &response).ok()) return std::nullopt;
   Reply reply = {.status = {},
                  .body = Encode(response),
                  .trailers = FreshnessTrailers(agent, now->fresh, now->incarnation)};

@@ -4,11 +4,13 @@
 #pragma once
 
 #include <memory>
+#include <optional>
 #include <string>
 
 #include "agent/store/member_client.h"
 #include "base/runtime.h"
 #include "base/timer.h"
+#include "client/disk/time_file.h"
 #include "workers_kv/expiry_clock.h"
 
 namespace holdfast::agent {
@@ -34,13 +36,10 @@ class TimeKeeper {
   absl::Duration Uptime() const { return absl::Nanoseconds(runtime_->Sample().boot_ns); }
   absl::Duration OnTimer();
   void QueryTime();
-  void Load();
-  void Save() const;
 
   base::Runtime* const runtime_;
   MemberClient* const members_;
-  const std::string path_;
-  const std::string boot_;  // Identifies the boot that Uptime counts from. Empty if unknown.
+  std::optional<internal::TimeFile> file_;
   const std::shared_ptr<workers_kv::ExpiryClock> clock_ =
       std::make_shared<workers_kv::ExpiryClock>();
   bool polls_ = false;

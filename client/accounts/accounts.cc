@@ -34,6 +34,8 @@ using internal::MirrorImpl;
 // variable would create a record for the empty secret.
 constexpr size_t kApiSecretCharsMin = 22;
 constexpr size_t kApiKeyBytesMax = 512;
+// A record with a lease or an expiry is invalid anyway, and must not stop the checks of all others.
+constexpr auto kAllRecords = MirrorImpl::Lifetimes::kIgnore;
 
 std::atomic<uint64_t> accounts_opened = 0;
 
@@ -99,13 +101,13 @@ class Accounts::Impl {
   }
 
   absl::StatusOr<View> CurrentView() {
-    Result<MirrorSnapshot> read = mirror->Snapshot();
+    Result<MirrorSnapshot> read = mirror->Snapshot(kAllRecords);
     std::optional<internal::RejectedRecords> rejected;
     std::shared_ptr<const internal::WithdrawnKeys> withdrawn;
     if (read.ok() && read->fresh.superseded()) {
       withdrawn = mirror->Withdrawn();
       rejected = mirror->GetRejectedRecords();
-      if (!rejected.has_value()) read = mirror->Snapshot();  // It was just accepted.
+      if (!rejected.has_value()) read = mirror->Snapshot(kAllRecords);  // It was just accepted.
     }
     if (!read.ok()) return MentionRejectedUpdate(read.status());
     const int64_t boot_ns = machine.clock->Sample().boot_ns;
@@ -301,7 +303,7 @@ absl::StatusOr<std::string> Accounts::IssueSession(const Identity& who, absl::Du
   std::erase_if(*grant.scopes, [&](const std::string& scope) { return !who.Has(scope); });
   grant.expires = std::min(grant.expires, snapshot.now + life);
   if (grant.expires <= snapshot.now) return snapshot.Deny("the session has expired");
-  const Result<MirrorSnapshot> keys = (*impl_->signing)->Snapshot();
+  const Result<MirrorSnapshot> keys = (*impl_->signing)->Snapshot(kAllRecords);
   if (!keys.ok()) return keys.status();
   auto token = internal::SignSession(snapshot, view->WithRejectedUpdate(),
                                      (*impl_->signing)->prefix(), keys->value, std::move(grant));

@@ -1,5 +1,6 @@
 #include "client/common/process.h"
 
+#include <pwd.h>
 #include <sys/mman.h>
 #include <unistd.h>
 
@@ -16,6 +17,15 @@ namespace {
 std::string Variable(const char* name) {
   const char* value = std::getenv(name);
   return value == nullptr ? "" : value;
+}
+
+std::string HomeOfUser() {
+  constexpr size_t kEntryBytesMax = size_t{64} << 10;
+  std::string buffer(kEntryBytesMax, '\0');
+  passwd entry = {};
+  passwd* found = nullptr;
+  getpwuid_r(geteuid(), &entry, buffer.data(), buffer.size(), &found);
+  return found != nullptr && found->pw_dir != nullptr ? found->pw_dir : "";
 }
 
 // What a process knows of itself; 0: not asked for yet.
@@ -78,8 +88,15 @@ std::string DefaultCacheDir() {
     return state.substr(0, state.find(':')) + "/holdfast";
   }
   if (std::string state = Variable("XDG_STATE_HOME"); !state.empty()) return state + "/holdfast";
-  if (std::string home = Variable("HOME"); !home.empty()) return home + "/.local/state/holdfast";
-  return "";
+  std::string home = Variable("HOME");
+  if (home.empty()) home = HomeOfUser();
+  return home.empty() ? "" : home + "/.local/state/holdfast";
+}
+
+absl::Status NoCacheDirError() {
+  return absl::FailedPreconditionError(
+      "this user has no home directory for the disk cache, without which the service cannot start "
+      "during an outage: set disk_dir or $HOLDFAST_CACHE_DIR, or choose memory_only");
 }
 
 }  // namespace holdfast::internal

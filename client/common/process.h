@@ -7,6 +7,8 @@
 #include <string>
 #include <string_view>
 
+#include "absl/status/status.h"
+
 namespace holdfast::internal {
 
 // Of the executable, as the kernel has it.
@@ -27,7 +29,9 @@ inline constexpr std::string_view kForkAdvice =
     "each child; or start children as new programs (exec, posix_spawn). The Python module does "
     "that by itself, unless follow_forks is off";
 
-// ClientOptions::disk_dir says from which variables; empty: none of them is set.
+// ClientOptions::disk_dir says from which variables; empty: there is none.
 std::string DefaultCacheDir();
+// The error for a prefix that needs a disk cache in that case.
+absl::Status NoCacheDirError();
 
 }  // namespace holdfast::internal

@@ -9,6 +9,7 @@ namespace holdfast::internal {
 namespace {
 
 thread_local bool blocks_signals = false;
+thread_local bool is_library_thread = false;
 
 // A callback that forks must not start a program that is deaf to signals.
 void UnblockSignalsInChild() {
@@ -42,10 +43,12 @@ SignalsBlocked::~SignalsBlocked() {
 std::thread StartThread(const char* name, std::function<void()> body) {
   const SignalsBlocked blocked;
   return std::thread([name, body = std::move(body)] {
-    blocks_signals = true;
+    blocks_signals = is_library_thread = true;
     prctl(PR_SET_NAME, name);
     body();
   });
 }
+
+bool IsLibraryThread() { return is_library_thread; }
 
 }  // namespace holdfast::internal

@@ -27,5 +27,7 @@ class SignalsBlocked {
 // Starts a thread that blocks all asynchronous signals. `name` is a literal of at most 15
 // characters. It throws as the constructor of std::thread does.
 std::thread StartThread(const char* name, std::function<void()> body);
+// Returns true on a thread from StartThread. Those run all callbacks, validators and parsers.
+bool IsLibraryThread();
 
 }  // namespace holdfast::internal

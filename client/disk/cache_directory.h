@@ -6,6 +6,7 @@
 //   STEM.live-HASH               the last valid record of one live value
 //   STEM.lock                    locked during each write
 //   STEM.part-TOKEN              a generation that is being written
+//   STEM.time                    the cluster's time, if keys of the prefix expire
 //   STEM.trial-TOKEN             what the process TOKEN has on trial; locked while it lives
 //   STEM.begin-TOKEN             the same, on its way to that name
 //   STEM.override.json           the operator's

@@ -57,6 +57,13 @@ void DiskKeeper::SaveLiveValues(size_t slot, const protocol::StoreId& store,
   wake_.notify_one();
 }
 
+void DiskKeeper::SaveTime(size_t slot, absl::Time at_boot) {
+  const std::lock_guard lock(mutex_);
+  slots_[slot]->time_at_boot = at_boot;
+  work_ = true;
+  wake_.notify_one();
+}
+
 void DiskKeeper::PollOverridesIfDue() {
   const std::lock_guard lock(mutex_);
   if (slots_.empty() || scheduler_->Now() < next_poll_) return;
@@ -152,8 +159,10 @@ void DiskKeeper::Serve(Slot& slot, std::unique_lock<std::mutex>& lock, Urgency u
   const auto claim = std::exchange(slot.claim, std::nullopt);
   const auto good = std::exchange(slot.good, std::nullopt);
   const bool forget = std::exchange(slot.forget_suspects, false);
-  if (!claim.has_value() && !good.has_value() && !forget) return;
+  const auto time = std::exchange(slot.time_at_boot, std::nullopt);
+  if (!claim.has_value() && !good.has_value() && !forget && !time.has_value()) return;
   lock.unlock();
+  if (time.has_value()) slot.files->SaveTime(*time);
   // A failure shows at the next Write, which is told.
   if (claim.has_value() && absl::IsDataLoss(slot.files->NoteClaim(*claim)))
     scheduler_->Post([events = slot.events] { events->needs_repair(); });
@@ -176,6 +185,11 @@ void DiskKeeper::WriteRecords(Slot& slot, std::unique_lock<std::mutex>& lock, Ur
        .find = [&](std::string_view key) { return generation.records.Find(key); },
        .is_journaled = generation.is_journaled});
   slot.next_write = scheduler_->Now() + kWriteEvery;
+  if (status.ok() && generation.ended_override.present) {
+    if (absl::Status ended = slot.files->EndOverride(generation.ended_override); !ended.ok())
+      scheduler_->Post([events = slot.events, ended] { events->problem(ended); });
+    PollOverride(slot);
+  }
   if (!status.ok()) {
     lock.lock();
     changed.Extend(std::move(slot.unwritten));
@@ -201,8 +215,7 @@ void DiskKeeper::WriteLiveValues(Slot& slot, std::unique_lock<std::mutex>& lock)
   absl::Status status;
   for (const auto& [key, record] : records) status.Update(slot.files->SaveLiveValue(store, record));
   slot.next_live_write = scheduler_->Now() + kWriteEvery;
-  if (!status.ok())
-    scheduler_->Post([events = slot.events, status] { events->live_value_not_saved(status); });
+  if (!status.ok()) scheduler_->Post([events = slot.events, status] { events->problem(status); });
   lock.lock();
 }
 

@@ -34,7 +34,7 @@ class DiskKeeper {
   struct Events {
     absl::AnyInvocable<void(uint64_t build, uint64_t revision, const absl::Status&)> written;
     absl::AnyInvocable<void(absl::StatusOr<LastGood::Override>)> override_changed;
-    absl::AnyInvocable<void(const absl::Status&)> live_value_not_saved;
+    absl::AnyInvocable<void(const absl::Status&)> problem;  // It leaves the cache usable.
     absl::AnyInvocable<void()> needs_repair;  // The written data has to be written again.
   };
 
@@ -53,11 +53,14 @@ class DiskKeeper {
     bool on_trial = false;
     bool is_journaled = false;
     ChangedKeys changed = ChangedKeys();  // since the previous Write
+    // These keys leave the operator's file once the records that make them needless are on disk.
+    Override ended_override = {};
   };
   void Write(size_t slot, Generation generation);
   void NoteClaim(size_t slot, GenerationInfo info);
   // Saves the last valid records of live values. Like cache files, they are written at intervals.
   void SaveLiveValues(size_t slot, const protocol::StoreId& store, std::vector<Entry> records);
+  void SaveTime(size_t slot, absl::Time at_boot);
   // The caller supplies the timer, so that an idle client has only one.
   void PollOverridesIfDue();
   void MarkGood(size_t slot, uint64_t revision);
@@ -77,6 +80,7 @@ class DiskKeeper {
     ChangedKeys unwritten;  // since the last write that succeeded or is in progress
     std::optional<GenerationInfo> claim;
     std::optional<uint64_t> good;
+    std::optional<absl::Time> time_at_boot;
     std::map<std::string, Entry> live_values;  // By key.
     protocol::StoreId store_of_live_values;
     bool forget_suspects = false;

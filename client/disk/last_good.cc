@@ -5,6 +5,7 @@
 #include <algorithm>
 #include <cerrno>
 #include <iterator>
+#include <set>
 #include <utility>
 
 #include <fmt/format.h>
@@ -14,9 +15,11 @@
 #include "client/disk/cache_directory.h"
 #include "client/disk/cache_reader.h"
 #include "client/disk/cache_writer.h"
+#include "client/disk/cluster_caches.h"
 #include "client/disk/generation_file.h"
 #include "client/disk/live_value_file.h"
 #include "client/disk/probation_record.h"
+#include "protocol/store_family.h"
 
 namespace holdfast::internal {
 namespace {
@@ -75,8 +78,14 @@ class LastGoodImpl : public LastGood {
                                std::string_view key) const override {
     return CachedRecordsOf(place_.dir, options_.prefix, store, key);
   }
+  void SaveTime(absl::Time at_boot) override {
+    const absl::Duration uptime = Uptime();
+    time_.Write(at_boot + uptime, uptime);
+  }
+  std::optional<CarriedTime> ReadTime() const override { return time_.Read(Uptime()); }
   absl::Status RemoveAll() override;
   absl::StatusOr<std::optional<Override>> PollOverride() override { return override_.Poll(); }
+  absl::Status EndOverride(const Override& ended) override;
 
  private:
   // The state of one pass over the cache files.
@@ -87,6 +96,9 @@ class LastGoodImpl : public LastGood {
     bool is_file_gone = false;
   };
 
+  absl::Duration Uptime() const {
+    return absl::Nanoseconds(options_.surroundings.clock->Sample().boot_ns);
+  }
   // Of the prefix, whole, and sound. NotFound: it is gone.
   absl::StatusOr<CachedData> ReadOurs(const GenerationName& name, uint32_t last_step) const;
   void PassOver(const GenerationName& name, uint32_t step, const absl::Status& why, Search& search);
@@ -96,7 +108,10 @@ class LastGoodImpl : public LastGood {
 
   const Options options_;
   const CachePlace place_{options_.dir, CacheStem(options_.prefix)};
-  OverrideFile override_{OverridePath(options_.dir, options_.prefix), options_.prefix};
+  const std::string top_dir_ = options_.parent_dir.empty() ? options_.dir : options_.parent_dir;
+  OverrideFile override_{OverridePath(top_dir_, options_.prefix), options_.prefix};
+  const TimeFile time_{place_.PathOf("time"), options_.surroundings.boot_id,
+                       options_.surroundings.time_namespace};
   Journal journal_{place_.dir, place_.stem};
   const RecordLog override_of_agent_{place_.PathOf("agent")};
   ProbationRecord probation_{place_, options_.surroundings.wall};
@@ -208,6 +223,13 @@ absl::StatusOr<Loaded> LastGoodImpl::Load(const Rejected& rejected) {
                                  base::Printable(options_.prefix), options_.dir);
   for (const std::string& one : passed_over) text += "; " + one;
   return absl::NotFoundError(base::ToAbsl(text));
+}
+
+absl::Status LastGoodImpl::EndOverride(const Override& ended) {
+  std::set<uint64_t> families;
+  for (const ClusterCache& cache : ClusterCachesIn(top_dir_, options_.prefix))
+    families.insert(cache.incarnation >> protocol::kFamilyShift);
+  return families.size() > 1 ? absl::OkStatus() : override_.Remove(ended);
 }
 
 absl::Status LastGoodImpl::RemoveAll() {

@@ -41,6 +41,7 @@
 #include "client/disk/journal.h"
 #include "client/disk/override_file.h"
 #include "client/disk/snapshot_summary.h"
+#include "client/disk/time_file.h"
 #include "client/disk/trial_file.h"
 #include "holdfast/entry.h"
 #include "holdfast/snapshot.h"
@@ -141,6 +142,8 @@ class LastGood {
     base::FileStep before_step = {};  // for tests
     // Load takes the newest generation or none.
     bool newest_only = false;
+    // The directory that has `dir` as the subdirectory of one cluster, if any. It has the override.
+    std::string parent_dir = {};
   };
 
   // Never fails for what lies in the directory. Not OK: it cannot be made or read at all; the
@@ -198,6 +201,9 @@ class LastGood {
   virtual absl::StatusOr<std::string> ReadOverrideOfAgent() const = 0;
   // Saves the last valid record of a live value.
   virtual absl::Status SaveLiveValue(const protocol::StoreId& store, const Entry& record) = 0;
+  // These save and read the cluster's time.
+  virtual void SaveTime(absl::Time at_boot) = 0;
+  virtual std::optional<CarriedTime> ReadTime() const = 0;
   // Returns all records of `key` from this store that the directory has, the newest first. Any
   // thread may call it, beside the other methods.
   virtual std::vector<Entry> RecordsOf(const protocol::StoreId& store,
@@ -216,6 +222,9 @@ class LastGood {
   // A stat, mostly. Format: client/disk/override_file.h, docs/internals/disk-cache.md.
   using Override = internal::Override;
   virtual absl::StatusOr<std::optional<Override>> PollOverride() = 0;
+  // Removes the keys of `ended` from the operator's file. It does nothing if another cluster has a
+  // cache of the prefix here too, because the override may be meant for that one.
+  virtual absl::Status EndOverride(const Override& ended) = 0;
 };
 
 }  // namespace holdfast::internal

@@ -1,6 +1,7 @@
 #include "client/disk/override_file.h"
 
 #include <fcntl.h>
+#include <sys/file.h>
 #include <sys/stat.h>
 #include <unistd.h>
 
@@ -15,7 +16,9 @@
 #include <nlohmann/json.hpp>
 
 #include "absl/strings/escaping.h"
+#include "base/atomic_file.h"
 #include "base/file.h"
+#include "base/file_owner.h"
 #include "base/strings.h"
 #include "base/user_text.h"
 #include "client/disk/cache_directory.h"
@@ -329,6 +332,41 @@ absl::StatusOr<std::optional<Override>> OverrideFile::Poll() {
   told_.clear();
   in_force_ = *std::move(*text);
   return *std::move(parsed);
+}
+
+absl::Status OverrideFile::Remove(const Override& ended) {
+  // `holdfastctl cache override` takes the same lock. Some file systems have no locks.
+  const std::string dir = base::DirectoryOf(path_);
+  const auto lock = OpenFile(dir, O_RDONLY | O_DIRECTORY);
+  if (!lock.ok()) return lock.status();
+  if (flock(lock->get(), LOCK_EX | LOCK_NB) != 0 && errno == EWOULDBLOCK) return absl::OkStatus();
+  const auto text = ReadTrusted(path_, geteuid());
+  if (!text.ok() || !text->has_value() || *text != in_force_) return text.status();
+  absl::StatusOr<Override> rest = ParseOverride(**text, prefix_);
+  if (!rest.ok()) return rest.status();
+  // The caller may have decided on an earlier file, which had other values.
+  const size_t removed =
+      std::erase_if(
+          rest->put,
+          [&](const Entry& entry) {
+            const auto at =
+                std::lower_bound(ended.put.begin(), ended.put.end(), entry.key, KeyBefore);
+            return at != ended.put.end() && at->key == entry.key && at->value == entry.value;
+          }) +
+      std::erase_if(rest->deleted, [&](const std::string& key) {
+        return std::ranges::binary_search(ended.deleted, key);
+      });
+  if (removed == 0) return absl::OkStatus();
+  if (rest->put.empty() && rest->deleted.empty())
+    return unlink(path_.c_str()) == 0 ? SyncDirectory(dir) : DiskError("remove", path_, errno);
+  const absl::StatusOr<std::string> shorter = FormatOverride(*rest);
+  if (!shorter.ok()) return shorter.status();
+  auto file = base::AtomicFile::Create(UniqueName(path_ + ".part"), LibraryFileOptions());
+  if (!file.ok()) return file.status();
+  // Processes of other users may read the same file.
+  base::KeepOwnerAndMode(file->fd(), AT_FDCWD, path_);
+  const absl::Status status = file->Append(*shorter);
+  return status.ok() ? file->Commit(path_) : status;
 }
 
 }  // namespace holdfast::internal

@@ -62,6 +62,9 @@ class OverrideFile {
   // nullopt: as before (at first: none). Not OK: it cannot be used, and what was told last stays in
   // force; the same trouble is told once.
   absl::StatusOr<std::optional<Override>> Poll();
+  // Removes the keys that `ended` names from the file, and the file with its last key. It does
+  // nothing if the file has changed since the last Poll.
+  absl::Status Remove(const Override& ended);
 
  private:
   // What tells one state of a file from another without reading it.

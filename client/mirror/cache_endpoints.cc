@@ -7,11 +7,13 @@
 #include <sstream>
 
 #include <fmt/format.h>
+#include <fmt/ranges.h>
 
 #include "base/file.h"
 #include "base/strings.h"
 #include "base/user_text.h"
 #include "client/config/tls_files.h"
+#include "client/disk/cluster_caches.h"
 #include "client/disk/disk_file.h"
 #include "protocol/record_digest.h"
 #include "protocol/store_family.h"
@@ -82,6 +84,13 @@ absl::StatusOr<std::set<std::string>> RecordedEndpoints(const std::string& path,
   return names;
 }
 
+bool IsSpelledIn(const std::set<std::string>& recorded, const std::vector<Endpoint>& endpoints) {
+  return std::ranges::any_of(endpoints, [&](const Endpoint& one) {
+    return recorded.contains(recorded_name_of(one)) ||
+           recorded.contains(HostEntryOf(one, one.tls == nullptr));
+  });
+}
+
 }  // namespace
 
 std::string (*recorded_name_of)(const Endpoint&) = [](const Endpoint& one) { return one.name; };
@@ -111,20 +120,35 @@ absl::Status CheckCacheEndpoints(const std::string& dir, uint64_t incarnation,
                                  const std::vector<Endpoint>& endpoints,
                                  const AddressLookup& lookup) {
   const auto recorded = RecordedEndpoints(EndpointsPath(dir), incarnation);
-  const auto is_recorded = [&](const Endpoint& one) {
-    return recorded->contains(recorded_name_of(one)) ||
-           recorded->contains(HostEntryOf(one, one.tls == nullptr));
-  };
-  if (!recorded.ok() || recorded->empty() || std::ranges::any_of(endpoints, is_recorded))
+  if (!recorded.ok() || recorded->empty() || IsSpelledIn(*recorded, endpoints))
     return absl::OkStatus();
   if (const Endpoint* const alias = FindAlias(dir, *recorded, endpoints, lookup)) {
     RecordCacheEndpoints(dir, incarnation, {*alias});
     return absl::OkStatus();
   }
   return absl::FailedPreconditionError(fmt::format(
-      "the disk cache in {} was filled from {}, which is not among this client's endpoints. Give "
-      "each cluster its own directory, or delete {} if it is the same cluster",
+      "the disk cache in {} was filled from {}, which is not among this client's endpoints, so "
+      "it is not used. If it is the same cluster and that is down, delete {}",
       dir, base::Printable(*recorded->begin()), EndpointsPath(dir)));
+}
+
+CacheChoice ChooseCache(const std::string& dir, std::string_view prefix,
+                        const std::vector<Endpoint>& endpoints, const AddressLookup& lookup) {
+  const std::vector<ClusterCache> caches = ClusterCachesIn(dir, prefix);
+  // The spellings of all caches come first, because comparing addresses may wait for DNS.
+  for (const ClusterCache& cache : caches) {
+    const auto recorded = RecordedEndpoints(EndpointsPath(cache.dir), cache.incarnation);
+    if (recorded.ok() && IsSpelledIn(*recorded, endpoints)) return {cache.dir};
+  }
+  absl::Status foreign;
+  for (const ClusterCache& cache : caches) {
+    foreign = CheckCacheEndpoints(cache.dir, cache.incarnation, endpoints, lookup);
+    if (foreign.ok()) return {cache.dir};
+  }
+  if (caches.empty() || caches.back().dir != dir) return {dir, foreign};
+  std::set<std::string> names;
+  for (const Endpoint& endpoint : endpoints) names.insert(recorded_name_of(endpoint));
+  return {ClusterSubdirectory(dir, fmt::format("{}", fmt::join(names, ","))), foreign};
 }
 
 }  // namespace holdfast::internal

@@ -5,6 +5,7 @@
 
 #include <cstdint>
 #include <string>
+#include <string_view>
 #include <vector>
 
 #include "absl/status/status.h"
@@ -27,5 +28,14 @@ void RecordCacheEndpoints(const std::string& dir, uint64_t incarnation,
 absl::Status CheckCacheEndpoints(const std::string& dir, uint64_t incarnation,
                                  const std::vector<Endpoint>& endpoints,
                                  const AddressLookup& lookup = {});
+
+struct CacheChoice {
+  std::string dir;
+  absl::Status notice = {};  // Why the client begins a cache beside another one, if it does.
+};
+// Returns the directory for the cache of `prefix` of the cluster at `endpoints`. That is `dir`
+// itself for the first cluster, and a subdirectory for each further one.
+CacheChoice ChooseCache(const std::string& dir, std::string_view prefix,
+                        const std::vector<Endpoint>& endpoints, const AddressLookup& lookup = {});
 
 }  // namespace holdfast::internal

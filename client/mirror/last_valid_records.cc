@@ -10,11 +10,12 @@ void LastValidRecords::Add(const Entry& record) {
 
 void LastValidRecords::AddIfParsed(const StoreRecords& served, std::string_view key,
                                    const protocol::RecordDigest& parsed) {
-  const auto known = records_.find(key);
-  if (known != records_.end() && known->second.content == parsed) return;
   const std::optional<EntryView> record = served.Find(key);
-  if (record.has_value() && protocol::DigestOfContent(key, record->value) == parsed)
-    Add(record->ToEntry());
+  if (!record.has_value()) return;
+  const auto known = records_.find(key);
+  const bool is_known = known != records_.end() && known->second.content == parsed &&
+                        known->second.record.create_revision == record->create_revision;
+  if (!is_known && protocol::DigestOfContent(key, record->value) == parsed) Add(record->ToEntry());
 }
 
 std::optional<Entry> LastValidRecords::Find(std::string_view key) const {

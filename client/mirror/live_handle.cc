@@ -4,86 +4,76 @@
 
 #include <fmt/format.h>
 
+#include "base/check.h"
 #include "base/strings.h"
+#include "holdfast/error.h"
 
 namespace holdfast::internal {
 
+absl::StatusOr<LiveCore::Aged> MirrorImpl::ReadLive(const LiveSlot& slot, const EntryView* record,
+                                                    const VersionInfo& info) const {
+  const auto without_age = [&](AnyValue value, Source source) {
+    return LiveCore::Aged{std::move(value), FreshnessWithoutAge(source), info.store.incarnation};
+  };
+  absl::StatusOr<KeyRead> read = ReadKey(slot.key, record, info);
+  if (absl::IsDataLoss(read.status()) && slot.own_default != nullptr)
+    return without_age(slot.own_default, Source::kDefault);
+  if (!read.ok()) return read.status();
+  const LiveValues::State& state = *info.lives->Of(&slot);
+  const bool exists = read->is_default ? defaults_.Find(slot.key).has_value() : read->has_record;
+  if (const AnyValue& value = read->is_default ? slot.default_value : state.parsed;
+      exists && value != nullptr) {
+    return LiveCore::Aged{value, std::move(read->fresh), info.store.incarnation};
+  }
+  // The key is absent, or its value has not passed the parser.
+  if (slot.own_default != nullptr && (!exists || read->is_default))
+    return without_age(slot.own_default, Source::kDefault);
+  const Policy::Rule rule = policy().rule();
+  if (rule != Policy::Rule::kFailClosed && !read->is_default) {
+    // An earlier value has no age, so a policy with an age limit prefers any default to it.
+    const AnyValue& fallback =
+        slot.default_value != nullptr ? slot.default_value : slot.own_default;
+    return rule == Policy::Rule::kFailOpen && fallback != nullptr
+               ? without_age(fallback, Source::kDefault)
+               : without_age(state.kept, state.kept_source);
+  }
+  if (exists) {
+    return absl::FailedPreconditionError(fmt::format(
+        "\"{}\": {}", base::Printable(slot.key),
+        read->is_default ? "the policy's default cannot be parsed"
+                         : "its value is invalid, and the policy forbids an older one"));
+  }
+  return absl::NotFoundError(
+      fmt::format("\"{}\" does not exist {}", base::Printable(slot.key),
+                  read->fresh.superseded() ? "in the served data, and the mirror rejects newer data"
+                                           : "any more"));
+}
+
+absl::StatusOr<LiveCore::Aged> MirrorImpl::LiveImpl::ReadNow(bool is_use) const {
+  absl::StatusOr<Aged> now;
+  mirror_->store_.Visit(slot_->key, [&](const EntryView* record, const VersionInfo& info) {
+    if (is_use) mirror_->NoteRead(slot_->key, info);
+    now = mirror_->ReadLive(*slot_, record, info);
+  });
+  return now;
+}
+
 LiveCore::Any MirrorImpl::LiveImpl::Current() const {
+  if (slot_->depends_on_time.load(std::memory_order_acquire)) {
+    CHECK_MSG(mirror_->policy().rule() != Policy::Rule::kFailClosed,
+              "a read of a fail-closed live value can fail, so use Live::Get or hf_live_get for " +
+                  base::Printable(slot_->key));
+    if (absl::StatusOr<Aged> now = Read(); now.ok()) return std::move(now->value);
+  }
   mirror_->NoteRead();
   if (!slot_->was_read.load(std::memory_order_relaxed)) slot_->was_read = true;
   return slot_->value.Load();
 }
 
-absl::StatusOr<LiveCore::Aged> MirrorImpl::LiveImpl::Read() const {
-  Aged now;
-  bool exists = false;
-  bool serves_defaults = false;
-  const auto visitor = [&](const EntryView* entry, const VersionInfo* info) {
-    exists = entry != nullptr;
-    serves_defaults = info == nullptr;
-    if (info != nullptr) now.incarnation = info->store.incarnation;
-    if (exists) now.value = info == nullptr ? slot_->default_value : info->lives->Of(slot_.get());
-  };
-  absl::StatusOr<Freshness> read = mirror_->VisitWith(slot_->key, visitor);
-  if (!read.ok()) return read.status();
-  if (!exists && slot_->own_default == nullptr) {
-    return absl::NotFoundError(fmt::format(
-        "\"{}\" does not exist {}", base::Printable(slot_->key),
-        read->superseded() ? "in the served data, and the mirror rejects newer data" : "any more"));
-  }
-  if (now.value != nullptr) {
-    now.fresh = *std::move(read);
-    return now;
-  }
-  // The value that it has instead is of unknown age, which a policy with an age limit forbids.
-  const Policy::Rule rule = mirror_->policy().rule();
-  const bool keeps_value = !serves_defaults && (!exists || slot_->stand_in != nullptr);
-  if (keeps_value && rule == Policy::Rule::kFailStatic) {
-    now.value = Current();
-    now.fresh = FreshnessOfKept(now.value);
-    return now;
-  }
-  if (!keeps_value || rule == Policy::Rule::kFailOpen)
-    now.value = slot_->default_value != nullptr ? slot_->default_value : slot_->own_default;
-  if (now.value == nullptr) {
-    return absl::FailedPreconditionError(
-        fmt::format("\"{}\": {}", base::Printable(slot_->key),
-                    keeps_value ? "its value is invalid, and the policy forbids an older one"
-                                : "the policy's default cannot be parsed"));
-  }
-  now.fresh = mirror_->FreshnessWithoutAge(Source::kDefault);
-  return now;
-}
-
-Freshness MirrorImpl::LiveImpl::FreshnessOfKept(const Any& value) const {
-  if (value == slot_->own_default) return mirror_->FreshnessWithoutAge(Source::kDefault);
-  return mirror_->FreshnessWithoutAge(value == slot_->stand_in ? slot_->stand_in_source
-                                                               : Source::kMirror);
-}
-
 Freshness MirrorImpl::LiveImpl::fresh() const {
-  const Any value = slot_->value.Load();
-  const bool may_stand_in = value == slot_->stand_in || value == slot_->own_default;
-  Freshness fresh;
-  mirror_->store_.Visit(slot_->key, [&](const EntryView* entry, const VersionInfo& info) {
-    const bool is_parsed =
-        entry != nullptr && info.lives != nullptr && info.lives->Of(slot_.get()) != nullptr;
-    const bool default_stands_in =
-        entry != nullptr && !is_parsed && slot_->default_value != nullptr;
-    if (may_stand_in && !is_parsed) {
-      fresh = FreshnessOfKept(value);
-    } else if (info.layer != nullptr && info.layer->file.Names(slot_->key)) {
-      fresh = mirror_->FreshnessWithoutAge(Source::kOverride, &info);
-    } else if (!info.usable || default_stands_in) {
-      fresh = mirror_->FreshnessWithoutAge(Source::kDefault);
-    } else if (entry == nullptr) {
-      fresh = mirror_->FreshnessWithoutAge(info.claim.source, &info);
-    } else {
-      fresh =
-          mirror_->FreshnessOf(info, info.trial != nullptr && info.trial->keys.Names(slot_->key));
-    }
-  });
-  return fresh;
+  absl::StatusOr<Aged> now = ReadNow(/*is_use=*/false);
+  if (now.ok()) return std::move(now->fresh);
+  return BestAvailable(now.status()).value_or(mirror_->FreshnessWithoutAge(Source::kMirror));
 }
 
 void MirrorImpl::LiveImpl::OnChange(absl::AnyInvocable<void(Any)> changed) {

@@ -18,14 +18,13 @@ class MirrorImpl::LiveImpl : public LiveCore {
       : mirror_(std::move(mirror)), slot_(std::move(slot)) {}
 
   Any Current() const override;
-  absl::StatusOr<Aged> Read() const override;
-  // Returns the freshness of the value that Current() returns, without applying the policy.
+  absl::StatusOr<Aged> Read() const override { return ReadNow(/*is_use=*/true); }
   Freshness fresh() const override;
   void OnChange(absl::AnyInvocable<void(Any)> changed) override;
 
  private:
-  // Describes a value that the served data does not have.
-  Freshness FreshnessOfKept(const Any& value) const;
+  // `is_use` says whether the read counts as evidence that the service works with the value.
+  absl::StatusOr<Aged> ReadNow(bool is_use) const;
 
   const std::shared_ptr<MirrorImpl> mirror_;
   const std::shared_ptr<LiveSlot> slot_;

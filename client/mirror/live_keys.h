@@ -7,10 +7,10 @@
 // else belongs to the mirror's scheduler thread.
 #pragma once
 
-#include <algorithm>
 #include <atomic>
 #include <functional>
 #include <memory>
+#include <optional>
 #include <string>
 #include <string_view>
 #include <utility>
@@ -20,69 +20,79 @@
 #include "absl/functional/function_ref.h"
 #include "client/mirror/judge.h"
 #include "client/mirror/published.h"
+#include "client/versions/store_records.h"
 #include "holdfast/freshness.h"
 #include "holdfast/snapshot.h"
 #include "protocol/record_digest.h"
 
 namespace holdfast::internal {
 
-// The state of one live value.
+// A value, and the digest of the record that it was parsed from, which is zero for a default.
+struct ParsedRecord {
+  protocol::RecordDigest content = {};
+  AnyValue value = nullptr;
+};
+
+// The state of one live value. Readers on other threads use only the atomic fields, `value`, and
+// those that are constant once the slot is registered.
 struct LiveSlot {
-  // `k` is the key and `p` its parser. `first` is the initial value, and `c` is the digest of the
-  // record that it was parsed from.
-  LiveSlot(std::string_view k, ParseAny p, AnyValue first, protocol::RecordDigest c)
-      : key(k), parse(std::move(p)), content(c), latest(first), value(std::move(first)) {}
+  LiveSlot(std::string_view name, ParseAny parser, const ParsedRecord& first, Source source)
+      : key(name),
+        parse(std::move(parser)),
+        parsed(first),
+        kept(first),
+        kept_source(source),
+        latest(first.value),
+        value(first.value) {}
   const std::string key;
   const ParseAny parse;
-  protocol::RecordDigest content;  // The digest of the parsed record. Scheduler thread only.
-  AnyValue latest;                 // Scheduler thread only.
-  // The two fields above as they were before the last trial of this key, in which the mirror served
-  // a staged rollout's uncommitted change. Scheduler thread only.
-  protocol::RecordDigest content_before_trial;
-  AnyValue before_trial;  // Null if there was no such trial.
-  // False while a default stands in for the store's value, which is not parsed yet.
-  bool is_from_store = true;
-  Published value;                     // The same value as `latest`, for readers on any thread.
-  std::atomic<bool> was_read = false;  // Since the last trial was published.
-  // The value that a Policy::FailOpenAfter serves once the data is too old. May be null.
+  // The value that the policy's defaults have for the key. May be null.
   AnyValue default_value;
   // The default that it was opened with, if any. It is null under a fail-closed policy, where the
   // deletion of the key may be a revocation.
   AnyValue own_default;
-  // The first value, if that stands in for a missing or invalid one, and where it comes from.
-  AnyValue stand_in;
-  Source stand_in_source = Source::kDisk;
-  // Change callbacks. Scheduler thread only.
+
+  ParsedRecord parsed;  // The last record that the parser has accepted.
+  // The last valid value of the store itself, and not of an override or a trial. It stands in for a
+  // record that is missing or invalid.
+  ParsedRecord kept;
+  Source kept_source;
+  bool awaits_parser = false;  // The served record has not passed the parser.
+
+  AnyValue latest;  // What a read returned when the mirror last published.
+  Published value;  // The same value, for readers on any thread.
+  // True if time alone can change what a read returns, so that `value` may be outdated.
+  std::atomic<bool> depends_on_time = false;
+  std::atomic<bool> was_read = false;  // Since the last trial was published.
   std::vector<absl::AnyInvocable<void(AnyValue)>> changed;
+  bool has_unreported_change = false;  // `changed` has not been called with `latest`.
 };
 
 // A live value whose key does not exist.
 struct MissingLiveKey {
   // What follows from that, from the least to the most serious.
-  enum class Outcome { kNone, kUsesDefault, kKeepsValue, kCannotRestart };
+  enum class Outcome { kNone, kUsesDefault, kNewMachineCannotStart };
   Outcome outcome = Outcome::kNone;
   std::string key;
 };
 
 // The parsed values that are published with one version of the records.
 struct LiveValues {
-  std::vector<std::pair<const void*, AnyValue>> values;  // Sorted by the address of the slot.
+  struct State {
+    AnyValue parsed;  // Null if the record is missing, or has not passed the parser.
+    AnyValue kept;    // These two are as in LiveSlot.
+    Source kept_source = Source::kMirror;
+  };
+  std::vector<std::pair<const LiveSlot*, State>> states;  // Sorted by the address of the slot.
 
-  // Returns the value of a slot, or null if its record is not parsed yet. `slot` is the address of
-  // a LiveSlot.
-  AnyValue Of(const void* slot) const {
-    const auto at = std::lower_bound(
-        values.begin(), values.end(), slot,
-        [](const auto& value, const void* s) { return std::less<>()(value.first, s); });
-    return at != values.end() && at->first == slot ? at->second : nullptr;
-  }
+  // Returns null if the slot was not registered at that time.
+  const State* Of(const LiveSlot* slot) const;
 };
 
 // Holds all slots of a mirror, and keeps them in step with the served records.
 class LiveKeys {
  public:
-  // Returns true if `records` has content for a live key that differs from the parsed content. A
-  // key that `records` does not have counts as unchanged.
+  // Returns true if `records` has content for a live key that its parser has not seen.
   bool ChangedIn(const MirrorSnapshot& records) const;
 
   void ForEach(absl::FunctionRef<void(LiveSlot&)> visit) const {
@@ -100,28 +110,16 @@ class LiveKeys {
   // has no default to use instead. `validating` says that a validation is running. Unless it is
   // true, the slots that nobody else holds are removed.
   bool Add(const std::shared_ptr<LiveSlot>& live, const MirrorSnapshot& served, bool validating);
-  // Stores the values that a validation has parsed from `served`. Returns the slots whose callbacks
-  // must be called.
-  std::vector<std::shared_ptr<LiveSlot>> StoreParsed(const std::vector<Verdict::Parsed>& parsed,
-                                                     const MirrorSnapshot& served);
-  // Switches the slots that have a default to it, because `served` no longer has the store's
-  // values. Returns the slots whose callbacks must be called.
-  std::vector<std::shared_ptr<LiveSlot>> UseDefaults(const MirrorSnapshot& served);
-  // Call this when a trial begins. It saves the values of the keys that the trial changes, for
-  // which `is_named` returns true.
-  void RememberBeforeTrial(absl::FunctionRef<bool(std::string_view key)> is_named);
-  // Returns the values from before the trial that match `served` again, including those of keys
-  // that `served` does not have. Pass them to StoreParsed. All saved values are forgotten.
-  std::vector<Verdict::Parsed> TakeValuesBeforeTrial(const MirrorSnapshot& served);
-  // Returns the values as of the last Add or StoreParsed, or null if there are none.
-  const std::shared_ptr<const LiveValues>& values() const { return values_; }
+  // Stores the values that a validation has parsed.
+  void StoreParsed(const std::vector<Verdict::Parsed>& parsed);
+  // Returns the values to publish with `served`, or null if there are none.
+  const std::shared_ptr<const LiveValues>& Follow(const StoreRecords& served);
+  const std::vector<std::shared_ptr<LiveSlot>>& slots() const { return slots_; }
 
  private:
-  void RebuildValues(const MirrorSnapshot& served);
-
   std::vector<std::shared_ptr<LiveSlot>> slots_;
   std::shared_ptr<const LiveValues> values_;
-  bool all_from_store_ = true;  // True if no slot uses a default.
+  std::optional<protocol::RecordDigest> followed_;  // Of the records that `values_` belongs to.
   size_t slots_to_parse_ = 0;
 };
 

@@ -6,6 +6,7 @@
 #include "base/user_text.h"
 #include "client/mirror/rollout_participant.h"
 #include "client/mirror/trial_use.h"
+#include "client/versions/version_store.h"
 
 namespace holdfast::internal {
 
@@ -40,31 +41,27 @@ bool MirrorCallbacks::FinishValidation(std::vector<Verdict::Parsed> parsed) {
 }
 
 void MirrorCallbacks::UpdateLiveValues(effect::LiveSource source, const MirrorSnapshot& records) {
-  switch (source) {
-    case effect::LiveSource::kUnchanged:
-      break;
-    case effect::LiveSource::kVerdict:
-      to_notify_ = live_keys_.StoreParsed(std::exchange(parsed_, {}), records);
-      break;
-    case effect::LiveSource::kParseAgain:
-      to_notify_ = live_keys_.StoreParsed(ParseAgain(records), records);
-      break;
-    case effect::LiveSource::kDefaults:
-      to_notify_ = live_keys_.UseDefaults(records);
-      break;
-  }
+  if (source == effect::LiveSource::kVerdict) live_keys_.StoreParsed(std::exchange(parsed_, {}));
+  if (source == effect::LiveSource::kParseAgain) live_keys_.StoreParsed(ParseAgain(records));
+}
+
+void MirrorCallbacks::Show(LiveSlot& live, AnyValue value) {
+  if (value == live.latest) return;
+  live.value.Store(value);
+  live.latest = std::move(value);
+  live.has_unreported_change = !live.changed.empty();
+  has_unreported_value_ |= live.has_unreported_change;
 }
 
 // This runs on the scheduler's thread, because these values have been parsed before.
 std::vector<Verdict::Parsed> MirrorCallbacks::ParseAgain(const MirrorSnapshot& records) {
-  std::vector<Verdict::Parsed> parsed = live_keys_.TakeValuesBeforeTrial(records);
+  std::vector<Verdict::Parsed> parsed;
   const bool differs = live_keys_.ChangedIn(records);
   // A parser must never be called concurrently.
   may_lag_ = differs && IsBusy();
   if (!differs || may_lag_) return parsed;
   // Each parser runs separately, so that a failure does not leave the others at their trial values.
   for (const ParsedKey& key : live_keys_.ToParse()) {
-    if (std::ranges::count(parsed, key.id, &Verdict::Parsed::id) > 0) continue;
     const Verdict verdict = Judge::Run(0, {}, {key}, {}, records);
     parsed.insert(parsed.end(), verdict.parsed.begin(), verdict.parsed.end());
   }
@@ -77,15 +74,10 @@ bool MirrorCallbacks::CanCatchUp(const MirrorSnapshot& records) {
   return may_lag_;
 }
 
-void MirrorCallbacks::RememberBeforeTrial(const ProposedChange& change) {
-  live_keys_.RememberBeforeTrial(
-      [&change](std::string_view key) { return change.keys.Names(key); });
-}
-
 bool MirrorCallbacks::Register(const std::shared_ptr<LiveSlot>& live,
                                const MirrorSnapshot& published, bool from_callback) {
   if (!live_keys_.Add(live, published, is_validating_ || from_callback)) return false;
-  may_lag_ |= from_callback && live->is_from_store;
+  may_lag_ |= from_callback && !live->awaits_parser;
   return true;
 }
 
@@ -123,21 +115,37 @@ MissingLiveKey MirrorCallbacks::WorstKeyMissingIn(const MirrorSnapshot& served,
   using Outcome = MissingLiveKey::Outcome;
   MissingLiveKey worst;
   live_keys_.ForEach([&](const LiveSlot& live) {
-    Outcome outcome = Outcome::kCannotRestart;
-    if (live.own_default != nullptr)
-      outcome = live.latest == live.own_default ? Outcome::kUsesDefault : Outcome::kKeepsValue;
+    const Outcome outcome =
+        live.own_default != nullptr ? Outcome::kUsesDefault : Outcome::kNewMachineCannotStart;
     if (outcome > worst.outcome && !served.Find(live.key) && !head.Find(live.key))
       worst = {outcome, live.key};
   });
   return worst;
 }
 
-void MirrorCallbacks::Notify(const effect::Notify& change) {
-  for (const auto& live : std::exchange(to_notify_, {})) {
-    for (auto& callback : live->changed) callback(live->latest);
+void MirrorCallbacks::Add(Mirror::Changed changed, const MirrorSnapshot* served) {
+  if (served != nullptr)
+    changed(MirrorSnapshot(), VersionStore::WithoutExpired(*served, expired_until_));
+  changed_.push_back(std::move(changed));
+}
+
+void MirrorCallbacks::Notify(const effect::Notify& change, const MirrorSnapshot& published,
+                             int64_t expired_until) {
+  if (std::exchange(has_unreported_value_, false)) {
+    // This is a copy, because a callback may open another live value.
+    for (const auto& live : std::vector(live_keys_.slots())) {
+      if (!std::exchange(live->has_unreported_change, false)) continue;
+      for (auto& callback : live->changed) callback(live->latest);
+    }
   }
-  if (!change.content_changed) return;
-  for (Mirror::Changed& callback : changed_) callback(change.before, change.after);
+  const int64_t earlier = std::exchange(expired_until_, expired_until);
+  if (changed_.empty() || (!change.content_changed && earlier == expired_until)) return;
+  const MirrorSnapshot before =
+      VersionStore::WithoutExpired(change.content_changed ? change.before : published, earlier);
+  const MirrorSnapshot after = VersionStore::WithoutExpired(
+      change.content_changed ? change.after : published, expired_until);
+  if (!change.content_changed && before.size() == after.size()) return;
+  for (Mirror::Changed& callback : changed_) callback(before, after);
 }
 
 }  // namespace holdfast::internal

@@ -5,7 +5,7 @@
 // A mirror is a client's in-memory copy of a prefix. In a trial, it serves the uncommitted change
 // of a staged rollout. For each update, call StartValidation if IsNeededFor says so, and
 // FinishValidation in either case. To publish records, call UpdateLiveValues, publish them together
-// with live_values(), and then call Notify.
+// with the result of LiveValuesOf, and then call Notify.
 #pragma once
 
 #include <memory>
@@ -38,17 +38,17 @@ class MirrorCallbacks {
   bool FinishValidation(std::vector<Verdict::Parsed> parsed);
 
   // Updates the live values from `records`, which are about to be published. `source` says whether
-  // they stay unchanged, come from the last validation, are parsed again, or return to their
-  // defaults.
+  // they stay unchanged, come from the last validation, or are parsed again.
   void UpdateLiveValues(effect::LiveSource source, const MirrorSnapshot& records);
   // Returns the parsed values to publish with the records, or null if there are none.
-  const std::shared_ptr<const LiveValues>& live_values() const { return live_keys_.values(); }
+  const std::shared_ptr<const LiveValues>& LiveValuesOf(const StoreRecords& served) {
+    return live_keys_.Follow(served);
+  }
+  // Makes `value` what `*live` returns. If it is new, Notify passes it to the slot's callbacks.
+  void Show(LiveSlot& live, AnyValue value);
   // Returns true if some live values could not be parsed from the published `records` earlier, and
   // now can. The caller should then update them with LiveSource::kParseAgain.
   bool CanCatchUp(const MirrorSnapshot& records);
-  // Saves the live values that `change` replaces, so that they return without parsing if the trial
-  // is withdrawn.
-  void RememberBeforeTrial(const ProposedChange& change);
   // Adds a live value. Returns false if it was parsed from records that are no longer `published`,
   // and has no default value to use instead. Set `from_callback` if the call comes from code that
   // the mirror is running, because it may then be about to publish other records.
@@ -72,11 +72,13 @@ class MirrorCallbacks {
   // Returns the most serious case of a live value whose key both snapshots lack.
   MissingLiveKey WorstKeyMissingIn(const MirrorSnapshot& served, const MirrorSnapshot& head) const;
 
-  // Adds a callback that Notify calls for each change of the content.
-  void Add(Mirror::Changed changed) { changed_.push_back(std::move(changed)); }
-  // Calls the callbacks of the live values that the last UpdateLiveValues has changed. If the
-  // content has changed, it then calls those from Add.
-  void Notify(const effect::Notify& change);
+  // Adds a callback that Notify calls for each change of the content. Unless `served` is null, it
+  // is called with that first.
+  void Add(Mirror::Changed changed, const MirrorSnapshot* served);
+  // Calls the callbacks of the live values that have changed, and then those from Add if the
+  // content has changed. That includes keys that have expired by `expired_until` in the `published`
+  // records.
+  void Notify(const effect::Notify& change, const MirrorSnapshot& published, int64_t expired_until);
 
  private:
   std::vector<Verdict::Parsed> ParseAgain(const MirrorSnapshot& records);
@@ -88,8 +90,9 @@ class MirrorCallbacks {
   // The values from the last validation, until they are published.
   std::vector<Verdict::Parsed> parsed_;
   bool may_lag_ = false;  // Live values may show what is no longer served.
-  std::vector<std::shared_ptr<LiveSlot>> to_notify_;
+  bool has_unreported_value_ = false;
   std::vector<Mirror::Changed> changed_;
+  int64_t expired_until_ = 0;  // As of the last Notify.
 };
 
 }  // namespace holdfast::internal

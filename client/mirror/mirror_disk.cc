@@ -19,15 +19,14 @@ void MirrorImpl::AttachDisk(DiskKeeper* keeper) {
     if (!file.ok()) return self->TellDiskProblem(file.status());
     self->Step([&] { self->core_.OnOwnOverride(*std::move(file)); });
   };
-  const auto live_value_not_saved = [weak = weak_from_this()](const absl::Status& status) {
+  const auto problem = [weak = weak_from_this()](const absl::Status& status) {
     if (const auto self = weak.lock()) self->TellDiskProblem(status);
   };
   const auto needs_repair = [weak = weak_from_this()] {
     if (const auto self = weak.lock()) self->Step([&] { self->core_.OnCacheNeedsRepair(); });
   };
   keeper_ = keeper;
-  slot_ =
-      keeper->Add(files_.get(), {written, override_changed, live_value_not_saved, needs_repair});
+  slot_ = keeper->Add(files_.get(), {written, override_changed, problem, needs_repair});
 }
 
 void MirrorImpl::TellDiskProblem(const absl::Status& status) {
@@ -94,8 +93,9 @@ void MirrorImpl::Run(const effect::RemoveCache&) {
 void MirrorImpl::WriteCacheFile() {
   if (keeper_ == nullptr) return;
   if (std::optional<MirrorCore::CacheFile> file = core_.TakeCacheFile()) {
-    keeper_->Write(slot_, {file->build, std::move(file->records), std::move(file->info),
-                           file->in_probation, file->is_journaled, std::move(file->changed)});
+    keeper_->Write(
+        slot_, {file->build, std::move(file->records), std::move(file->info), file->in_probation,
+                file->is_journaled, std::move(file->changed), std::move(file->ended_override)});
   }
 }
 

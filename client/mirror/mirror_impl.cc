@@ -31,7 +31,9 @@ MirrorImpl::MirrorImpl(Options options)
              .repeats_validation = options_.tap != nullptr && options_.tap->RepeatsValidation(),
              .keeps_files = options_.tap != nullptr && options_.tap->KeepsFiles()}),
       callbacks_(&options_.policy, options_.scheduler),
-      published_(store_.head()) {}
+      published_(store_.head()) {
+  ConsultWallClock();
+}
 
 MirrorImpl::~MirrorImpl() = default;
 
@@ -47,6 +49,7 @@ void MirrorImpl::Step(absl::FunctionRef<void()> event) {
       std::visit([this](auto& one) { Run(one); }, *effect);
     RunWaitingTasks();
     if (!core_.has_effects()) CatchUpLiveValues();
+    if (!core_.has_effects()) FollowTime();
   } while (core_.has_effects());
   is_stepping_ = false;
   WriteCacheFile();
@@ -132,8 +135,14 @@ void MirrorImpl::Run(effect::Publish& publish) {
 }
 
 void MirrorImpl::Publish(const MirrorSnapshot& records, VersionInfo info) {
-  info.lives = callbacks_.live_values();
+  info.lives = callbacks_.LiveValuesOf({records, info.hidden});
   if (info.trial != nullptr) info.trial_use = trial_use_;
+  info.has_leases = VersionStore::HasLeases(records);
+  info.has_expiries = VersionStore::HasExpiries(records);
+  info.time_at_boot = time_.at_boot;
+  info.expired_until = expired_until_ = ExpiredUntil(info);
+  serves_defaults_ = ServesDefaults(info);
+  ShowLiveValues(records, info);  // First, so that they never lag behind a revision that was read.
   store_.Publish(records, info);
   if (options_.tap != nullptr) options_.tap->OnPublished(records, info);
   if (info.usable && info.lives != nullptr) RememberLiveValues({records, info.hidden}, info.store);
@@ -144,7 +153,7 @@ void MirrorImpl::CatchUpLiveValues() {
   if (!callbacks_.CanCatchUp(published_)) return;
   callbacks_.UpdateLiveValues(effect::LiveSource::kParseAgain, published_);
   Publish(published_, store_.info());
-  callbacks_.Notify({});
+  Run(effect::Notify{});
 }
 
 void MirrorImpl::Run(const effect::ReportRejection& rejection) {
@@ -153,6 +162,7 @@ void MirrorImpl::Run(const effect::ReportRejection& rejection) {
     reported_.rejected_revision = rejection.revision;
     reported_.cause = rejection.cause;
   }
+  WakeWaiters();
   if (rejection.is_new && options_.observer != nullptr)
     options_.observer->OnRejected({prefix(), rejection.revision, rejection.cause.why});
 }
@@ -169,7 +179,6 @@ void MirrorImpl::Run(const effect::ReportForgotten&) {
 
 void MirrorImpl::Run(const effect::BeginTrial& trial) {
   RecordRollout({.rollout = trial.change->rollout, .mirror = trial.mirror_id});
-  callbacks_.RememberBeforeTrial(*trial.change);
   trial_use_ = std::make_shared<TrialUse>(trial.change->keys);
 }
 
@@ -259,6 +268,7 @@ void MirrorImpl::Forget() {
 }
 
 void MirrorImpl::Tick() {
+  if (VersionStore::HasExpiries(published_)) ConsultWallClock();
   Step([this] {
     if (core_.AwaitsEstimatedAge() && estimate_age_ != nullptr)
       core_.OnEstimatedAge(estimate_age_());
@@ -291,7 +301,7 @@ void MirrorImpl::FillCheckIn(v1::MirrorCheckIn* out) {
   Step([this] { NoteUse(); });
   core_.FillCheckIn(out);
   const MissingLiveKey missing = missing_live_key();
-  if (core_.has_records() && missing.outcome == MissingLiveKey::Outcome::kCannotRestart)
+  if (core_.has_records() && missing.outcome == MissingLiveKey::Outcome::kNewMachineCannotStart)
     out->set_deleted_live_key(missing.key);
   const absl::Duration now = options_.scheduler->Now();
   out->set_up_ms(static_cast<uint64_t>(absl::ToInt64Milliseconds(now - started_at_)));
@@ -303,8 +313,8 @@ void MirrorImpl::FillCheckIn(v1::MirrorCheckIn* out) {
 
 void MirrorImpl::OnChange(Mirror::Changed changed) {
   options_.scheduler->Post([self = shared_from_this(), changed = std::move(changed)]() mutable {
-    if (self->core_.has_records()) changed(MirrorSnapshot(), self->core_.served().records);
-    self->callbacks_.Add(std::move(changed));
+    const MirrorCore& core = self->core_;
+    self->callbacks_.Add(std::move(changed), core.has_records() ? &core.served().records : nullptr);
   });
 }
 

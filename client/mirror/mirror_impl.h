@@ -41,11 +41,12 @@ class MirrorImpl : public MirrorReader, public std::enable_shared_from_this<Mirr
   // The start, before the scheduler knows of the mirror.
 
   // Serves the copy on disk, if there is one, with the override. It reports any problem.
-  // `endpoints` are the client's, and tell whether the copy is of its cluster.
-  void LoadFromDisk(const LastGood::Options& options, const std::vector<Endpoint>& endpoints);
+  // `endpoints` are the client's, and tell which copy is of its cluster.
+  void LoadFromDisk(LastGood::Options options, const std::vector<Endpoint>& endpoints);
   // Call it before LoadFromDisk. `parent` must be retired, or have been paused for the fork.
   void InheritMarks(const MirrorImpl& parent) { core_.InheritMarks(parent.core_.quarantine()); }
   void InheritLiveValues(const MirrorImpl& parent) { last_valid_ = parent.last_valid_; }
+  void InheritTime(const MirrorImpl& parent) { RestoreTime(parent.time_); }
   // Call it after LoadFromDisk. Without a copy from there, it starts from the data of the retired
   // mirror. If that is only newer, Begin takes it as an update, so that a quarantine holds.
   void Succeed(const MirrorImpl& predecessor);
@@ -53,6 +54,8 @@ class MirrorImpl : public MirrorReader, public std::enable_shared_from_this<Mirr
   const absl::Status& disk_failure() const { return disk_failure_; }
   const std::string& disk_notice() const { return disk_notice_; }
   LastGood* files() const { return files_.get(); }
+  // The directory of this cluster's cache files. REQUIRES: files() is not null.
+  const std::string& cache_dir() const { return cache_dir_; }
   // Call it after LoadFromDisk.
   void AttachDisk(DiskKeeper* keeper);
   // Hurry calls this function, on its caller's thread.
@@ -122,6 +125,8 @@ class MirrorImpl : public MirrorReader, public std::enable_shared_from_this<Mirr
   void Apply(const etcdserverpb::WatchResponse& response);
   void Flush();
   void TakeClaim(uint64_t revision, uint64_t epoch, const Claim& claim);
+  // Receives the cluster's time, from a bookmark with this claim.
+  void TakeTime(absl::Time time, const Claim& claim);
   void TakeAcceptances(const v1::ReportResponse& response);
   void TakeCheckIn(const v1::CheckInResponse& response, absl::Duration sent_at,
                    bool is_starting = false);
@@ -168,7 +173,7 @@ class MirrorImpl : public MirrorReader, public std::enable_shared_from_this<Mirr
 
   void Run(const effect::Validate& request);
   void Run(effect::Publish& publish);
-  void Run(const effect::Notify& change) { callbacks_.Notify(change); }
+  void Run(const effect::Notify& change) { callbacks_.Notify(change, published_, expired_until_); }
   void Run(const effect::ReportRejection& rejection);
   void Run(effect::ReportRejectedRecords& held_back);
   void Run(const effect::ReportForgotten&);
@@ -179,24 +184,38 @@ class MirrorImpl : public MirrorReader, public std::enable_shared_from_this<Mirr
   void Publish(const MirrorSnapshot& records, VersionInfo info);
   void CatchUpLiveValues();
 
-  // Live values: mirror_live.cc.
+  // The cluster's time: mirror_time.cc.
+  void RestoreTime(const CarriedTime& earlier);
+  void ConsultWallClock();
+  void SaveTimeIfDue();
+  // Publishes again if time has changed what reads return, and calls the callbacks that are due.
+  void FollowTime();
+
+  // Live values: mirror_live.cc and live_handle.cc.
+  // Returns what a live value is in one version, whose `record` of the key may be null. Any thread
+  // may call it.
+  absl::StatusOr<LiveCore::Aged> ReadLive(const LiveSlot& slot, const EntryView* record,
+                                          const VersionInfo& info) const;
+  void ShowLiveValues(const MirrorSnapshot& records, const VersionInfo& info);
   struct LiveRequest {
     std::string_view key;
     ParseAny parse;
     AnyValue default_value;  // May be null.
-    bool needs_key = true;   // Whether the key must exist.
+    bool needs_key = true;   // Whether it has no default to use while the key is absent.
   };
-  // `record` is the one that `value` was parsed from, or null for the request's default.
+  // `record` is the one that `value` was parsed from, or null for a default. `source` is another
+  // than kMirror if the value stands in for that of the served record.
   std::shared_ptr<LiveSlot> MakeSlot(const LiveRequest& request, const Entry* record,
-                                     AnyValue value) const;
+                                     AnyValue value, Source source = Source::kMirror) const;
   bool RejectsTrial(std::string_view key, std::string_view why);
   bool Register(const std::shared_ptr<LiveSlot>& live);
   // These return a registered slot, or null. They may also make the mirror serve other data.
   // `is_invalid` says that the served data has the key, with a value that the parser rejects.
   std::shared_ptr<LiveSlot> TryAlternative(const LiveRequest& request);
   std::shared_ptr<LiveSlot> TryStandIn(const LiveRequest& request, bool is_invalid);
-  // Returns the store's records of the key that the mirror and its cache have, the newest first.
-  std::vector<Entry> KnownRecordsOf(std::string_view key);
+  // Returns the store's records of the key that the mirror and its cache have, the newest first. It
+  // leaves out those that a deletion has ended for this request.
+  std::vector<Entry> KnownRecordsOf(const LiveRequest& request);
   // Runs `task` on the scheduler's thread once no validator is running, and waits a while for that.
   void RunBetweenValidations(std::function<void()> task);
   void RunWaitingTasks();
@@ -221,7 +240,7 @@ class MirrorImpl : public MirrorReader, public std::enable_shared_from_this<Mirr
   void SetDiskFailure(const absl::Status& status);
 
   // The start: mirror_start.cc.
-  void ReadOverrides(bool includes_agents);
+  void ReadOverrides();
   void TakeInheritedUpdate();
   absl::Status TryCopy(const Loaded& copy, Version* bare);
   absl::Status ValidateHead(const MirrorSnapshot& before) const;
@@ -230,6 +249,12 @@ class MirrorImpl : public MirrorReader, public std::enable_shared_from_this<Mirr
   MirrorCore core_;
   MirrorCallbacks callbacks_;
   MirrorSnapshot published_;
+  CarriedTime time_;
+  absl::Time saved_time_;
+  absl::Duration save_time_at_ = -absl::InfiniteDuration();
+  // What reads returned when `published_` was last published.
+  int64_t expired_until_ = 0;
+  bool serves_defaults_ = false;
   LastValidRecords last_valid_;
   std::vector<std::function<void()>> waiting_tasks_;  // Of RunBetweenValidations.
   uint64_t live_values_opened_ = 0;
@@ -242,7 +267,8 @@ class MirrorImpl : public MirrorReader, public std::enable_shared_from_this<Mirr
   bool refuses_store_ = false;
 
   std::unique_ptr<LastGood> files_;  // Null if there is no disk cache.
-  DiskKeeper* keeper_ = nullptr;     // Also null after Close.
+  std::string cache_dir_;
+  DiskKeeper* keeper_ = nullptr;  // Also null after Close.
   size_t slot_ = 0;
   std::optional<Export> inherited_;           // From Succeed until Begin.
   std::function<Claim()> estimate_age_;       // Of the loaded copy. May be null.

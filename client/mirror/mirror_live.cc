@@ -1,4 +1,4 @@
-// The part of MirrorImpl that opens live values (docs/use/mirrors.md, "Startup").
+// The part of MirrorImpl that opens live values (docs/use/mirrors.md, "Live values").
 #include <algorithm>
 #include <atomic>
 #include <chrono>
@@ -39,12 +39,23 @@ absl::Status LiveOpenError(std::string_view key, bool exists, const absl::Status
                                read.revision(), OriginOf(read))};
 }
 
+std::optional<Entry> StoreRecordOf(const Version& version, std::string_view key) {
+  const std::optional<EntryView> record = version.store_records().Find(key);
+  return record.has_value() ? std::optional(record->ToEntry()) : std::nullopt;
+}
+
+// Returns true if the key was deleted between the record `earlier` and the record `now`, if any.
+bool WasDeletedSince(const Entry& earlier, const std::optional<Entry>& now) {
+  return !now.has_value() || now->create_revision != earlier.create_revision;
+}
+
 }  // namespace
 
 absl::StatusOr<std::shared_ptr<LiveCore>> MirrorImpl::OpenLive(std::string_view key,
                                                                const ParseAny& parser,
                                                                AnyValue default_value) {
-  const bool needs_key = default_value == nullptr || policy().rule() == Policy::Rule::kFailClosed;
+  const bool fails_closed = policy().rule() == Policy::Rule::kFailClosed;
+  const bool needs_key = default_value == nullptr || fails_closed;
   const LiveRequest request = {
       key, [parser](std::string_view text) { return RejectIfThrows([&] { return parser(text); }); },
       std::move(default_value), needs_key};
@@ -63,16 +74,16 @@ absl::StatusOr<std::shared_ptr<LiveCore>> MirrorImpl::OpenLive(std::string_view 
                           : absl::NotFoundError("a new process needs it as a live value");
     if (!value.ok()) {
       const bool is_invalid = entry.has_value();
-      if ((is_invalid || needs_key) && RejectsTrial(key, base::Message(value.status()))) continue;
-      auto live = read.ok() ? TryAlternative(request) : nullptr;
-      if (live == nullptr && (is_invalid || !needs_key)) live = TryStandIn(request, is_invalid);
+      const bool needs_other = is_invalid || needs_key;
+      if (needs_other && RejectsTrial(key, base::Message(value.status()))) continue;
+      auto live = read.ok() && needs_other ? TryAlternative(request) : nullptr;
+      if (live == nullptr && (is_invalid || !fails_closed)) live = TryStandIn(request, is_invalid);
       if (live != nullptr) return std::make_shared<LiveImpl>(shared_from_this(), std::move(live));
       if (thrown != nullptr) std::rethrow_exception(thrown);
       return read.ok() ? LiveOpenError(key, is_invalid, value.status(), *read) : read.status();
     }
-    auto live = MakeSlot(request, &*entry, *std::move(value));
-    // A key that only a trial has added returns to the default if the trial is withdrawn.
-    if (read->trial()) live->before_trial = live->own_default;
+    auto live = MakeSlot(request, &*entry, *std::move(value),
+                         read->source() == Source::kDefault ? Source::kDefault : Source::kMirror);
     bool registered = false;
     if (!RunAndWait([&] { registered = Register(live); }))
       return absl::CancelledError("the client is being destroyed");
@@ -94,11 +105,12 @@ bool MirrorImpl::RejectsTrial(std::string_view key, std::string_view why) {
 }
 
 std::shared_ptr<LiveSlot> MirrorImpl::MakeSlot(const LiveRequest& request, const Entry* record,
-                                               AnyValue value) const {
+                                               AnyValue value, Source source) const {
   const protocol::RecordDigest content = record != nullptr
                                              ? protocol::DigestOfContent(record->key, record->value)
                                              : protocol::RecordDigest();
-  auto live = std::make_shared<LiveSlot>(request.key, request.parse, std::move(value), content);
+  auto live = std::make_shared<LiveSlot>(request.key, request.parse,
+                                         ParsedRecord{content, std::move(value)}, source);
   if (const std::optional<EntryView> fallback = defaults_.Find(request.key))
     live->default_value = request.parse(fallback->value).value_or(nullptr);
   if (!request.needs_key) live->own_default = request.default_value;
@@ -109,9 +121,15 @@ std::shared_ptr<LiveSlot> MirrorImpl::TryAlternative(const LiveRequest& request)
   if (IsInForkedChild() || options_.scheduler->OnThread()) return nullptr;
   const std::string_view key = request.key;
   std::optional<MirrorCore::Alternative> other;
-  RunAndWait([&] { other = core_.AlternativeFor(key); });
+  std::optional<Entry> served;
+  RunAndWait([&] {
+    other = core_.AlternativeFor(key);
+    served = StoreRecordOf(core_.served(), key);
+  });
   // With a default, the service starts without the update that is held back.
   if (!other.has_value() || (other->is_held && !request.needs_key)) return nullptr;
+  if (!other->is_held && request.default_value != nullptr && WasDeletedSince(other->entry, served))
+    return nullptr;
   absl::StatusOr<AnyValue> value = request.parse(other->entry.value);
   if (!value.ok()) return nullptr;
   if (other->is_held) {  // A guess must not keep the service from starting.
@@ -136,19 +154,24 @@ std::shared_ptr<LiveSlot> MirrorImpl::TryAlternative(const LiveRequest& request)
   return registered ? live : nullptr;
 }
 
-std::vector<Entry> MirrorImpl::KnownRecordsOf(std::string_view key) {
+std::vector<Entry> MirrorImpl::KnownRecordsOf(const LiveRequest& request) {
+  const std::string_view key = request.key;
   std::optional<Entry> served;
   std::optional<Entry> remembered;
   RunAndWait([&] {
-    if (const auto record = core_.served().store_records().Find(key)) served = record->ToEntry();
+    served = StoreRecordOf(core_.served(), key);
     remembered = last_valid_.Find(key);
   });
-  // The deletion of the key may be a revocation.
-  if (!served.has_value() && policy().rule() == Policy::Rule::kFailClosed) return {};
+  // A deletion brings the default back, and under a fail-closed policy it may be a revocation.
+  const bool ends_at_deletion =
+      request.default_value != nullptr || policy().rule() == Policy::Rule::kFailClosed;
+  if (!served.has_value() && ends_at_deletion) return {};
   const VersionInfo info = Info();
   std::vector<Entry> records;
   if (files_ != nullptr && info.usable) records = files_->RecordsOf(info.store, key);
   if (remembered.has_value()) InsertByRevision(*std::move(remembered), &records);
+  if (ends_at_deletion)
+    std::erase_if(records, [&](const Entry& record) { return WasDeletedSince(record, served); });
   if (served.has_value()) records.insert(records.begin(), *std::move(served));
   // Clang 14 cannot compile std::ranges::unique.
   const auto has_same_value = [](const Entry& a, const Entry& b) { return a.value == b.value; };
@@ -158,7 +181,7 @@ std::vector<Entry> MirrorImpl::KnownRecordsOf(std::string_view key) {
 
 std::shared_ptr<LiveSlot> MirrorImpl::TryStandIn(const LiveRequest& request, bool is_invalid) {
   if (IsInForkedChild()) return nullptr;
-  const std::vector<Entry> records = KnownRecordsOf(request.key);
+  const std::vector<Entry> records = KnownRecordsOf(request);
   if (records.empty() && policy().rule() == Policy::Rule::kFailClosed) return nullptr;
   const Entry* record = nullptr;
   AnyValue value;
@@ -174,9 +197,8 @@ std::shared_ptr<LiveSlot> MirrorImpl::TryStandIn(const LiveRequest& request, boo
       (policy().rule() == Policy::Rule::kFailOpen || !Info().usable))
     value = request.parse(fallback->value).value_or(nullptr);
   if (value == nullptr) return nullptr;
-  std::shared_ptr<LiveSlot> live = MakeSlot(request, record, value);
-  live->stand_in = std::move(value);
-  live->stand_in_source = record != nullptr ? Source::kDisk : Source::kDefault;
+  std::shared_ptr<LiveSlot> live = MakeSlot(request, record, std::move(value),
+                                            record != nullptr ? Source::kDisk : Source::kDefault);
   const bool registered = RunAndWait([&] {
     if (record != nullptr) last_valid_.Add(*record);
     if (is_invalid) {
@@ -232,12 +254,12 @@ bool MirrorImpl::PassesValidators(const MirrorSnapshot& records) const {
 
 // Stops serving the override's value of this key, if the data is valid without it.
 void MirrorImpl::Uncover(const LiveSlot& live) {
-  if (live.is_from_store) return;  // The override has been corrected meanwhile.
+  if (!live.awaits_parser) return;  // The override has been corrected meanwhile.
   const auto passes = [this](const Version& data) {
     return (data.revision == 0 && data.layer == nullptr) || PassesValidators(data.shown());
   };
   const auto has_value = [&live](const Version& data) {
-    return ContentOf(data.records, live.key) == live.content;
+    return ContentOf(data.records, live.key) == live.parsed.content;
   };
   std::optional<MirrorCore::Uncovered> data = core_.WithoutOverrideOf(live.key);
   if (!data.has_value()) return;
@@ -262,13 +284,26 @@ bool MirrorImpl::Register(const std::shared_ptr<LiveSlot>& live) {
   ++live_values_opened_;
   Publish(published_, store_.info());
   // If its default was read because the data is too old, the data must be parsed as well.
-  if (!live->is_from_store) Step([this] { core_.OnNewParser(); });
+  if (live->awaits_parser) Step([this] { core_.OnNewParser(); });
   return true;
 }
 
+void MirrorImpl::ShowLiveValues(const MirrorSnapshot& records, const VersionInfo& info) {
+  const bool has_age_limit = policy().rule() != Policy::Rule::kFailStatic;
+  callbacks_.ForEachLiveValue([&](LiveSlot& live) {
+    const std::optional<EntryView> record = records.Find(live.key);
+    const bool depends_on_time = has_age_limit || (record.has_value() && record->expires != 0);
+    auto now = ReadLive(live, record.has_value() ? &*record : nullptr, info);
+    if (now.ok()) callbacks_.Show(live, std::move(now->value));
+    // Readers share this cache line, so an unchanged flag is not written.
+    if (live.depends_on_time != depends_on_time) live.depends_on_time = depends_on_time;
+  });
+}
+
 void MirrorImpl::RememberLiveValues(const StoreRecords& served, const protocol::StoreId& store) {
-  callbacks_.ForEachLiveValue(
-      [&](const LiveSlot& live) { last_valid_.AddIfParsed(served, live.key, live.content); });
+  callbacks_.ForEachLiveValue([&](const LiveSlot& live) {
+    last_valid_.AddIfParsed(served, live.key, live.parsed.content);
+  });
   if (keeper_ == nullptr) return;
   std::vector<Entry> unsaved = last_valid_.TakeUnsaved(store, options_.scheduler->Now());
   if (!unsaved.empty()) keeper_->SaveLiveValues(slot_, store, std::move(unsaved));

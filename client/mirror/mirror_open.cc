@@ -29,6 +29,7 @@ absl::Status MirrorSet::Open() {
     if (const auto parent = Predecessors::Of(feed.mirror->prefix())) {
       feed.mirror->InheritMarks(*parent);
       feed.mirror->InheritLiveValues(*parent);
+      feed.mirror->InheritTime(*parent);
     }
     const Policy& policy = feed.mirror->policy();
     if (policy.memory_only()) continue;

@@ -1,5 +1,6 @@
 #include "client/mirror/mirror_reader.h"
 
+#include <algorithm>
 #include <chrono>
 #include <utility>
 
@@ -8,11 +9,13 @@
 #include "base/prefix_end.h"
 #include "base/strings.h"
 #include "client/common/claim.h"
+#include "client/common/threads.h"
 #include "client/mirror/core/freshness_proofs.h"
 #include "client/mirror/mirror_impl.h"
 #include "client/mirror/override_layer.h"
 #include "client/mirror/rollout_participant.h"
 #include "client/mirror/trial_use.h"
+#include "protocol/key_attributes.h"
 
 namespace holdfast::internal {
 namespace {
@@ -96,18 +99,33 @@ absl::StatusOr<bool> MirrorReader::MayServe(const VersionInfo& info) const {
   return status;
 }
 
-// Freshness W5. An expiry is a write: while the link lives, the deletion comes like any other. But
-// it needs a quorum, so that in an outage a copy, and the store itself, would show the dead for
-// ever.
-absl::Status MirrorReader::CheckLeased(const EntryView& entry, const VersionInfo& info) const {
-  if (info.claim.proof == Proof::kProven && AgeOf(info.claim) <= kFreshWithin) {
-    return absl::OkStatus();
-  }
+bool MirrorReader::IsFresh(const Claim& claim) const {
+  return claim.proof == Proof::kProven && AgeOf(claim) <= kFreshWithin;
+}
+
+// Expiry E4. While the data is fresh, only the cluster's deletion counts.
+int64_t MirrorReader::ExpiredUntil(const VersionInfo& info) const {
+  if (!info.has_expiries || IsFresh(info.claim)) return 0;
+  return std::max<int64_t>(absl::ToUnixSeconds(info.time_at_boot + Uptime()), 0);
+}
+
+absl::StatusOr<MirrorReader::ReadRule> MirrorReader::RuleFor(const VersionInfo& info,
+                                                             Lifetimes lifetimes) const {
+  const absl::StatusOr<bool> may = MayServe(info);
+  if (!may.ok()) return may.status();
+  if (!*may || lifetimes == Lifetimes::kIgnore) return ReadRule{.serves_defaults = !*may};
+  // Freshness W5. A mirror cannot know when a lease ends, and that may be a revocation.
+  const bool doubts_leases = info.has_leases && policy().rule() == Policy::Rule::kFailClosed;
+  return ReadRule{.serves_leases = !doubts_leases || IsFresh(info.claim),
+                  .expired_until = ExpiredUntil(info)};
+}
+
+absl::Status MirrorReader::LeaseError(std::string_view key, const Freshness& fresh) const {
   absl::Status status = absl::FailedPreconditionError(
-      base::ToAbsl(fmt::format("\"{}\" has a lease, which may have expired: leased keys are served "
-                               "only from data that is proven to be at most {} old",
-                               base::Printable(entry.key), absl::FormatDuration(kFreshWithin))));
-  SetBestAvailable(status, FreshnessOf(info));
+      fmt::format("\"{}\" has a lease, which may have expired: a fail-closed prefix serves leased "
+                  "keys only from data that is proven to be at most {} old",
+                  base::Printable(key), absl::FormatDuration(kFreshWithin)));
+  SetBestAvailable(status, fresh);
   return status;
 }
 
@@ -154,101 +172,117 @@ Freshness MirrorReader::FreshnessWithoutAge(Source source, const VersionInfo* in
   return FreshnessAccess::Make(claim, options_.clock, options_.max_clock_slow);
 }
 
+absl::Status MirrorReader::CheckUnderPrefix(std::string_view key) const {
+  if (key.starts_with(options_.prefix)) return absl::OkStatus();
+  return absl::InvalidArgumentError(fmt::format("\"{}\" is not under the mirrored prefix \"{}\"",
+                                                base::Printable(key),
+                                                base::Printable(options_.prefix)));
+}
+
+void MirrorReader::NoteRead(std::string_view key, const VersionInfo& info) const {
+  NoteRead();
+  if (info.trial != nullptr) info.trial_use->MarkKeyUsed(key);
+}
+
+absl::StatusOr<MirrorReader::KeyRead> MirrorReader::ReadKey(std::string_view key,
+                                                            const EntryView* record,
+                                                            const VersionInfo& info) const {
+  if (info.layer != nullptr && info.layer->file.Names(key))
+    return KeyRead{FreshnessWithoutAge(Source::kOverride, &info), record != nullptr};
+  // Most keys are permanent, and a read of those need not look at the clock for them.
+  const bool is_temporary = record != nullptr && (record->lease != 0 || record->expires != 0);
+  const absl::StatusOr<ReadRule> rule =
+      RuleFor(info, is_temporary ? Lifetimes::kApply : Lifetimes::kIgnore);
+  if (!rule.ok()) return rule.status();
+  if (info.withdrawn != nullptr) {
+    const absl::Status status = CheckWithdrawn(key, std::string(key) + '\0', info);
+    if (!status.ok()) return status;
+  }
+  if (rule->serves_defaults)
+    return KeyRead{.fresh = FreshnessWithoutAge(Source::kDefault), .is_default = true};
+  if (!rule->serves_leases && record->lease != 0) return LeaseError(key, FreshnessOf(info));
+  return KeyRead{FreshnessOf(info, info.trial != nullptr && info.trial->keys.Names(key)),
+                 record != nullptr && !protocol::HasExpired(record->expires, rule->expired_until)};
+}
+
 absl::StatusOr<Freshness> MirrorReader::Visit(
     std::string_view key, absl::FunctionRef<void(const EntryView*)> visit) const {
-  return VisitWith(key,
-                   [visit](const EntryView* entry, const VersionInfo* /*info*/) { visit(entry); });
+  return VisitWith(key, [visit](const EntryView* entry, uint64_t) { visit(entry); });
 }
 
 absl::StatusOr<Freshness> MirrorReader::VisitWith(std::string_view key, EntryVisitor look) const {
-  if (!key.starts_with(options_.prefix)) {
-    return absl::InvalidArgumentError(
-        base::ToAbsl(fmt::format("\"{}\" is not under the mirrored prefix \"{}\"",
-                                 base::Printable(key), base::Printable(options_.prefix))));
-  }
-  absl::Status status;
+  absl::Status status = CheckUnderPrefix(key);
+  if (!status.ok()) return status;
   Freshness fresh;
-  bool defaults = false;
-  NoteRead();
-  store_.Visit(key, [&](const EntryView* entry, const VersionInfo& info) {
-    if (info.trial != nullptr) info.trial_use->MarkKeyUsed(key);
-    if (info.layer != nullptr && info.layer->file.Names(key)) {
-      fresh = FreshnessWithoutAge(Source::kOverride, &info);
-      return look(entry, &info);
-    }
-    const absl::StatusOr<bool> may = MayServe(info);
-    if (!may.ok()) {
-      status = may.status();
-    } else if (!*may) {
-      defaults = true;
-    } else if (entry != nullptr && entry->lease != 0) {
-      status = CheckLeased(*entry, info);
-    }
-    if (status.ok() && info.withdrawn != nullptr) {
-      status = CheckWithdrawn(key, std::string(key) + '\0', info);
-    }
-    if (defaults || !status.ok()) return;
-    fresh = FreshnessOf(info, info.trial != nullptr && info.trial->keys.Names(key));
-    look(entry, &info);
+  store_.Visit(key, [&](const EntryView* record, const VersionInfo& info) {
+    NoteRead(key, info);
+    absl::StatusOr<KeyRead> read = ReadKey(key, record, info);
+    if (!read.ok()) return status.Update(read.status());
+    fresh = std::move(read->fresh);
+    if (!read->is_default) return look(read->has_record ? record : nullptr, info.store.incarnation);
+    const std::optional<EntryView> fallback = defaults_.Find(key);
+    look(fallback.has_value() ? &*fallback : nullptr, 0);
   });
   if (!status.ok()) return status;
-  if (defaults) {
-    const std::optional<EntryView> entry = defaults_.Find(key);
-    look(entry.has_value() ? &*entry : nullptr, nullptr);
-    return FreshnessWithoutAge(Source::kDefault);
-  }
   return fresh;
 }
 
 Result<std::optional<Entry>> MirrorReader::Get(std::string_view key) const {
   Read<std::optional<Entry>> read;
   absl::StatusOr<Freshness> fresh =
-      VisitWith(key, [&read](const EntryView* entry, const VersionInfo* info) {
+      VisitWith(key, [&read](const EntryView* entry, uint64_t incarnation) {
         if (entry != nullptr) read.value = entry->ToEntry();
-        if (info != nullptr) read.incarnation = info->store.incarnation;
+        read.incarnation = incarnation;
       });
   if (!fresh.ok()) return fresh.status();
   read.fresh = *std::move(fresh);
   return read;
 }
 
-Freshness MirrorReader::FreshnessIn(std::string_view prefix, const VersionInfo& info,
-                                    bool defaults) const {
-  // One value without an age, and the whole has none.
-  if (info.layer != nullptr && info.layer->file.NamesAnyIn(prefix)) {
-    return FreshnessWithoutAge(Source::kOverride, &info);
-  }
-  if (defaults) return FreshnessWithoutAge(Source::kDefault);
-  return FreshnessOf(info, info.trial != nullptr && info.trial->keys.NamesAnyIn(prefix));
+Result<MirrorSnapshot> MirrorReader::Snapshot(Lifetimes lifetimes) const {
+  return SnapshotFor("", "", lifetimes);
 }
 
-Result<MirrorSnapshot> MirrorReader::Snapshot() const { return SnapshotFor("", ""); }
-
-Result<MirrorSnapshot> MirrorReader::SnapshotFor(std::string_view begin,
-                                                 std::string_view end) const {
+Result<MirrorSnapshot> MirrorReader::SnapshotFor(std::string_view begin, std::string_view end,
+                                                 Lifetimes lifetimes) const {
   const bool one_key = end.size() == begin.size() + 1 && end.starts_with(begin) && end.back() == 0;
-  absl::Status status;
-  std::optional<MirrorSnapshot> defaults;
+  absl::StatusOr<ReadRule> rule = ReadRule();
+  MirrorSnapshot defaults;
   Read<MirrorSnapshot> read;
   NoteRead();
-  read.value = store_.Current([&](const VersionInfo& info) {
+  MirrorSnapshot records = store_.Current([&](const VersionInfo& info) {
     if (info.trial != nullptr) info.trial_use->MarkRangeUsed(begin, end);
     const bool overridden = info.layer != nullptr && info.layer->file.NamesAnyBetween(begin, end);
-    const absl::StatusOr<bool> may = overridden && one_key ? true : MayServe(info);
-    status = may.ok() ? CheckWithdrawn(begin, end, info) : may.status();
-    if (!status.ok()) return;
-    if (*may) {
-      read.incarnation = info.store.incarnation;
-    } else {
-      defaults = DefaultsOf(info);
+    if (!overridden || !one_key) rule = RuleFor(info, lifetimes);
+    if (!rule.ok()) return;
+    if (absl::Status status = CheckWithdrawn(begin, end, info); !status.ok()) {
+      rule = std::move(status);
+      return;
     }
+    if (rule->serves_defaults) {
+      defaults = DefaultsOf(info);
+    } else {
+      read.incarnation = info.store.incarnation;
+    }
+    // One value without an age, and the whole has none.
     const bool trial = info.trial != nullptr && info.trial->keys.NamesAnyBetween(begin, end);
-    read.fresh = overridden ? FreshnessWithoutAge(Source::kOverride, &info)
-                 : *may     ? FreshnessOf(info, trial)
-                            : FreshnessWithoutAge(Source::kDefault);
+    read.fresh = overridden              ? FreshnessWithoutAge(Source::kOverride, &info)
+                 : rule->serves_defaults ? FreshnessWithoutAge(Source::kDefault)
+                                         : FreshnessOf(info, trial);
   });
-  if (!status.ok()) return status;
-  if (defaults.has_value()) read.value = *std::move(defaults);
+  if (!rule.ok()) return rule.status();
+  if (!rule->serves_leases) {
+    absl::Status status;
+    records.ScanFrom(begin, [&](const EntryView& record) {
+      if (!end.empty() && record.key >= end) return false;
+      if (record.lease != 0) status = LeaseError(record.key, read.fresh);
+      return status.ok();
+    });
+    if (!status.ok()) return status;
+  }
+  read.value = rule->serves_defaults
+                   ? std::move(defaults)
+                   : VersionStore::WithoutExpired(std::move(records), rule->expired_until);
   return read;
 }
 
@@ -264,34 +298,11 @@ absl::StatusOr<MirrorReader::Export> MirrorReader::ExportRecords() const {
 }
 
 Result<std::vector<Entry>> MirrorReader::Scan(std::string_view prefix) const {
-  if (!prefix.starts_with(options_.prefix)) {
-    return absl::InvalidArgumentError(
-        base::ToAbsl(fmt::format("\"{}\" is not under the mirrored prefix \"{}\"",
-                                 base::Printable(prefix), base::Printable(options_.prefix))));
-  }
-  VersionInfo info;
-  const MirrorSnapshot snapshot = store_.Current(&info);
-  const absl::StatusOr<bool> may = MayServe(info);
-  if (!may.ok()) return may.status();
-  const Freshness fresh = FreshnessIn(prefix, info, !*may);
-  if (!*may) return Read<std::vector<Entry>>{DefaultsOf(info).Entries(prefix), fresh};
-  Read<std::vector<Entry>> read{{}, fresh, info.store.incarnation};
-  absl::Status status;
-  NoteRead();
-  if (info.withdrawn != nullptr || info.trial != nullptr) {
-    std::string end = base::PrefixEnd(prefix);
-    if (end <= prefix || prefix.empty()) end.clear();
-    if (info.trial != nullptr) info.trial_use->MarkRangeUsed(prefix, end);
-    status = CheckWithdrawn(prefix, end, info);
-  }
-  if (!status.ok()) return status;
-  snapshot.Scan(prefix, [&](const EntryView& entry) {
-    if (entry.lease != 0) status = CheckLeased(entry, info);
-    if (status.ok()) read.value.push_back(entry.ToEntry());
-    return status.ok();
-  });
-  if (!status.ok()) return status;
-  return read;
+  if (absl::Status status = CheckUnderPrefix(prefix); !status.ok()) return status;
+  const std::string end = base::PrefixEnd(prefix);
+  Result<MirrorSnapshot> read = SnapshotFor(prefix, end > prefix ? end : "");
+  if (!read.ok()) return read.status();
+  return Read<std::vector<Entry>>{read->value.Entries(prefix), read->fresh, read->incarnation};
 }
 
 absl::Status MirrorReader::CheckMayWait(absl::Duration timeout) const {
@@ -359,6 +370,24 @@ absl::Status MirrorReader::WaitFor(const Token& token, absl::Duration timeout) c
       timeout, "the token's revision");
 }
 
+void MirrorReader::AwaitOwnWrite(const Token& token, absl::Duration timeout) const {
+  if (IsLibraryThread()) return;
+  const auto is_settled = [&]() -> std::optional<absl::Status> {
+    const VersionInfo info = Info();
+    const bool is_same_store =
+        token.incarnation == 0 || token.incarnation == info.store.incarnation;
+    if (is_same_store && info.revision >= token.revision) return absl::OkStatus();
+    const std::lock_guard lock(reported_.mutex);
+    // A mirror that is too large or is denied access does not receive the write.
+    const bool is_too_large =
+        reported_.rejected_revision != 0 && reported_.cause.reason == RejectionCause::Reason::kSize;
+    if (reported_.rejected_revision >= token.revision || is_too_large || !reported_.denied.ok())
+      return absl::OkStatus();
+    return std::nullopt;
+  };
+  WaitUntil(is_settled, timeout, "the write").IgnoreError();
+}
+
 bool MirrorReader::WaitServing(absl::Duration timeout) const {
   return WaitUntil(
              [&]() -> std::optional<absl::Status> {
@@ -387,8 +416,7 @@ bool MirrorReader::has_data() const {
 
 Freshness MirrorReader::fresh() const {
   const VersionInfo info = Info();
-  const absl::StatusOr<bool> may = MayServe(info);
-  return may.ok() && !*may ? FreshnessWithoutAge(Source::kDefault) : FreshnessOf(info);
+  return ServesDefaults(info) ? FreshnessWithoutAge(Source::kDefault) : FreshnessOf(info);
 }
 
 MirrorStatus MirrorReader::status() const {

@@ -25,6 +25,7 @@
 
 #include "base/clock.h"
 #include "client/common/process.h"
+#include "client/disk/last_good.h"
 #include "client/disk/scheduler.h"
 #include "client/mirror/mirror_tap.h"
 #include "client/mirror/rejected_records.h"
@@ -49,7 +50,13 @@ class MirrorReader {
     std::shared_ptr<Scheduler> scheduler;
     // Hooks for a program that serves this mirror to other programs. May be null.
     MirrorTap* tap = nullptr;
+    // Reads the wall clock, which stands in for the cluster's time until that is known. May be
+    // null.
+    std::function<WallReading()> wall = nullptr;
   };
+  // Whether a read applies the leases and the expiries of its keys. Ignore them only if the cluster
+  // has confirmed the data since the read began, or if no such key can be valid for the caller.
+  enum class Lifetimes { kApply, kIgnore };
 
   const std::string& prefix() const { return options_.prefix; }
   const Policy& policy() const { return options_.policy; }
@@ -62,16 +69,18 @@ class MirrorReader {
   //
   // The errors are InvalidArgument outside the mirror's prefix, DataLoss if there are neither
   // records nor defaults, and FailedPrecondition if the data is too old for the policy or a key is
-  // withdrawn. Except in a snapshot, a key with a lease also fails unless the data is proven fresh.
+  // withdrawn. Unless the data is proven fresh, a key that has expired is absent, and a fail-closed
+  // policy also fails a read that includes a key with a lease.
   absl::StatusOr<Freshness> Visit(std::string_view key,
                                   absl::FunctionRef<void(const EntryView*)> visit) const;
   Result<std::optional<Entry>> Get(std::string_view key) const;
   Result<std::vector<Entry>> Scan(std::string_view prefix) const;
-  Result<MirrorSnapshot> Snapshot() const;
+  Result<MirrorSnapshot> Snapshot(Lifetimes lifetimes = Lifetimes::kApply) const;
   // Returns a snapshot for reading only the keys in [begin, end), where an empty end means no
   // limit. An operator's override of other keys does not affect its age. A single overridden key is
   // served regardless of the policy.
-  Result<MirrorSnapshot> SnapshotFor(std::string_view begin, std::string_view end) const;
+  Result<MirrorSnapshot> SnapshotFor(std::string_view begin, std::string_view end,
+                                     Lifetimes lifetimes = Lifetimes::kApply) const;
   // The data for a mirror that is fed from this one: the store's own records and their age. The
   // override and the withdrawn keys are separate, in `info`. ExportRecords returns DATA_LOSS while
   // only defaults are served.
@@ -89,6 +98,9 @@ class MirrorReader {
   // does, and with FailedPrecondition if the token is from another cluster or incarnation (an id
   // that changes with a restore or a forced recovery).
   absl::Status WaitFor(const Token& token, absl::Duration timeout) const;
+  // Waits until the mirror serves this client's own write, or has rejected it. It returns at once
+  // if neither can be expected, and on the library's threads, for which the mirror may be waiting.
+  void AwaitOwnWrite(const Token& token, absl::Duration timeout) const;
   // Waits until the policy allows the data to be served. Returns false after `timeout`.
   bool WaitServing(absl::Duration timeout) const;
   // Waits until the mirror has caught up with the cluster at its start, or has given up on that.
@@ -174,12 +186,35 @@ class MirrorReader {
 
   VersionInfo Info() const;
   absl::Duration AgeOf(const Claim& claim) const;
-  // `info` describes the version that the record is part of. It is null for a default.
-  using EntryVisitor = absl::FunctionRef<void(const EntryView* entry, const VersionInfo* info)>;
-  absl::StatusOr<Freshness> VisitWith(std::string_view key, EntryVisitor visitor) const;
-  // Returns true if the records may be served, and false if the defaults are served instead.
+  absl::Duration Uptime() const { return absl::Nanoseconds(options_.clock->Sample().boot_ns); }
+  bool IsFresh(const Claim& claim) const;
+
+  // What the reads of one version return at this moment.
+  struct ReadRule {
+    bool serves_defaults = false;
+    bool serves_leases = true;
+    int64_t expired_until = 0;  // Keys that have expired by this time are absent.
+  };
+  // Every read goes through this function, which applies the policy and then the keys' lifetimes.
+  absl::StatusOr<ReadRule> RuleFor(const VersionInfo& info, Lifetimes lifetimes) const;
+  // Its two parts. MayServe returns true if the records may be served, and false if the defaults
+  // are served instead.
   absl::StatusOr<bool> MayServe(const VersionInfo& info) const;
-  absl::Status CheckLeased(const EntryView& entry, const VersionInfo& info) const;
+  int64_t ExpiredUntil(const VersionInfo& info) const;
+  bool ServesDefaults(const VersionInfo& info) const { return !MayServe(info).value_or(true); }
+
+  struct KeyRead {
+    Freshness fresh;
+    bool has_record = false;  // The read returns the version's record.
+    bool is_default = false;  // It returns what the defaults have.
+  };
+  // Reads one key of the version that `info` describes. `record` is null if that lacks the key.
+  absl::StatusOr<KeyRead> ReadKey(std::string_view key, const EntryView* record,
+                                  const VersionInfo& info) const;
+  using EntryVisitor = absl::FunctionRef<void(const EntryView* entry, uint64_t incarnation)>;
+  absl::StatusOr<Freshness> VisitWith(std::string_view key, EntryVisitor visitor) const;
+  absl::Status CheckUnderPrefix(std::string_view key) const;
+  absl::Status LeaseError(std::string_view key, const Freshness& fresh) const;
   // Fails if a key in [begin, end) is withdrawn. An empty end means no limit.
   absl::Status CheckWithdrawn(std::string_view begin, std::string_view end,
                               const VersionInfo& info) const;
@@ -191,9 +226,6 @@ class MirrorReader {
   // Returns the freshness of a value that is not in the store's newest revision, and therefore has
   // no age (Freshness W6).
   Freshness FreshnessWithoutAge(Source source, const VersionInfo* info = nullptr) const;
-  // Returns the freshness of all keys under `prefix`. `defaults` says whether the defaults are
-  // being served.
-  Freshness FreshnessIn(std::string_view prefix, const VersionInfo& info, bool defaults) const;
   const MirrorSnapshot& DefaultsOf(const VersionInfo& info) const;
   absl::Status CheckMayWait(absl::Duration timeout) const;
   template <class Ready>
@@ -202,6 +234,7 @@ class MirrorReader {
   void NoteRead() const {
     if (!liveness_.was_read.load(std::memory_order_relaxed)) liveness_.was_read = true;
   }
+  void NoteRead(std::string_view key, const VersionInfo& info) const;
   // In a forked child, no thread updates the mirror.
   bool IsInForkedChild() const { return process_ != ProcessGeneration(); }
 

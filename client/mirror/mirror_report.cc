@@ -34,10 +34,9 @@ int TroublesOf(const MirrorImpl& mirror) {
 }
 
 // A cleanup job may have removed the files, which no write shows while the prefix is quiet.
-bool HasLostCache(const MirrorImpl& mirror, const std::string& default_dir) {
+bool HasLostCache(const MirrorImpl& mirror) {
   if (mirror.files() == nullptr || !mirror.has_data()) return false;
-  const auto files =
-      ListCacheFiles(mirror.policy().disk_dir().value_or(default_dir), CacheStem(mirror.prefix()));
+  const auto files = ListCacheFiles(mirror.cache_dir(), CacheStem(mirror.prefix()));
   return !files.ok() || files->generations.empty();
 }
 
@@ -71,10 +70,8 @@ void FillLiveKeys(const MirrorCallbacks& callbacks, v1::PrefixReport* report) {
 std::string MirrorImpl::problem() const {
   if (tap() != nullptr) return tap()->Problem();
   const MissingLiveKey missing = core_.has_records() ? missing_live_key() : MissingLiveKey();
-  if (missing.outcome == MissingLiveKey::Outcome::kCannotRestart)
-    return "it cannot restart without the deleted key " + base::Printable(missing.key);
-  if (missing.outcome == MissingLiveKey::Outcome::kKeepsValue)
-    return "it keeps the last value of the deleted key " + base::Printable(missing.key);
+  if (missing.outcome == MissingLiveKey::Outcome::kNewMachineCannotStart)
+    return "a new machine cannot start without the deleted key " + base::Printable(missing.key);
   return "";  // A key that has a default need never be written.
 }
 
@@ -114,9 +111,7 @@ void MirrorImpl::FillReport(v1::PrefixReport* report) const {
   limits.set_max_bytes(policy().max_bytes());
 }
 
-void MirrorSet::NoteReportRequest(Feed& feed, const etcdserverpb::WatchBookmark& bookmark) {
-  v1::BookmarkExtension extension;
-  if (!extension.ParseFromString(bookmark.SerializeAsString())) return;
+void MirrorSet::NoteReportRequest(Feed& feed, const v1::BookmarkExtension& extension) {
   feed.report_revision = extension.report_revision();
   feed.is_behind_agent = extension.from_agent();
   if (MirrorTap* const tap = feed.mirror->tap()) tap->OnReportRequest(feed.report_revision);
@@ -163,7 +158,7 @@ void MirrorSet::Report() {
   }
   for (Feed& feed : feeds_) {
     if (feed.live && scheduler_->Now() - feed.watching_since > kFirstCacheWithin)
-      feed.mirror->SetCacheLost(HasLostCache(*feed.mirror, options_.disk_dir));
+      feed.mirror->SetCacheLost(HasLostCache(*feed.mirror));
     v1::PrefixReport& sent = *report.add_prefixes();
     feed.mirror->FillReport(&sent);
     sent.mutable_outage()->set_behind_agent(feed.is_behind_agent);

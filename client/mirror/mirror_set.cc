@@ -26,6 +26,12 @@ constexpr absl::Duration kTooLargeRetry = absl::Seconds(60);
 
 int RankOf(const std::string& klass) { return klass == "auth" ? 0 : klass == "config" ? 1 : 2; }
 
+// The range is given as in etcd's requests.
+bool OverlapsPrefix(std::string_view key, std::string_view range_end, const std::string& prefix) {
+  const bool ends_behind = range_end == std::string_view("\0", 1) || range_end > prefix;
+  return key.starts_with(prefix) || (key < prefix && ends_behind);
+}
+
 // Of records and events: a copy that took them would be refused by the next start, on disk.
 absl::Status NotOfPrefix(const mvccpb::KeyValue& kv, const std::string& prefix) {
   return absl::InternalError(fmt::format("the member sent the key \"{}\" for the prefix \"{}\"",
@@ -75,7 +81,8 @@ MirrorSet::MirrorSet(Options options, std::shared_ptr<Scheduler> scheduler,
                               .max_clock_slow = options_.max_clock_slow,
                               .observer = options_.observer,
                               .scheduler = scheduler_,
-                              .tap = tap_of != nullptr ? tap_of(one.prefix) : nullptr});
+                              .tap = tap_of != nullptr ? tap_of(one.prefix) : nullptr,
+                              .wall = options_.surroundings.wall});
       mirror = feeds_.back().mirror.get();
       if (const auto after = one.policy.forget_when_denied()) {
         feeds_.back().denials.emplace(options_.endpoints.size(), *after);
@@ -95,20 +102,19 @@ MirrorImpl* MirrorSet::Find(std::string_view key_or_prefix) const {
   return nullptr;
 }
 
-bool MirrorSet::NeverStaleIn(std::string_view key, std::string_view range_end) const {
-  const std::string_view no_end("\0", 1);
-  for (const PrefixOptions& one : options_.prefixes) {
-    if (one.policy.rule() != Policy::Rule::kNeverStale) continue;
-    if (range_end.empty()) {
-      if (key.starts_with(one.prefix)) return true;
-      continue;
-    }
-    const std::string end = PrefixEnd(one.prefix);
-    const bool begins_before = end == no_end || key < end;
-    const bool ends_behind = range_end == no_end || range_end > one.prefix;
-    if (begins_before && ends_behind) return true;
+std::vector<const MirrorImpl*> MirrorSet::Overlapping(std::string_view key,
+                                                      std::string_view range_end) const {
+  std::vector<const MirrorImpl*> found;
+  for (const auto& [prefix, mirror] : by_prefix_) {
+    if (mirror != nullptr && OverlapsPrefix(key, range_end, prefix)) found.push_back(mirror);
   }
-  return false;
+  return found;
+}
+
+bool MirrorSet::NeverStaleIn(std::string_view key, std::string_view range_end) const {
+  return std::ranges::any_of(by_prefix_, [&](const auto& one) {
+    return one.second == nullptr && OverlapsPrefix(key, range_end, one.first);
+  });
 }
 
 // --- the connection ---
@@ -349,10 +355,8 @@ void MirrorSet::FinishLoad(Feed& feed, std::optional<absl::Duration> age) {
   }
   const v1::LoadHead head = *std::exchange(feed.head, std::nullopt);
   if (absl::Status newest = stores_.Check(StoreOf(head)); !newest.ok()) return Shun(newest);
-  if (feed.mirror->files() != nullptr) {
-    RecordCacheEndpoints(feed.mirror->policy().disk_dir().value_or(options_.disk_dir),
-                         head.incarnation(), options_.endpoints);
-  }
+  if (feed.mirror->files() != nullptr)
+    RecordCacheEndpoints(feed.mirror->cache_dir(), head.incarnation(), options_.endpoints);
   RecordBatch records = std::exchange(feed.records, {});
   const MirrorImpl::Position position = feed.mirror->position();
   feed.mirror->TakeOverrideOfAgent(head.agent_override());
@@ -615,6 +619,10 @@ void MirrorSet::OnBookmark(Feed& feed, const etcdserverpb::WatchBookmark& bookma
     claim.proof = bookmark.records_age_is_estimated() ? Proof::kEstimated : Proof::kProven;
   }
   claim.source = Source::kMirror;
+  v1::BookmarkExtension extension;
+  if (!extension.ParseFromString(bookmark.SerializeAsString())) extension.Clear();
+  if (extension.time_ms() > 0)
+    feed.mirror->TakeTime(absl::FromUnixMillis(extension.time_ms()), claim);
   // A member that is behind the copy cannot say yet whether the copy is from its history.
   if (!bookmark.behind()) {
     feed.unconfirmed = 0;
@@ -630,7 +638,7 @@ void MirrorSet::OnBookmark(Feed& feed, const etcdserverpb::WatchBookmark& bookma
   feed.live = true;
   feed.told_through = std::max(feed.told_through, feed.mirror->position().revision);
   NoteRollouts(feed, bookmark.rollouts());
-  NoteReportRequest(feed, bookmark);
+  NoteReportRequest(feed, extension);
   MarkAgainIfWanted(feed);
   UpdateLinks(now, absl::OkStatus());
   const absl::Duration age =

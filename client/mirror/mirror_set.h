@@ -139,6 +139,9 @@ class MirrorSet : public UplinkSink, public std::enable_shared_from_this<MirrorS
 
   // Any thread.
   MirrorImpl* Find(std::string_view key_or_prefix) const;
+  // Returns the mirrors that hold any key of this range, which is given as in etcd's requests.
+  std::vector<const MirrorImpl*> Overlapping(std::string_view key,
+                                             std::string_view range_end) const;
   // Whether the key (or the range up to `range_end`, as RangeQuery has it) has a part that is never
   // served stale.
   bool NeverStaleIn(std::string_view key, std::string_view range_end) const;
@@ -275,7 +278,7 @@ class MirrorSet : public UplinkSink, public std::enable_shared_from_this<MirrorS
   void MoveIfNearer(absl::Duration now);
 
   // --- reports: mirror_report.cc ---
-  static void NoteReportRequest(Feed& feed, const etcdserverpb::WatchBookmark& bookmark);
+  static void NoteReportRequest(Feed& feed, const v1::BookmarkExtension& extension);
   void ReportIfDue(absl::Duration now);
   void Report();
   // Returns true if the cluster would take an exit for a crash, and can be told otherwise.

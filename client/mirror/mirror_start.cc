@@ -6,8 +6,6 @@
 #include <fmt/format.h>
 #include <fmt/ranges.h>
 
-#include "client/disk/cache_directory.h"
-#include "client/disk/generation_file.h"
 #include "client/mirror/cache_endpoints.h"
 #include "client/mirror/guards.h"
 #include "client/mirror/mirror_impl.h"
@@ -18,19 +16,6 @@ namespace {
 // A cache file on which this many processes have crashed is served only if the policy has no
 // defaults to serve instead.
 constexpr int kCrashesMax = 2;
-
-// A cache belongs to the cluster that wrote its newest file. That cluster's client has also taken
-// over the journal, so an older file could lack a revocation.
-absl::Status CheckOwnsCache(const LastGood::Options& options,
-                            const std::vector<Endpoint>& endpoints) {
-  const CacheFiles files =
-      ListCacheFiles(options.dir, CacheStem(options.prefix)).value_or(CacheFiles());
-  for (const GenerationName& name : files.generations) {
-    const auto header = ReadGenerationHeader(options.dir + "/" + FileNameOf(name));
-    if (header.ok()) return CheckCacheEndpoints(options.dir, header->store.incarnation, endpoints);
-  }
-  return absl::OkStatus();
-}
 
 }  // namespace
 
@@ -51,12 +36,11 @@ absl::StatusOr<Loaded> LoadBestCacheFile(LastGood& files,
   }
 }
 
-void MirrorImpl::LoadFromDisk(const LastGood::Options& options,
-                              const std::vector<Endpoint>& endpoints) {
-  if (options.dir.empty()) {
-    return SetDiskFailure(absl::FailedPreconditionError(
-        "no directory is configured: set disk_dir or $HOLDFAST_CACHE_DIR, or choose memory_only"));
-  }
+void MirrorImpl::LoadFromDisk(LastGood::Options options, const std::vector<Endpoint>& endpoints) {
+  if (options.dir.empty()) return SetDiskFailure(NoCacheDirError());
+  const CacheChoice choice = ChooseCache(options.dir, prefix(), endpoints);
+  if (choice.dir != options.dir) options.parent_dir = std::exchange(options.dir, choice.dir);
+  cache_dir_ = choice.dir;
   auto files = LastGood::Open(options);
   if (!files.ok()) return SetDiskFailure(files.status());
   files_ = *std::move(files);
@@ -67,8 +51,8 @@ void MirrorImpl::LoadFromDisk(const LastGood::Options& options,
     if (!crash.trial.BlamesData()) rollout_records_.push_back(crash.path);
   }
   Step([&] { core_.NoteCrashes(crashes, options.surroundings.wall().now); });
-  const absl::Status owns_cache = CheckOwnsCache(options, endpoints);
-  ReadOverrides(/*includes_agents=*/owns_cache.ok());
+  RestoreTime(files_->ReadTime().value_or(CarriedTime()));
+  ReadOverrides();
   Version bare;
   const auto check = [&](const Loaded& copy) {
     const absl::Status own =
@@ -81,15 +65,14 @@ void MirrorImpl::LoadFromDisk(const LastGood::Options& options,
       core_.NoteSkippedCacheFile(copy);
     return count;
   };
-  absl::StatusOr<Loaded> loaded =
-      owns_cache.ok() ? LoadBestCacheFile(*files_, crashes_on, check) : owns_cache;
+  absl::StatusOr<Loaded> loaded = LoadBestCacheFile(*files_, crashes_on, check);
   if (!loaded.ok()) {
     core_.TryCacheFile(Loaded());
     if (core_.TryOverride()) {
       if (ValidateHead(MirrorSnapshot()).ok()) core_.ServeHead();
       Step([this] { core_.StartWithOverride(); });
     }
-    if (!absl::IsNotFound(loaded.status())) TellDiskProblem(loaded.status());
+    TellDiskProblem(absl::IsNotFound(loaded.status()) ? choice.notice : loaded.status());
     return;
   }
   // An earlier process may have served a revocation, and been unable to remove this file. On a full
@@ -152,13 +135,13 @@ void MirrorImpl::TakeInheritedUpdate() {
   TakeClaim(old->info.revision, old->info.epoch, old->info.claim);
 }
 
-void MirrorImpl::ReadOverrides(bool includes_agents) {
+void MirrorImpl::ReadOverrides() {
   const absl::StatusOr<std::optional<Override>> own = files_->PollOverride();
   TellDiskProblem(own.status());
   const absl::StatusOr<std::string> bytes = files_->ReadOverrideOfAgent();
   TellDiskProblem(bytes.status());
   v1::LoadHead::Override of_agent;
-  if (includes_agents && bytes.ok() && !of_agent.ParseFromString(*bytes)) of_agent.Clear();
+  if (bytes.ok() && !of_agent.ParseFromString(*bytes)) of_agent.Clear();
   core_.UseCache(own.value_or(std::nullopt).value_or(Override()), of_agent);
 }
 

@@ -29,10 +29,8 @@ void WriteLogLine(std::string_view prefix, std::string_view text) {
 }
 
 std::string_view DescribeMissingKey(MissingLiveKey::Outcome outcome) {
-  if (outcome == MissingLiveKey::Outcome::kCannotRestart)
-    return "keeps the last value of a deleted key, which a restart will not have";
-  return outcome == MissingLiveKey::Outcome::kKeepsValue
-             ? "keeps the last value of a deleted key"
+  return outcome == MissingLiveKey::Outcome::kNewMachineCannotStart
+             ? "lacks the key of a live value, without which a new machine cannot start"
              : "uses the default of a live value whose key does not exist";
 }
 

@@ -232,7 +232,7 @@ void FakeData::DoPut(const PutRequest& request, PutResponse* response) {
   version.kv.set_lease(request.ignore_lease() ? before.lease() : request.lease());
   // The fake has no clock of its own that could delete the key: a test does that.
   version.kv.set_holdfast_expires(request.holdfast_ttl() != 0
-                                      ? absl::ToUnixSeconds(absl::Now()) + request.holdfast_ttl()
+                                      ? absl::ToUnixSeconds(Now()) + request.holdfast_ttl()
                                       : request.holdfast_expires());
   version.kv.set_holdfast_metadata(request.ignore_value() ? before.holdfast_metadata()
                                                           : request.holdfast_metadata());

@@ -2,6 +2,7 @@
 #pragma once
 
 #include <cstdint>
+#include <functional>
 #include <map>
 #include <string>
 #include <string_view>
@@ -10,6 +11,7 @@
 
 #include <grpcpp/support/status.h>
 
+#include "absl/time/time.h"
 #include "etcd/kv.pb.h"
 #include "etcd/rpc.pb.h"
 
@@ -30,6 +32,10 @@ class FakeData {
     int64_t compacted = 0;
   };
 
+  // `now` reads the cluster's time, from which TTLs are counted.
+  explicit FakeData(std::function<absl::Time()> now) : now_(std::move(now)) {}
+
+  absl::Time Now() const { return now_(); }
   View newest() const { return {revision_, compacted_}; }
   // In the order of revisions; those of one transaction share theirs.
   const std::vector<mvccpb::Event>& events() const { return events_; }
@@ -52,6 +58,8 @@ class FakeData {
   std::vector<mvccpb::KeyValue> Records(std::string_view prefix, int64_t revision) const;
 
  private:
+  const std::function<absl::Time()> now_;
+
   struct Version {
     mvccpb::KeyValue kv;
     bool deleted = false;

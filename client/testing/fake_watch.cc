@@ -198,6 +198,9 @@ void WatchCall::Mark(const etcdserverpb::WatchMark& mark) {
   bookmark->set_nonce(mark.nonce());
   bookmark->set_delivered_revision(delivered);
   bookmark->set_incarnation(world().IncarnationOf(*member_));
+  v1::BookmarkExtension extension;
+  extension.set_time_ms(absl::ToUnixMillis(world().data.Now()));
+  bookmark->MergeFromString(extension.SerializeAsString());
   if (const auto age = world().AgeOf(*member_); age.has_value()) {
     bookmark->set_age_us(
         static_cast<uint64_t>(absl::ToInt64Microseconds(absl::Ceil(*age, absl::Microseconds(1)))));

@@ -14,6 +14,7 @@
 #include <grpcpp/server_builder.h>
 
 #include "base/check.h"
+#include "client/disk/machine_clock.h"
 #include "client/testing/fake_watch.h"
 
 namespace holdfast::testing::internal {
@@ -43,6 +44,7 @@ int ReservePort(std::string* endpoint) {
 World::World(const FakeStore::Options& o)
     : options(o),
       clock(o.clock != nullptr ? o.clock : std::make_shared<base::RealClock>()),
+      data([wall = holdfast::internal::SurroundingsOf(clock).wall] { return wall().now; }),
       incarnation(o.incarnation) {
   CHECK(options.members > 0);
   for (int i = 0; i < options.members; ++i) {

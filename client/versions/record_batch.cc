@@ -25,6 +25,8 @@ void RecordBatch::Add(const EntryView& entry) {
   if (!records.empty() && entry.key <= records.back()->key()) content_.is_ascending = false;
   records.push_back(Record::Write(entry, VersionMemory::AllocateUnowned(Record::BytesFor(entry))));
   content_.bytes += entry.key.size() + entry.value.size() + entry.metadata.size();
+  content_.leased += entry.lease != 0 ? 1 : 0;
+  content_.expiring += entry.expires != 0 ? 1 : 0;
   const protocol::RecordDigest content =
       protocol::DigestOfContent(entry.key, entry.value, entry.expires, entry.metadata);
   content_.content_digest.Add(content);

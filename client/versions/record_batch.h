@@ -40,6 +40,8 @@ class RecordBatch {
     std::vector<Record*> records;  // Owned. They belong to no version yet.
     bool is_ascending = true;
     size_t bytes = 0;  // Of keys, values and metadata.
+    size_t leased = 0;
+    size_t expiring = 0;
     protocol::RecordDigest content_digest;
     protocol::RecordDigest records_digest;
   };

@@ -124,6 +124,7 @@ struct Record {
     return sizeof(Record) + entry.key.size() + entry.value.size() +
            (HasAttributes(entry) ? sizeof(Tail) + entry.metadata.size() : 0);
   }
+  size_t data_bytes() const { return size_t{key_size} + value_size + metadata().size(); }
   // Fills a block of BytesFor(entry) bytes, except for its stamp.
   static Record* Write(const EntryView& entry, void* block) {
     Record* record = static_cast<Record*>(block);

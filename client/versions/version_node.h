@@ -5,7 +5,9 @@
 #include <atomic>
 #include <cstddef>
 #include <cstdint>
+#include <span>
 
+#include "client/versions/expiry_index.h"
 #include "client/versions/key_tree.h"
 #include "client/versions/shard_table.h"
 #include "client/versions/version_memory.h"
@@ -24,18 +26,24 @@ class VersionChain;
 // Immutable once it is built, but for what concerns its end.
 class VersionNode {
  public:
+  ~VersionNode() { delete expiry_index_.load(); }
+
   // Readers and the writer alike. REQUIRES: somebody holds a reference, or the version is published
   // and the caller pinned.
   void Reference() { references.fetch_add(1, std::memory_order_relaxed); }
   // Never frees while the store lives: the writer does, later. Takes no lock but where some store
   // of this process died before its snapshots.
   void Unreference();
+  // Returns the records that have expired by `time`. The first call sorts them, without a lock.
+  std::span<const ExpiryIndex::Item> ExpiredBy(int64_t time) const;
 
   ShardTable table;
   KeyTree tree;
   uint64_t id = 0;  // its stamp; rises along the chain
   uint64_t revision = 0;
-  size_t bytes = 0;  // of keys and values
+  size_t bytes = 0;     // of keys and values
+  size_t leased = 0;    // records with a lease
+  size_t expiring = 0;  // records with an expiry
   protocol::RecordDigest content;
   protocol::RecordDigest records;
 
@@ -44,6 +52,9 @@ class VersionNode {
   VersionNode* next = nullptr;        // the next newer one
   VersionMemory::Replaced replaced;   // by `next`; freed with this version
   bool shares_nothing_newer = false;  // all that this one shows is freed with it
+
+ private:
+  mutable std::atomic<const ExpiryIndex*> expiry_index_ = nullptr;  // Owned.
 };
 
 }  // namespace holdfast::internal

@@ -11,6 +11,7 @@
 #include "client/versions/pins.h"
 #include "client/versions/version_memory.h"
 #include "client/versions/version_node.h"
+#include "protocol/key_attributes.h"
 
 namespace holdfast::internal {
 namespace {
@@ -123,6 +124,16 @@ void VersionNode::Unreference() {
   if (orphans.count.load() > 0) orphans.Reclaim();
 }
 
+std::span<const ExpiryIndex::Item> VersionNode::ExpiredBy(int64_t time) const {
+  if (time == 0 || expiring == 0) return {};
+  if (expiry_index_.load() == nullptr) {
+    const auto* const built = new ExpiryIndex(tree);
+    const ExpiryIndex* none = nullptr;
+    if (!expiry_index_.compare_exchange_strong(none, built)) delete built;
+  }
+  return expiry_index_.load()->ExpiredBy(time);
+}
+
 class VersionStore::Impl {
  public:
   Impl() {
@@ -173,6 +184,8 @@ class VersionStore::Impl {
     building_->table = ShardTable::Of(memory, batch.records);
     building_->tree = KeyTree::Of(memory, batch.records);
     building_->bytes = batch.bytes;
+    building_->leased = batch.leased;
+    building_->expiring = batch.expiring;
     building_->content = batch.content_digest;
     building_->records = batch.records_digest;
   }
@@ -253,6 +266,8 @@ class VersionStore::Impl {
       building_->table = head->table;
       building_->tree = head->tree;
       building_->bytes = head->bytes;
+      building_->leased = head->leased;
+      building_->expiring = head->expiring;
       building_->content = head->content;
       building_->records = head->records;
     }
@@ -275,13 +290,17 @@ class VersionStore::Impl {
     VersionNode& version = Building();
     const Record* before = version.table.Set(chain_->memory, record);
     version.tree.Set(chain_->memory, record);
-    version.bytes += record->key_size + record->value_size + record->metadata().size();
+    version.bytes += record->data_bytes();
+    version.leased += record->lease != 0 ? 1 : 0;
+    version.expiring += record->expires() != 0 ? 1 : 0;
     AddDigests(version, *record, true);
     if (before != nullptr) TakeOut(version, *before);
   }
 
   void TakeOut(VersionNode& version, const Record& record) {
-    version.bytes -= record.key_size + record.value_size + record.metadata().size();
+    version.bytes -= record.data_bytes();
+    version.leased -= record.lease != 0 ? 1 : 0;
+    version.expiring -= record.expires() != 0 ? 1 : 0;
     AddDigests(version, record, false);
     chain_->memory.Drop(&record, record.block_bytes());
   }
@@ -357,6 +376,22 @@ protocol::RecordDigest VersionStore::RecordsDigest(const MirrorSnapshot& version
   return version.node_ == nullptr ? protocol::RecordDigest() : version.node_->records;
 }
 
+MirrorSnapshot VersionStore::WithoutExpired(MirrorSnapshot version, int64_t time) {
+  version.expired_until_ = time;
+  return version;
+}
+bool VersionStore::Hides(const MirrorSnapshot& version, std::string_view key) {
+  if (version.expired_until_ == 0 || version.node_ == nullptr) return false;
+  const Record* const record = version.node_->table.Find(key);
+  return record != nullptr && protocol::HasExpired(record->expires(), version.expired_until_);
+}
+bool VersionStore::HasExpiries(const MirrorSnapshot& version) {
+  return version.node_ != nullptr && version.node_->expiring > 0;
+}
+bool VersionStore::HasLeases(const MirrorSnapshot& version) {
+  return version.node_ != nullptr && version.node_->leased > 0;
+}
+
 bool VersionStore::Diff(
     const MirrorSnapshot& before, const MirrorSnapshot& after, size_t max,
     absl::FunctionRef<void(std::string_view, const EntryView*, const EntryView*)> visit) {
@@ -364,23 +399,37 @@ bool VersionStore::Diff(
   const ShardTable& old_table = before.node_ == nullptr ? none : before.node_->table;
   const ShardTable& new_table = after.node_ == nullptr ? none : after.node_->table;
   size_t found = 0;
-  // What is gone or changed, then what is new.
-  const bool all = ShardTable::VisitUnshared(old_table, new_table, [&](const Record* record) {
-    const EntryView was = ViewOf(*record);
-    const Record* now = new_table.Find(record->key());
-    if (now != nullptr && SameRecord(*now, was)) return true;  // loaded again
-    if (found++ == max) return false;
+  const auto differs = [&](const Record* then, const Record* now) {
+    const EntryView was = then == nullptr ? EntryView() : ViewOf(*then);
     const EntryView is = now == nullptr ? EntryView() : ViewOf(*now);
-    visit(was.key, &was, now == nullptr ? nullptr : &is);
+    const bool had = then != nullptr && !protocol::HasExpired(was.expires, before.expired_until_);
+    const bool has = now != nullptr && !protocol::HasExpired(is.expires, after.expired_until_);
+    if (!had && !has) return true;
+    if (found++ == max) return false;
+    visit(had ? was.key : is.key, had ? &was : nullptr, has ? &is : nullptr);
     return true;
+  };
+  // What is gone or changed, then what is new.
+  const bool all =
+      ShardTable::VisitUnshared(old_table, new_table,
+                                [&](const Record* record) {
+                                  const Record* now = new_table.Find(record->key());
+                                  const bool is_loaded_again =
+                                      now != nullptr && SameRecord(*now, ViewOf(*record));
+                                  return is_loaded_again || differs(record, now);
+                                }) &&
+      ShardTable::VisitUnshared(new_table, old_table, [&](const Record* record) {
+        return old_table.Find(record->key()) != nullptr || differs(nullptr, record);
+      });
+  if (!all || before.expired_until_ == after.expired_until_ || after.node_ == nullptr) return all;
+  // Both versions have these records, but one of them hides them.
+  const auto [earlier, later] = std::minmax(before.expired_until_, after.expired_until_);
+  const auto due = after.node_->ExpiredBy(later).subspan(after.node_->ExpiredBy(earlier).size());
+  return std::ranges::all_of(due, [&](const ExpiryIndex::Item& item) {
+    const Record* const then = old_table.Find(item.record->key());
+    return then == nullptr || !SameRecord(*then, ViewOf(*item.record)) ||
+           differs(then, item.record);
   });
-  return all && ShardTable::VisitUnshared(new_table, old_table, [&](const Record* record) {
-           if (old_table.Find(record->key()) != nullptr) return true;
-           if (found++ == max) return false;
-           const EntryView is = ViewOf(*record);
-           visit(is.key, nullptr, &is);
-           return true;
-         });
 }
 
 }  // namespace holdfast::internal

@@ -29,6 +29,7 @@
 #include <string_view>
 
 #include "absl/functional/function_ref.h"
+#include "absl/time/time.h"
 #include "client/common/claim.h"
 #include "client/versions/record_batch.h"
 #include "client/versions/store_records.h"
@@ -64,6 +65,13 @@ struct VersionInfo {
   // The change of a rollout that is part of the records; null: none is.
   std::shared_ptr<const ProposedChange> trial = nullptr;
   std::shared_ptr<TrialUse> trial_use = nullptr;  // Not null if `trial` is not.
+  // Whether any of the records has a lease, and an expiry.
+  bool has_leases = false;
+  bool has_expiries = false;
+  // The cluster's time when this machine booted, as far as it is known (Expiry E4).
+  absl::Time time_at_boot = absl::InfinitePast();
+  // The time up to which reads hid expired keys when this was published, or 0.
+  int64_t expired_until = 0;
 };
 
 class VersionStore {
@@ -104,6 +112,12 @@ class VersionStore {
   // Of one version's records (protocol/record_digest.h): kept up to date by every change.
   static protocol::RecordDigest ContentDigest(const MirrorSnapshot& version);
   static protocol::RecordDigest RecordsDigest(const MirrorSnapshot& version);
+  // Returns the same version, but hides the records that have expired by `time`, in Unix seconds.
+  // Of this class's functions, only Diff and Hides take that into account.
+  static MirrorSnapshot WithoutExpired(MirrorSnapshot version, int64_t time);
+  static bool Hides(const MirrorSnapshot& version, std::string_view key);
+  static bool HasExpiries(const MirrorSnapshot& version);
+  static bool HasLeases(const MirrorSnapshot& version);
   // The keys that differ between two versions of this store's chain, `before` the older one, at
   // most `max`; `visit` gets the key and its record in each (null: not there). False: there are
   // more. Order: any. Cost: of what differs, not of what there is, where the versions are near each

@@ -6,6 +6,7 @@
 #include "base/check.h"
 #include "base/strings.h"
 #include "protocol/store_order.h"
+#include "server/request/admission.h"
 #include "server/request/client_table.h"
 #include "server/watch/watch_hub_impl.h"
 #include "wire/etcd/etcd_errors.h"
@@ -310,6 +311,9 @@ void WatchHubImpl::Mark(StreamState& stream, const etcdserverpb::WatchMark& mark
   // This may read from the store, so it is done before the lock is taken.
   const uint64_t since_epoch =
       since > 0 && !behind ? member_.machine->EpochOf(since).value_or(0) : 0;
+  const AttributeGate* const gate =
+      member_.admission != nullptr ? member_.admission->attribute_gate() : nullptr;
+  const std::optional<ClusterTime> time = gate != nullptr ? gate->Now() : std::nullopt;
   Sinks sinks;
   {
     absl::MutexLock lock(&mutex_);
@@ -334,6 +338,8 @@ void WatchHubImpl::Mark(StreamState& stream, const etcdserverpb::WatchMark& mark
       v1::BookmarkExtension extension;
       extension.set_report_revision(
           options_.mirrors->ReportRevision(prefix, member_.runtime->Now()));
+      if (time.has_value() && time->IsAgreed())
+        extension.set_time_ms(absl::ToUnixMillis(time->latest));
       bookmark->MergeFromString(extension.SerializeAsString());
     }
     // Freshness F3: a claim of an index that is delivered. Evaluated now; what comes after, the

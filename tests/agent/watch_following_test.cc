@@ -100,7 +100,7 @@ class FollowedPrefix {
   }
   void ShowDefaults(bool is_shown) {
     shows_defaults_ = is_shown;
-    hub().CheckDefaults(topic());
+    Publish(served());
   }
 
   // Starts a new process, whose cache has `revision`. Its streams must be gone.

@@ -3,6 +3,7 @@
 
 #include <sys/stat.h>
 
+#include <filesystem>
 #include <sstream>
 #include <thread>
 #include <vector>
@@ -12,6 +13,7 @@
 #include <nlohmann/json.hpp>
 
 #include "base/strings.h"
+#include "client/disk/cluster_caches.h"
 #include "client/disk/override_file.h"
 #include "tests/client/cache_fixture.h"
 
@@ -86,6 +88,22 @@ TEST_F(CacheCtlTest, ShowListsWhatIsThere) {
   machine_.wall.synchronized = false;
   EXPECT_EQ(Show(), kOk);
   EXPECT_TRUE(json::parse(out_.str())["generations"][0]["ageSeconds"].is_null());
+}
+
+TEST_F(CacheCtlTest, TheCacheOfAnotherClusterIsShownButHasNoOverrideOfItsOwn) {
+  const std::string other = internal::ClusterSubdirectory(dir_.path(), "staging:2379");
+  std::filesystem::create_directory(other);
+  std::filesystem::copy(dir_.path() + "/" + FilesWith(dir_.path(), ".0000").front(), other);
+  ASSERT_EQ(Show(), kOk);
+  EXPECT_THAT(out_.str(), AllOf(HasSubstr(dir_.path() + ":\n"), HasSubstr(other + ":\n")));
+  ASSERT_EQ(Export(), kOk);
+  EXPECT_THAT(err_.str(), AllOf(HasSubstr("their own cache in " + other), HasSubstr(Newest())));
+  args_.dir = other;
+  args_.prefix = kPrefix;
+  args_.put = {"/config/a=3"};
+  args_.note = "incident";
+  EXPECT_EQ(Override(), kUsage);
+  EXPECT_THAT(FilesWith(other, ".override"), testing::IsEmpty());
 }
 
 TEST_F(CacheCtlTest, ShowOfNothingSaysSo) {

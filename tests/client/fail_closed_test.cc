@@ -230,6 +230,24 @@ TEST_F(FailClosedTest, KeysThatChangeAfterARejectedRevisionAreNotServed) {
   EXPECT_EQ(Values(), "ok mended none");
 }
 
+TEST_F(FailClosedTest, ARevocationInTheRevisionOfARejectedValueTakesEffect) {
+  Start(Closed().MaxBytes(100));
+  Change({{"/a/large", ValueOfSize(200)}, {"/a/eve", ""}});
+  EXPECT_EQ(Values(), "ok ok error");
+}
+
+TEST_F(FailClosedTest, AnOverrideBehindARejectedUpdateStillLocksOut) {
+  Start(Closed().MaxBytes(100));
+  Change({{"/a/large", ValueOfSize(200)}});
+  std::ofstream(FileOfPrefix(".new")) << R"({"put": {"/a/ann": "ok"}, "delete": ["/a/eve"]})";
+  fs::rename(FileOfPrefix(".new"), internal::OverridePath(dir_, "/a/"));
+  // The disk's thread looks for the file when a tick asks it to.
+  while (Values() == "ok ok ok") scheduler_->Advance(absl::Seconds(1));
+  EXPECT_EQ(Values(), "ok ok error");
+  Change({{"/a/large", ""}});
+  EXPECT_EQ(Values(), "ok ok none");
+}
+
 TEST_F(FailClosedTest, ARejectedOverrideBlocksNoRevocation) {
   Start(Closed().MaxBytes(100));
   std::ofstream(FileOfPrefix(".new"))

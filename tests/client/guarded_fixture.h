@@ -68,6 +68,7 @@ class GuardedTest : public MirrorSetTest {
         store_.erase(key);
       } else {
         event->mutable_kv()->set_value(value);
+        AddExtraFields(event->mutable_kv());
         store_[key] = value;
       }
     }

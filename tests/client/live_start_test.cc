@@ -3,7 +3,6 @@
 #include <gmock/gmock.h>
 
 #include <filesystem>
-#include <fstream>
 #include <random>
 
 #include "client/disk/cache_directory.h"
@@ -18,26 +17,12 @@ class LiveStartTest : public StartTest {
  protected:
   static Policy Closed() { return Policy::FailClosedAfter(absl::Hours(1)); }
 
-  // Returns the value that the policy allows with its source, or else the code of the error.
-  static std::string ReadOf(const LiveValue& live) {
-    if (!live.ok()) return "not open";
-    const auto read = (*live)->Read();
-    if (!read.ok()) return absl::StatusCodeToString(read.status().code());
-    return TextOf(read->value) + " from " + std::string(ToString(read->fresh.source()));
-  }
-
   // Runs a process without any parser, until it has replaced all cache files.
   void RunTool(const Policy& policy = Policy::Latest()) {
     for (int i = 0; i < 5; ++i) {
       Start(policy);
       ChangeWhileAway({{"/a/other", std::to_string(revision_)}});
     }
-  }
-
-  void WriteOverride(const std::string& json) const {
-    const std::string path = internal::OverridePath(dir_, "/a/");
-    std::ofstream(path + ".new") << json;
-    std::filesystem::rename(path + ".new", path);
   }
 
   std::vector<std::string> LiveValueFiles() const {
@@ -69,25 +54,79 @@ TEST_F(LiveStartTest, TheDefaultStandsInUntilTheKeyIsWritten) {
   EXPECT_EQ(ReadOf(live), "2 from mirror");
   EXPECT_EQ((*live)->fresh().proof(), Proof::kProven);
   Commit({{"/a/new", ""}});
-  EXPECT_EQ(ReadOf(live), "2 from mirror");
-  EXPECT_EQ((*live)->Read()->fresh.proof(), Proof::kUnknown);
+  EXPECT_EQ(ReadOf(live), "9 from default");
+  EXPECT_EQ(Current(live), "9");
+  EXPECT_EQ(mirror().problem(), "");
 }
 
-TEST_F(LiveStartTest, ADeletedKeyOpensOnlyWithADefaultAndKeepsItsLastValue) {
+TEST_F(LiveStartTest, AnAbsentKeyGivesTheDefaultAndTellsTheCallbacks) {
+  for (const Policy& policy :
+       {Policy::Latest(), Policy::FailStatic(),
+        Policy::FailOpenAfter(absl::Hours(1), {{.key = "/a/k", .value = "8"}})}) {
+    StartOver();
+    Start(policy);
+    const LiveValue live = OpenValue("/a/k", "9");
+    const auto heard = std::make_shared<std::string>();
+    (*live)->OnChange([heard](const internal::AnyValue& value) { *heard += TextOf(value); });
+    for (const char* const value : {"2", "", "2", ""}) Commit({{"/a/k", value}});
+    EXPECT_EQ(*heard, "2929");
+    Start(policy);
+    EXPECT_EQ(OpenLive("/a/k", "9"), "9");
+  }
+}
+
+TEST_F(LiveStartTest, TheValueOfAClearedOverrideDoesNotStay) {
   Start();
-  const LiveValue running = OpenValue("/a/k", "9");
+  const LiveValue with_default = OpenValue("/a/k", "9");
+  const LiveValue without = OpenValue("/a/k");
+  Commit({{"/a/k", ""}});
+  WriteOverride(R"({"put": {"/a/k": "5"}})");
+  // The disk's thread looks for the file when a tick asks it to.
+  while (!mirror().status().overridden) scheduler_->Advance(absl::Seconds(1));
+  EXPECT_EQ(Current(with_default) + Current(without), "55");
+  std::filesystem::remove(internal::OverridePath(dir_, "/a/"));
+  while (mirror().status().overridden) scheduler_->Advance(absl::Seconds(1));
+  EXPECT_EQ(Current(with_default) + Current(without), "91");
+}
+
+TEST_F(LiveStartTest, AFailOpenValueTurnsToThePolicysDefaultWithItsAge) {
+  Start(Policy::FailOpenAfter(absl::Minutes(1), {{.key = "/a/k", .value = "8"}}));
+  const LiveValue live = OpenValue("/a/k", "9");
+  const auto heard = std::make_shared<std::string>();
+  (*live)->OnChange([heard](const internal::AnyValue& value) { *heard += TextOf(value); });
+  BeginOutage();
+  scheduler_->Advance(absl::Seconds(50));
+  EXPECT_EQ(Current(live), "1");
+  clock_->Advance(absl::Seconds(20));  // No timer of the mirror runs.
+  EXPECT_EQ(Current(live), "8");
+  scheduler_->Advance(absl::Seconds(1));
+  EndOutage();
+  EXPECT_EQ(*heard, "81");
+}
+
+TEST_F(LiveStartTest, AValueThatCannotFailEndsTheProcessUnderAFailClosedPolicy) {
+  GTEST_FLAG_SET(death_test_style, "threadsafe");
+  Start(Closed());
+  const LiveValue live = OpenValue("/a/k");
+  EXPECT_DEATH((*live)->Current(), "use Live::Get");
+}
+
+TEST_F(LiveStartTest, WithoutADefaultADeletedKeyKeepsItsLastValueAlsoAtARestart) {
+  Start();
+  const LiveValue running = OpenValue("/a/k");
   Commit({{"/a/k", "2"}});
   Commit({{"/a/k", ""}});
+  EXPECT_EQ(ReadOf(running), "2 from mirror");
   RunTool();
   Start();
   scheduler_->Advance(absl::Hours(1));
-  EXPECT_TRUE(absl::IsNotFound(OpenValue("/a/k").status()));
-  const LiveValue live = OpenValue("/a/k", "9");
+  EXPECT_TRUE(absl::IsNotFound(OpenValue("/a/never").status()));
+  const LiveValue live = OpenValue("/a/k");
   ASSERT_EQ(ReadOf(live), "2 from disk");
   EXPECT_EQ((*live)->fresh().proof(), Proof::kUnknown);
-  EXPECT_EQ(mirror().problem(), "it keeps the last value of the deleted key /a/k");
+  EXPECT_EQ(mirror().problem(), "a new machine cannot start without the deleted key /a/k");
   internal::MirrorLog log;
-  EXPECT_THAT(Logged(log), testing::HasSubstr("keeps the last value of a deleted key: /a/k"));
+  EXPECT_THAT(Logged(log), testing::HasSubstr("a new machine cannot start: /a/k"));
   Commit({{"/a/other", "new"}});
   EXPECT_TRUE(ServesNewest());
   Commit({{"/a/k", "2"}});
@@ -100,7 +139,7 @@ TEST_F(LiveStartTest, ADeletedKeyNeverOpensUnderAFailClosedPolicy) {
   const LiveValue running = OpenValue("/a/k", "9");
   Commit({{"/a/k", ""}});
   EXPECT_EQ(ReadOf(running), "NOT_FOUND");
-  EXPECT_THAT(mirror().problem(), testing::HasSubstr("cannot restart"));
+  EXPECT_THAT(mirror().problem(), testing::HasSubstr("cannot start"));
   Start(Closed());
   EXPECT_TRUE(absl::IsNotFound(OpenValue("/a/k", "9").status()));
   WriteOverride(R"({"put": {"/a/k": "typo"}})");
@@ -121,7 +160,6 @@ TEST_F(LiveStartTest, AToolCannotDisplaceTheLastValidValue) {
     RunTool(policy);
     Start(policy);
     const LiveValue live = OpenValue("/a/k");
-    EXPECT_EQ(Current(live), "1");
     EXPECT_EQ(ReadOf(live), read);
     EXPECT_THAT(RejectionReason(), testing::HasSubstr("not a number"));
     Commit({{"/a/k", "2"}});
@@ -144,13 +182,13 @@ TEST_F(LiveStartTest, ARevocationIsNotTakenForTheCauseOfAnOlderMistake) {
 
 TEST_F(LiveStartTest, ANewerValidValueInACacheFileWins) {
   Start();
-  ASSERT_EQ(OpenLive("/a/k", "9"), "1");
+  ASSERT_EQ(OpenLive("/a/k"), "1");
   ChangeWhileAway({{"/a/k", "2"}});
   Start();
   ChangeWhileAway({{"/a/k", ""}});
   Start();
   Start();
-  EXPECT_EQ(OpenLive("/a/k", "9"), "2");
+  EXPECT_EQ(OpenLive("/a/k"), "2");
 }
 
 TEST_F(LiveStartTest, ADamagedFileOrThatOfAnotherStoreGivesTheDefault) {
@@ -158,7 +196,7 @@ TEST_F(LiveStartTest, ADamagedFileOrThatOfAnotherStoreGivesTheDefault) {
     StartOver();
     Start();
     ASSERT_EQ(OpenLive("/a/k", "9"), "1");
-    ChangeWhileAway({{"/a/k", ""}});
+    ChangeWhileAway({{"/a/k", "typo"}});
     ASSERT_EQ(LiveValueFiles().size(), 1U);
     if (is_damaged) {
       std::filesystem::resize_file(dir_ + "/" + LiveValueFiles().front(), 30);
@@ -175,13 +213,7 @@ TEST_F(LiveStartTest, TheFileIsWrittenAgainAndRemovedWithTheCache) {
   Start();
   const LiveValue live = OpenValue("/a/k", "9");
   const auto flushed_files = [this] {
-    done_ = false;
-    std::thread writer([this] {
-      set_->WriteCopies();
-      done_ = true;
-    });
-    while (!done_) scheduler_->Drain();
-    writer.join();
+    FlushDisk();
     return LiveValueFiles();
   };
   ASSERT_EQ(flushed_files().size(), 1U);
@@ -262,7 +294,7 @@ TEST_F(LiveStartTest, ABadOverrideOfABadValueLeadsBackToTheCache) {
     ChangeWhileAway({{"/a/k", ""}});
     Start();
     Start(Policy::Latest().Validate(no_poison));
-    EXPECT_EQ(OpenLive("/a/k", "9"), "1") << "a tool has cached " << stored;
+    EXPECT_EQ(OpenLive("/a/k"), "1") << "a tool has cached " << stored;
   }
 }
 
@@ -280,7 +312,8 @@ TEST_F(LiveStartTest, ABadOverrideDoesNotKeepAnotherKeyFromReturningToTheCache) 
   }
 }
 
-// The model is a process that never stops: it has the last value that was written and valid.
+// The model is a process that never stops: it has the last valid value, or the default if the key
+// was deleted since.
 TEST_F(LiveStartTest, AfterAnyHistoryANewProcessHasTheValueOfOneThatKeptRunning) {
   std::mt19937_64 random(TestSeed());
   std::string expected = "9";
@@ -298,7 +331,8 @@ TEST_F(LiveStartTest, AfterAnyHistoryANewProcessHasTheValueOfOneThatKeptRunning)
     }
     const std::string values[] = {"", "typo", std::to_string(100 + step)};
     const size_t choice = random() % 3;
-    if (choice == 2) expected = values[choice];
+    if (choice != 1) expected = choice == 0 ? "9" : values[choice];
+    if (!store_.contains("/a/k")) extra_fields_["/a/k"].set_create_revision(step + 1);
     if (!is_overridden && random() % 2 == 0) {
       Commit({{"/a/k", values[choice]}}, absl::Seconds(2));
       ASSERT_EQ(Current(live), expected);

@@ -71,7 +71,7 @@ TEST_F(MirrorAgeTest, ALiveValueWhoseKeyIsGoneHasNoAge) {
     EXPECT_EQ(Text(live->Current()), "v");
     EXPECT_EQ(live->fresh().proof(), Proof::kUnknown);
     EXPECT_EQ(live->fresh().MaxAge(), absl::InfiniteDuration());
-    EXPECT_TRUE(absl::IsNotFound(live->Read().status()));
+    EXPECT_EQ(live->Read()->fresh.proof(), Proof::kUnknown);
   }
   EXPECT_TRUE(mirror().Get("/a/k")->fresh.Within(absl::Seconds(2))) << "that it is gone has one";
   SendEvent(line(), 1, "/a/k", "v", 13);  // The same value as before.
@@ -80,8 +80,6 @@ TEST_F(MirrorAgeTest, ALiveValueWhoseKeyIsGoneHasNoAge) {
   EXPECT_EQ(Text(live->Read()->value), "v");
 }
 
-// Beyond its age limit, a fail-open prefix serves its defaults. `*live` still returns the value
-// from the store.
 TEST_F(MirrorAgeTest, ALiveValueBeyondItsBoundIsTheDefaultWithoutAnAge) {
   Serve();
   with_defaults_ = false;
@@ -97,9 +95,8 @@ TEST_F(MirrorAgeTest, ALiveValueBeyondItsBoundIsTheDefaultWithoutAnAge) {
   EXPECT_EQ(Text(now->value), "built in");
   EXPECT_EQ(now->fresh.source(), Source::kDefault);
   EXPECT_EQ(now->fresh.proof(), Proof::kUnknown);
-  EXPECT_EQ(Text(live->Current()), "v");
-  EXPECT_EQ(live->fresh().source(), Source::kMirror);
-  EXPECT_GE(live->fresh().MaxAge(), absl::Hours(2));
+  EXPECT_EQ(Text(live->Current()), "built in");
+  EXPECT_EQ(live->fresh().source(), Source::kDefault);
 }
 
 absl::Status NoPoison(const MirrorSnapshot&, const MirrorSnapshot& after) {

@@ -486,6 +486,63 @@ TEST_F(MirrorClientTest, ALiveValueIsAlwaysThere) {
   EXPECT_EQ(***live, 3);
 }
 
+TEST_F(MirrorClientTest, AClientReadsItsOwnWritesFromItsMirror) {
+  store_.Put("/c/k", "0");
+  ASSERT_TRUE(Open(Policy::Latest()).ok());
+  const auto live = client_->Open<int>("/c/k", ParseNumber, -1);
+  ASSERT_TRUE(live.ok()) << live.status();
+  for (int i = 1; i <= 100; ++i) {
+    const std::string text = std::to_string(i);
+    ASSERT_TRUE(i % 2 == 0 ? client_->Put("/c/k", text).ok()
+                           : client_->Commit(Txn().Then({Op::Put("/c/k", text)})).ok());
+    ASSERT_EQ(Value(), text);
+    ASSERT_EQ(***live, i);
+    // The last prefix includes the mirror's.
+    ASSERT_TRUE(i % 3 == 0 ? client_->Delete("/c/k").ok()
+                           : client_->DeletePrefix(i % 3 == 1 ? "/c/" : "/").ok());
+    ASSERT_EQ(Value(), "none");
+    ASSERT_EQ(***live, -1);
+  }
+  ASSERT_TRUE(client_->Put("/c/k", "what").ok());
+  EXPECT_EQ(mirror().status().refused_revision, store_.revision());
+}
+
+TEST_F(MirrorClientTest, AWriteSucceedsAlthoughTheMirrorNeverTakesIt) {
+  const auto released = std::make_shared<absl::Notification>();
+  const auto hang = [released](const MirrorSnapshot&, const MirrorSnapshot& after) {
+    if (after.Find("/c/k")) released->WaitForNotification();
+    return absl::OkStatus();
+  };
+  ASSERT_TRUE(Open(Policy::Latest().Validate(hang, absl::Hours(1))).ok());
+  EXPECT_TRUE(client_->Put("/c/k", "1").ok());
+  EXPECT_EQ(Value(), "none");
+  released->Notify();
+}
+
+TEST_F(MirrorClientTest, AWriteFromAValidatorDoesNotWaitForTheMirror) {
+  // The mirror cannot take the write while the validator runs, so a wait would last until its end.
+  const auto write = [this](const MirrorSnapshot& before, const MirrorSnapshot& after) {
+    absl::Status status;
+    if (before.Find("/c/k") || !after.Find("/c/k")) return status;
+    for (int i = 0; i < 100; ++i) status.Update(client_->Put("/c/seen", "1").status());
+    return status;
+  };
+  ASSERT_TRUE(Open(Policy::Latest().Validate(write, absl::Hours(1))).ok());
+  Shows(store_.Put("/c/k", "1"));
+  Shows(store_.revision());
+  EXPECT_EQ(Value("/c/seen"), "1");
+}
+
+TEST_F(MirrorClientTest, ATtlRunsOutInAnOutageByTheTestsClock) {
+  ASSERT_TRUE(Open(Policy::Latest()).ok());
+  ASSERT_TRUE(client_->Put("/c/k", "1", {.attributes = {.ttl = absl::Minutes(30)}}).ok());
+  store_.StopServing();
+  clock_.Advance(absl::Minutes(29));
+  EXPECT_EQ(Value(), "1");
+  clock_.Advance(absl::Minutes(2));
+  EXPECT_EQ(Value(), "none");
+}
+
 TEST_F(MirrorClientTest, AnExceptionOfAParserOrAValidatorRejectsTheUpdate) {
   store_.Put({{"/c/k", "1"}, {"/c/n", "1"}, {"/c/text", "x"}});
   const auto validate = [](const MirrorSnapshot&, const MirrorSnapshot& after) {
@@ -611,7 +668,7 @@ TEST_F(MirrorClientTest, ARestartDuringAnOutageBeginsWithTheDisk) {
   EXPECT_EQ(store_.loads_whole(), 1);
 }
 
-TEST_F(MirrorClientTest, AfterARebootTheAgeIsEstimatedAndAuthStaysClosed) {
+TEST_F(MirrorClientTest, AfterARebootAnEstimatedAgeIsEnoughUnlessThePolicyWantsProof) {
   store_.Put("/c/k", "1");
   ASSERT_TRUE(Open(Policy::FailClosedAfter(absl::Hours(4))).ok());
   ASSERT_TRUE(mirror().WaitFresh(absl::Seconds(1), kSoon).ok());
@@ -619,11 +676,11 @@ TEST_F(MirrorClientTest, AfterARebootTheAgeIsEstimatedAndAuthStaysClosed) {
   client_.reset();
   store_.StopServing();
   clock_.Reboot(absl::Minutes(1));
-  ASSERT_TRUE(Open(Policy::FailClosedAfter(absl::Hours(4), Proof::kEstimated)).ok());
+  ASSERT_TRUE(Open(Policy::FailClosedAfter(absl::Hours(4))).ok());
   const auto read = mirror().Get("/c/k");
   ASSERT_TRUE(read.ok()) << read.status();
   EXPECT_EQ(read->fresh.proof(), Proof::kEstimated);
-  ASSERT_TRUE(Open(Policy::FailClosedAfter(absl::Hours(4))).ok());
+  ASSERT_TRUE(Open(Policy::FailClosedAfter(absl::Hours(4), Proof::kProven)).ok());
   EXPECT_EQ(mirror().Get("/c/k").status().code(), absl::StatusCode::kFailedPrecondition);
 }
 

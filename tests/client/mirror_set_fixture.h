@@ -13,6 +13,8 @@
 #include <algorithm>
 #include <atomic>
 #include <filesystem>
+#include <functional>
+#include <map>
 #include <memory>
 #include <optional>
 #include <string>
@@ -69,7 +71,7 @@ class MirrorSetTest : public testing::Test {
     }
     internal::MirrorSet::Options options;
     for (int i = 0; i < endpoints; ++i) {
-      options.endpoints.push_back({"member" + std::to_string(i), ""});
+      options.endpoints.push_back({endpoint_stem_ + std::to_string(i), ""});
     }
     options.prefixes = std::move(prefixes);
     options.clock = clock_;
@@ -80,14 +82,15 @@ class MirrorSetTest : public testing::Test {
     options.stores = &stores_;
     options.hosting.start_empty = start_empty_;
     options.log = log_;
-    options.surroundings = {
-        .clock = clock_,
-        .wall =
-            [clock = clock_] {
-              return internal::WallReading{.now = absl::FromUnixNanos(clock->Sample().boot_ns)};
-            },
-        .boot_id = "boot",
-        .time_namespace = ""};
+    options.surroundings = {.clock = clock_,
+                            .wall =
+                                [clock = clock_, wall = wall_at_boot_] {
+                                  internal::WallReading reading = wall;
+                                  reading.now += absl::Nanoseconds(clock->Sample().boot_ns);
+                                  return reading;
+                                },
+                            .boot_id = boot_id_,
+                            .time_namespace = ""};
     set_ = std::make_shared<internal::MirrorSet>(std::move(options), scheduler_, uplinks_);
   }
   void Close() {
@@ -144,13 +147,18 @@ class MirrorSetTest : public testing::Test {
         kv->set_value(value);
         kv->set_mod_revision(static_cast<int64_t>(written_at_.value_or(revision_)));
         kv->set_version(1);
+        AddExtraFields(kv);
       }
       part.set_last(true);
       sink->OnLoadPart(to.number, load.feed, part);
     }
     sink->OnLoadEnd(to.number, load.feed, {absl::OkStatus(), std::nullopt, load_age_});
   }
-  // Sends a bookmark with `revision_` and `age_`.
+  void AddExtraFields(mvccpb::KeyValue* kv) const {
+    if (const auto extra = extra_fields_.find(kv->key()); extra != extra_fields_.end())
+      kv->MergeFrom(extra->second);
+  }
+  // Sends a bookmark with `revision_`, `age_` and `cluster_time_`.
   void RespondToProbe(Line& to, const WatchRequest& request) {
     WatchResponse response;
     response.set_watch_id(request.holdfast_mark().watch_id());
@@ -159,6 +167,11 @@ class MirrorSetTest : public testing::Test {
     bookmark->set_delivered_revision(static_cast<int64_t>(revision_));
     bookmark->set_incarnation(incarnation_);
     bookmark->set_rollouts(rollouts_);
+    if (cluster_time_ != nullptr) {
+      v1::BookmarkExtension extension;
+      extension.set_time_ms(absl::ToUnixMillis(cluster_time_()));
+      bookmark->MergeFromString(extension.SerializeAsString());
+    }
     if (age_.has_value()) {
       bookmark->set_age_us(static_cast<uint64_t>(absl::ToInt64Microseconds(*age_)));
     }
@@ -207,6 +220,13 @@ class MirrorSetTest : public testing::Test {
   // The ages that bookmarks and completed loads report. With nullopt, they report none.
   std::optional<absl::Duration> age_ = absl::Milliseconds(100);
   std::optional<absl::Duration> load_age_;
+  // Fields that the member adds to the records of these keys, such as an expiry.
+  std::map<std::string, mvccpb::KeyValue> extra_fields_;
+  std::function<absl::Time()> cluster_time_;  // If it is null, bookmarks report no time.
+  // These three describe the machine of the mirrors that are opened afterwards.
+  internal::WallReading wall_at_boot_ = {.now = absl::UnixEpoch()};
+  std::string boot_id_ = "boot";
+  std::string endpoint_stem_ = "member";  // An endpoint is this with a number.
   internal::MirrorTiming timing_;
   std::shared_ptr<Observer> observer_;
   decltype(internal::MirrorSet::Options::log) log_;

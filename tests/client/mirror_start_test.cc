@@ -186,6 +186,7 @@ TEST_F(MirrorStartTest, FallingBackUndoesNoRevocation) {
   const Policy closed = Policy::FailClosedAfter(absl::Hours(1));
   Start(closed);
   ChangeWhileAway({{"/a/k", "typo"}, {"/a/other", ""}});
+  extra_fields_["/a/k"].set_version(2);
   for (int start = 0; start < 3; ++start) {
     Start(closed);
     EXPECT_EQ(OpenLive("/a/other"), "error");

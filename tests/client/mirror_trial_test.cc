@@ -406,12 +406,13 @@ TEST_F(MirrorTrial, ALiveValueWithADefaultMayBeDeletedAndOutlastsNoTrial) {
   const auto early = open("/a/added");
   Offer({{"/a/added", "new"}, {"/a/k", ""}});
   const auto late = open("/a/added");
-  EXPECT_EQ(text_of(open("/a/k")), "old");
+  const auto opened_without_key = open("/a/k");
+  EXPECT_EQ(text_of(deleted) + text_of(opened_without_key), "defaultdefault");
   EXPECT_EQ(Value("/a/k"), "none");
   EXPECT_EQ(text_of(early) + text_of(late), "newnew");
   EndRollout();
   EXPECT_EQ(text_of(early) + text_of(late), "defaultdefault");
-  EXPECT_EQ(text_of(deleted), "old");
+  EXPECT_EQ(text_of(deleted) + text_of(opened_without_key), "oldold");
 }
 
 TEST_F(MirrorTrial, ItReportsWhichKeysTheServiceHasNotUsed) {

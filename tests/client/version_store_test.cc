@@ -2,6 +2,7 @@
 // HOLDFAST_SEED=N moves the seeds of the model test.
 #include "client/versions/version_store.h"
 
+#include <algorithm>
 #include <atomic>
 #include <cstdint>
 #include <cstdlib>
@@ -292,6 +293,48 @@ TEST_P(VersionStoreModel, EveryKeptVersionStaysAsItWas) {
 }
 
 INSTANTIATE_TEST_SUITE_P(Seeds, VersionStoreModel, testing::Range<uint64_t>(0, 12));
+
+TEST(VersionStore, HidesExpiredRecordsFromEveryKindOfRead) {
+  base::Rng rng(TestSeed());
+  VersionStore store;
+  std::map<std::string, int64_t> expiries;
+  MirrorSnapshot before;
+  Model shown_before;
+  for (uint64_t revision = 1; revision < 300; ++revision) {
+    const std::string changed = KeyOf(rng.Next() % 20);
+    if (rng.Next() % 4 == 0) {
+      store.Delete(changed);
+      expiries.erase(changed);
+    } else if (rng.Next() % 2 == 0) {
+      expiries[changed] = static_cast<int64_t>(rng.Next() % 10);
+      store.Put({.key = changed, .mod_revision = revision, .expires = expiries[changed]});
+    }
+    const auto time = static_cast<int64_t>(rng.Next() % 10);
+    const MirrorSnapshot after = VersionStore::WithoutExpired(store.Build(revision), time);
+    Model shown;
+    size_t bytes = 0;
+    for (const auto& [key, expires] : expiries) {
+      const std::optional<EntryView> found = after.Find(key);
+      ASSERT_EQ(found.has_value(), expires == 0 || expires > time);
+      ASSERT_EQ(VersionStore::Hides(after, key), !found.has_value());
+      if (found.has_value()) bytes += (shown[key] = found->ToEntry()).key.size();
+    }
+    ASSERT_EQ(after.size(), shown.size());
+    ASSERT_EQ(after.Entries().size(), shown.size());
+    ASSERT_EQ(after.bytes(), bytes);
+    // The differences lead from the earlier snapshot to this one, and each of them is real.
+    VersionStore::Diff(before, after, SIZE_MAX,
+                       [&](std::string_view key, const EntryView* was, const EntryView* is) {
+                         ASSERT_EQ(shown_before.erase(std::string(key)), was != nullptr ? 1U : 0U);
+                         ASSERT_FALSE(was != nullptr && is != nullptr && Same(*was, *is));
+                         if (is != nullptr) shown_before[std::string(key)] = is->ToEntry();
+                       });
+    ASSERT_TRUE(std::ranges::equal(shown_before, shown, [](const auto& a, const auto& b) {
+      return Same(ViewOf(a.second), ViewOf(b.second));
+    }));
+    before = after;
+  }
+}
 
 TEST(VersionStore, GrowsAndShrinksThroughEverySize) {
   VersionStore store;

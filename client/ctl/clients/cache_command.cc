@@ -18,12 +18,13 @@
 #include "absl/time/time.h"
 #include "base/atomic_file.h"
 #include "base/file.h"
+#include "base/file_owner.h"
 #include "base/strings.h"
 #include "client/common/claim.h"
-#include "client/ctl/file_owner.h"
 #include "client/ctl/json_fields.h"
 #include "client/ctl/output.h"
 #include "client/disk/cache_directory.h"
+#include "client/disk/cluster_caches.h"
 #include "client/disk/disk_file.h"
 #include "client/disk/override_file.h"
 #include "client/status/cache_listing.h"
@@ -108,8 +109,20 @@ struct Contents {
   bool empty() const { return generations.empty() && overrides.empty(); }
 };
 
+// Lists the cache files of all clusters that use the directory, one cluster after another.
+absl::StatusOr<std::vector<GenerationListing>> ListAllClusters(const std::string& dir,
+                                                               const Surroundings& surroundings) {
+  std::vector<GenerationListing> all;
+  for (const std::string& place : internal::ClusterDirectoriesOf(dir)) {
+    const auto listed = internal::ListGenerations(place, surroundings);
+    if (!listed.ok()) return listed.status();
+    all.insert(all.end(), listed->begin(), listed->end());
+  }
+  return all;
+}
+
 absl::StatusOr<Contents> Examine(const CacheArgs& args, const Surroundings& surroundings) {
-  auto all = internal::ListGenerations(args.dir, surroundings);
+  auto all = ListAllClusters(args.dir, surroundings);
   if (!all.ok()) return all.status();
   Contents contents;
   std::map<std::string, std::string> prefixes;
@@ -218,6 +231,20 @@ ExitCode NothingThere(const CacheArgs& args, Io io) {
   return kNotFound;
 }
 
+// Keeps the files of the directory that was named, which are listed last, and names the others.
+void KeepOneDirectory(std::vector<GenerationListing>* generations, Io io) {
+  if (generations->empty()) return;
+  const std::string dir = base::DirectoryOf(generations->back().file);
+  std::set<std::string> others;
+  std::erase_if(*generations, [&](const GenerationListing& one) {
+    const std::string place = base::DirectoryOf(one.file);
+    if (place != dir) others.insert(place);
+    return place != dir;
+  });
+  for (const std::string& other : others)
+    io.err << "holdfastctl: clients with other endpoints have their own cache in " << other << "\n";
+}
+
 // As LastGood::Load chooses, as far as that can be known without the service's validators.
 const GenerationListing* ChooseForExport(const std::vector<GenerationListing>& generations) {
   for (const bool last_resort : {false, true}) {
@@ -274,7 +301,7 @@ absl::Status WriteOverride(const std::string& path, const std::string& text,
                            const ServiceUser& service) {
   auto file = base::AtomicFile::Create(fmt::format("{}.part-{}", path, getpid()));
   if (!file.ok()) return file.status();
-  KeepOwnerAndMode(file->fd(), AT_FDCWD, path);
+  base::KeepOwnerAndMode(file->fd(), AT_FDCWD, path);
   struct stat info = {};
   if (fstat(file->fd(), &info) != 0) return internal::DiskError("examine", path, errno);
   if (!MayRead(service, info) && fchown(file->fd(), service.uid, service.gid) != 0) {
@@ -317,16 +344,21 @@ ExitCode CacheShow(const Common& common, const CacheArgs& args, const Surroundin
   if (!contents.ok()) return Fail(contents.status(), io);
   if (common.json) return PrintJson(*contents, surroundings, io);
   if (contents->empty()) return NothingThere(args, io);
-  std::vector<std::vector<std::string>> rows = {
-      {"PREFIX", "GENERATION", "STATE", "REVISION", "RECORDS", "BYTES", "AGE", "PROOF", "WRITTEN"}};
+  std::map<std::string, std::vector<std::vector<std::string>>> tables;  // By directory.
   for (const GenerationListing& one : contents->generations) {
+    auto& rows = tables[base::DirectoryOf(one.file)];
+    if (rows.empty()) {
+      rows.push_back({"PREFIX", "GENERATION", "STATE", "REVISION", "RECORDS", "BYTES", "AGE",
+                      "PROOF", "WRITTEN"});
+    }
     rows.push_back({one.prefix.empty() ? "?" : base::Printable(one.prefix),
                     std::to_string(one.generation), StateOf(one), std::to_string(one.info.revision),
                     std::to_string(one.records), std::to_string(one.bytes),
                     AgeOf(one, surroundings), std::string(ToString(one.info.claim.proof)),
                     TimeText(one.written)});
   }
-  if (rows.size() > 1) io.out << ColumnsText(rows);
+  for (const auto& [dir, rows] : tables)
+    io.out << (tables.size() > 1 ? dir + ":\n" : "") << ColumnsText(rows);
   for (const FoundOverride& one : contents->overrides) io.out << OverrideText(one);
   return kOk;
 }
@@ -360,8 +392,9 @@ ExitCode CacheVerify(const Common& common, const CacheArgs& args, const Surround
 
 ExitCode CacheExport(const Common& common, const CacheArgs& args, const Surroundings& surroundings,
                      Io io) {
-  const auto contents = Examine(args, surroundings);
+  auto contents = Examine(args, surroundings);
   if (!contents.ok()) return Fail(contents.status(), io);
+  KeepOneDirectory(&contents->generations, io);
   std::set<std::string> prefixes;
   for (const GenerationListing& one : contents->generations) {
     if (one.health.ok()) prefixes.insert(one.prefix);
@@ -407,6 +440,13 @@ ExitCode CacheOverride(const Common& common, const CacheArgs& args, Io io) {
         absl::NotFoundError(base::ToAbsl(fmt::format(
             "there is no directory {}; give the service's disk cache directory", args.dir))),
         io);
+  }
+  std::error_code ignored;
+  if (const fs::path dir = fs::canonical(args.dir, ignored);
+      internal::IsClusterSubdirectory(dir.filename().string())) {
+    return WrongUsage("an override applies to all clusters of a cache directory, so give " +
+                          dir.parent_path().string(),
+                      io);
   }
   const std::string path = internal::OverridePath(args.dir, *args.prefix);
   // Two commands that add to the override must take turns. Some file systems have no locks.

@@ -112,11 +112,9 @@ std::string DeletedLiveKeyText(const WriteStatus::LiveKey& live) {
   const std::string example =
       live.example().empty() ? "" : fmt::format(" ({})", base::EscapeForMessage(live.example()));
   return fmt::format(
-      "a connected service{} holds the deleted key {} as a live value. Running processes keep its "
-      "last value, {}. If the key is still needed, write it again\n",
-      example, base::EscapeForMessage(live.key()),
-      live.is_needed() ? "but new ones cannot start"
-                       : "and those on a new machine get its default");
+      "a connected service{} cannot start on a new machine without the deleted key {}, which it "
+      "holds as a live value. If the key is still needed, write it again\n",
+      example, base::EscapeForMessage(live.key()));
 }
 
 ExitCode WaitUntilServed(const Common& common, v1::WriteQuery query, Io io) {
@@ -179,8 +177,9 @@ ExitCode TellOfMirrors(const Common& common, const std::vector<Op>& writes, uint
   for (const WriteStatus::Group& group : status->groups()) {
     if (concerns(group)) io.err << "holdfastctl: warning: " << MirrorGroupText(common, group);
   }
-  for (const WriteStatus::LiveKey& live : status->live_keys())
-    io.err << "holdfastctl: warning: " << DeletedLiveKeyText(live);
+  for (const WriteStatus::LiveKey& live : status->live_keys()) {
+    if (live.is_needed()) io.err << "holdfastctl: warning: " << DeletedLiveKeyText(live);
+  }
   return kOk;
 }
 

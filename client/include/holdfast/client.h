@@ -59,8 +59,8 @@ class Client {
   // It uses the disk cache if connections are refused, or after the policy's ClusterWait. Without a
   // cache it waits up to StartupWait, then takes the policy's defaults. Errors: InvalidArgument for
   // an endpoint that cannot be parsed or an option that makes no sense; DATA_LOSS if a prefix has
-  // nothing to serve; FAILED_PRECONDITION in a process that was forked while a client was open in
-  // its parent.
+  // nothing to serve; FAILED_PRECONDITION if there is no directory for the disk cache, and in a
+  // process that was forked while a client was open in its parent.
   static absl::StatusOr<std::unique_ptr<Client>> Open(Options options);
   ~Client();
   Client(const Client&) = delete;
@@ -74,6 +74,9 @@ class Client {
   // One page.
   Result<RangeResult> Range(const RangeQuery& query, const ReadOptions& options = {});
 
+  // A write under a mirrored prefix returns once this client's mirror serves it or has rejected it.
+  // That wait lasts at most a second, and never changes the result. A write from a callback, and
+  // the asynchronous forms below, do not wait.
   absl::StatusOr<WriteResult> Put(std::string_view key, std::string_view value,
                                   const WriteOptions& options = {});
   // Of a key that does not exist: OK, with deleted == 0.
@@ -93,9 +96,9 @@ class Client {
   Mirror* mirror(std::string_view key_or_prefix) const;
 
   // Opens a live value, which is a typed value that stays parsed (holdfast/live.h). From now on,
-  // the mirror rejects an update in which `parse` fails for the key. If the key is missing or
-  // invalid now, the value starts with the last valid one that the disk cache has, or else with
-  // `default_value`.
+  // the mirror rejects an update in which `parse` fails for the key. The value is
+  // `default_value` whenever the key is absent. If the key is invalid now, the value starts with
+  // the last valid one that the disk cache has, or else with the default.
   //
   // Returns FAILED_PRECONDITION if the key is under no mirrored prefix. Under a fail-closed policy,
   // it also returns NOT_FOUND if the key does not exist, and the errors of Mirror::Get.
@@ -106,8 +109,9 @@ class Client {
     return OpenParsed<T>(key, std::move(parse),
                          std::make_shared<const T>(std::move(default_value)));
   }
-  // The same without a default. It also returns NOT_FOUND if the key does not exist, the errors of
-  // Mirror::Get, and the error of `parse` if no valid value is known.
+  // The same without a default. While the key is absent, it keeps its last valid value, which the
+  // disk cache has too. If none is known, it returns NOT_FOUND or the error of `parse`. It also
+  // returns the errors of Mirror::Get.
   template <class T>
   absl::StatusOr<Live<T>> Open(std::string_view key,
                                std::function<absl::StatusOr<T>(std::string_view)> parse) {

@@ -15,9 +15,7 @@ struct Entry {
   uint64_t mod_revision = 0;
   uint64_t version = 0;  // 1 after the key's creation, +1 with every put
   int64_t lease = 0;     // 0: none
-  // In Unix seconds; 0: never. A mirror that is cut off from the store keeps the key beyond this
-  // time, so compare it with the clock where that matters (docs/use/expiry.md).
-  int64_t expires = 0;
+  int64_t expires = 0;   // In Unix seconds; 0: never.
   std::string metadata = {};
 };
 

@@ -604,21 +604,22 @@ typedef struct hf_value hf_value;
 
 /* Follows a key of a mirrored prefix. `check`, if not NULL, judges each new value: anything but 0
  * refuses the set that holds it, with a text; the value before it stays. It runs on a thread of the
- * prefix's own, now and until hf_close. HF_NOT_FOUND: there is no such key. */
+ * prefix's own, now and until hf_close. While the key is absent, the last valid value stays, which
+ * the disk cache has too. HF_NOT_FOUND: there is neither the key nor such a value. */
 HF_API hf_code hf_live_open(hf_client* client, hf_bytes key,
                             int (*check)(void* context, hf_bytes value, char* why, size_t why_size),
                             void* context, hf_live** out, hf_error** error);
-/* As hf_live_open, but it also opens if the key is missing or invalid. It then starts with the last
- * valid value that the disk cache has, or else with a copy of `default_value`, which is not passed
- * to `check`. Under a fail-closed policy, the key must still exist. Since 1.0.0. */
+/* As hf_live_open, but whenever the key is absent, the value is a copy of `default_value`, which is
+ * not passed to `check`. It also starts with that if no valid value is known. Under a fail-closed
+ * policy, the key must still exist. Since 1.0.0. */
 HF_API hf_code hf_live_open_with_default(hf_client* client, hf_bytes key, hf_bytes default_value,
                                          int (*check)(void* context, hf_bytes value, char* why,
                                                       size_t why_size),
                                          void* context, hf_live** out, hf_error** error);
-/* The newest value that was taken. No lock, no wait, never NULL, whatever the policy: for
- * latest and fail-static prefixes. */
+/* What hf_live_get gives, or the last value if that fails. No lock, no wait, never NULL.
+ * REQUIRES: the policy is not fail-closed. There it ends the process, because it cannot fail. */
 HF_API hf_value* hf_live_value(const hf_live* live);
-/* The same, if the prefix's policy allows it now. */
+/* The value, if the prefix's policy allows it now. */
 HF_API hf_code hf_live_get(const hf_live* live, hf_value** out, hf_error** error);
 /* The same, with the age that this very value has as of now. `fresh` may be NULL. */
 HF_API hf_code hf_live_read(const hf_live* live, hf_value** out, hf_freshness* fresh,

@@ -1,8 +1,7 @@
 // A typed value that is always there: parsed once per change, read without waiting.
 //
-// Give it a default, so that it opens even if its key is deleted or invalid. Open it within a
-// second after Client::Open: until then, the whole mirror can return to valid data from its disk
-// cache.
+// Give it a default, which it has whenever its key is absent, so that it also opens on a new
+// machine.
 //
 //   auto limits = *client->Open<Limits>("/config/edge/limits", ParseLimits, {.max_rps = 100});
 //   if ((*limits)->max_rps < rps) Shed();   // store up or down: the same line, the same cost
@@ -48,16 +47,14 @@ class LiveCore {
 template <class T>
 class Live {
  public:
-  // The newest value that was taken. No lock, no wait, never null; for a prefix whose policy is
-  // Latest or FailStatic. It does not apply a policy: use Get() where the age decides.
+  // Returns what Get() does, or the last value if that fails. It never waits, and is never null.
+  // REQUIRES: the policy is not fail-closed. There it ends the process, because it cannot fail.
   std::shared_ptr<const T> operator*() const {
     return std::static_pointer_cast<const T>(core_->Current());
   }
-  // Applies the prefix's policy to the age that the value has now. It has the errors of
-  // Mirror::Get. Once the key is gone, it returns NOT_FOUND if the value has no default or the
-  // policy is fail-closed (`*live` keeps its last value). A value that stands in for a missing or
-  // invalid one has no age, so a fail-open policy gives the default instead, and a fail-closed one
-  // an error.
+  // Reads the key as Mirror::Get does, and has its errors. While the key is absent, it returns the
+  // default, or without one the last valid value, which has no age. A fail-open policy prefers its
+  // own defaults to such a value, and a fail-closed one returns NOT_FOUND in any case.
   absl::StatusOr<std::shared_ptr<const T>> Get() const {
     absl::StatusOr<internal::LiveCore::Aged> now = core_->Read();
     if (!now.ok()) return now.status();
@@ -72,8 +69,8 @@ class Live {
         std::static_pointer_cast<const T>(std::move(now->value)), std::move(now->fresh),
         now->incarnation};
   }
-  // Of what `*live` gives. Unknown once the key is gone: its last value is then of no age. Where
-  // value and age must belong together, use Read().
+  // The age of the value, which is unknown while the key is absent. Where value and age must belong
+  // together, use Read().
   Freshness fresh() const { return core_->fresh(); }
   // `changed` runs after each new value, on the client's own thread, and must not block.
   void OnChange(absl::AnyInvocable<void(std::shared_ptr<const T>)> changed) {

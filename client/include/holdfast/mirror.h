@@ -56,13 +56,14 @@ class Mirror {
   // Every read applies the policy to the age that the data has now. Errors:
   //   FAILED_PRECONDITION  older than the policy allows; BestAvailable() tells what there is
   //   DATA_LOSS            nothing to serve: no copy in memory or on disk, no defaults
+  // Unless the data is proven fresh, a key that has expired is absent, and under a fail-closed
+  // policy a read that includes a key with a lease is FAILED_PRECONDITION.
   Result<std::optional<Entry>> Get(std::string_view key) const;
   // The same without a copy: `visit` is given the record, or null if there is none, for the time of
   // the call. It must be short, and must not block or call this library.
   absl::StatusOr<Freshness> Visit(std::string_view key,
                                   absl::FunctionRef<void(const EntryView*)> visit) const;
-  // All records at one revision; for several reads that must fit together. Keys with a lease are in
-  // it whatever the age: look at EntryView::lease, where leases matter.
+  // All records at one revision; for several reads that must fit together.
   Result<MirrorSnapshot> Snapshot() const;
   Result<std::vector<Entry>> Scan(std::string_view prefix) const;
 
@@ -73,9 +74,9 @@ class Mirror {
   // than the data.
   absl::Status WaitFor(const Token& token, absl::Duration timeout) const;
 
-  // `changed` runs after each set that was taken, on the thread that feeds the mirrors, and must
-  // not block or wait for the mirror. The first call comes soon after this one, with `before`
-  // empty.
+  // `changed` runs after each set that was taken, and when keys expire in stale data. It runs on
+  // the thread that feeds the mirrors, and must not block or wait for the mirror. The first call
+  // comes soon after this one, with `before` empty.
   using Changed =
       absl::AnyInvocable<void(const MirrorSnapshot& before, const MirrorSnapshot& after)>;
   void OnChange(Changed changed);

@@ -1,4 +1,5 @@
-// An immutable copy of all records of one prefix, at one revision.
+// An immutable copy of all records of one prefix, at one revision. One that is taken from stale
+// data lacks the keys that had expired by then.
 #pragma once
 
 #include <cstddef>
@@ -46,6 +47,7 @@ class MirrorSnapshot {
   explicit MirrorSnapshot(internal::VersionNode* node) : node_(node) {}  // takes the reference over
 
   internal::VersionNode* node_ = nullptr;
+  int64_t expired_until_ = 0;  // Records that have expired by this time are hidden.
 };
 
 }  // namespace holdfast

@@ -10,6 +10,7 @@ void MirrorCore::UseCache(Override own_file, const v1::LoadHead::Override& of_ag
   has_cache_ = true;
   overrides_.SetOwn(std::move(own_file));
   overrides_.SetFromAgent(of_agent, options_.prefix);
+  override_ends_.Follow(overrides_.own(), head());
 }
 
 void MirrorCore::NoteCrashes(const std::vector<DeadTrial>& crashes, absl::Time wall) {
@@ -71,6 +72,8 @@ void MirrorCore::StartWithCacheFile(const Loaded& copy, const Version& bare) {
   CHECK(state_ == State::kEmpty);
   state_ = State::kServing;
   cached_revision_ = copy.info.revision;
+  override_ends_ = {};  // The override is newer than the cached data.
+  override_ends_.Follow(overrides_.own(), head());
   const auto is_newer = [&copy](const Loaded& file) {
     return file.WasWrittenAfter(copy) &&
            (file.info.store != copy.info.store || file.info.revision > copy.info.revision);
@@ -189,6 +192,8 @@ GenerationInfo MirrorCore::DescribeServed() const {
 
 std::optional<MirrorCore::CacheFile> MirrorCore::TakeCacheFile() {
   CHECK(effects_.empty());
+  // An override ends with the write of a cache file, so that a restart cannot lack both.
+  if (override_ends_.TakeNews(served())) OnCacheNeedsRepair();
   if (!cache_.TakeWriteRequest() || !MayCacheServed() || withdrawal_.ForbidsCacheFile() ||
       enforced_.ForbidsCacheFile() || cache_.Holds(served()) || cache_.WasLoaded(served()) ||
       startup_.cached.has_value()) {
@@ -200,9 +205,13 @@ std::optional<MirrorCore::CacheFile> MirrorCore::TakeCacheFile() {
   info.held_before = guards_.snapshot_history().Summaries(env_.now);
   // A trial pauses the probation, but must not start one for a mirror that has none.
   const bool is_good = ServesGoodRecords() || (served().trial != nullptr && SkipsProbation());
-  return CacheFile{served().build,    served().store_records(),
-                   std::move(info),   !KeepsRevocations() && !is_good,
-                   JournalsChanges(), cache_.TakeChangedKeys(served())};
+  return CacheFile{served().build,
+                   served().store_records(),
+                   std::move(info),
+                   !KeepsRevocations() && !is_good,
+                   JournalsChanges(),
+                   cache_.TakeChangedKeys(served()),
+                   override_ends_.EndedIn(served())};
 }
 
 // The newest freshness proof also applies to the cache file, if that has the served records.

@@ -1,10 +1,26 @@
-// The part of MirrorCore that stops serving an overridden value that a new parser has rejected.
+// The part of MirrorCore that handles an override which cannot be served as it is.
+#include <memory>
 #include <optional>
 #include <string_view>
 
 #include "client/mirror/core/mirror_core.h"
 
 namespace holdfast::internal {
+
+// An override may lock a user out, so its keys must not keep their old values meanwhile. If the
+// store's data has not changed, the override itself is what was rejected.
+std::shared_ptr<const WithdrawnKeys> MirrorCore::BlockedOverride() const {
+  if (!FailsClosed() || !WithdrawsKeys() || !rejection_.is_active() || head().layer == nullptr ||
+      head().layer == served().layer ||
+      head().store_records().Digest() == served().store_records().Digest()) {
+    return nullptr;
+  }
+  auto keys = std::make_shared<WithdrawnKeys>();
+  for (const auto& [key, beneath] : *head().hidden) {
+    if (ContentOf(head().records, key) != ContentOf(served().records, key)) keys->insert(key);
+  }
+  return keys->empty() ? nullptr : keys;
+}
 
 // Only this key is uncovered, because the rest of the override may correct other values, or revoke
 // a permission.

@@ -69,7 +69,7 @@ void MirrorCore::ReturnToCache(std::string_view key) {
     const EntryView invalid = newer.records.Find(key).value_or(EntryView());
     if (invalid.version == cached->records.Find(key).value_or(EntryView()).version + 1)
       withdrawal_.NoteCause(invalid);
-    withdrawn = withdrawal_.WithdrawChanges(*cached, newer, /*is_the_cause=*/false);
+    withdrawn = withdrawal_.WithdrawChanges(*cached, newer, /*cause_keys_max=*/0);
   }
   if (auto back = KeepsDeletions() ? JournalChangeBetween(newer, *cached) : std::nullopt) {
     back->rejected_revision =

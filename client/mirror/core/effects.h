@@ -41,8 +41,8 @@ struct Validate {
 };
 
 // Where the live values of a Publish come from: they stay as they are, come from the last
-// validation, are parsed from the published records, or return to their default values.
-enum class LiveSource { kUnchanged, kVerdict, kParseAgain, kDefaults };
+// validation, or are parsed from the published records.
+enum class LiveSource { kUnchanged, kVerdict, kParseAgain };
 
 // Serve these records to readers from now on.
 struct Publish {
@@ -73,7 +73,7 @@ struct ReportRejectedRecords {
 // Show that the mirror has deleted its data, because the cluster has denied it access for too long.
 struct ReportForgotten {};
 
-// Record the rollout on disk, and remember the live values that the change would replace.
+// Record the rollout on disk.
 struct BeginTrial {
   std::shared_ptr<const ProposedChange> change;
   uint64_t mirror_id = 0;  // The id under which this mirror takes part in rollouts.

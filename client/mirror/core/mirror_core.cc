@@ -117,6 +117,7 @@ void MirrorCore::Apply(const etcdserverpb::WatchResponse& response) {
   CurrentTrial* const trial = rollouts_.trial();
   for (const mvccpb::Event& event : response.events()) {
     guards_.OnEvent(event, versions_.Apply(event));
+    override_ends_.OnEvent(event, head());
     if (event.holdfast_decision())
       quarantine_.OnDecision(event.kv().key(), {head().store.incarnation, head().revision});
     if (trial != nullptr && (trial->tests_fix || trial->change->keys.Names(event.kv().key())))
@@ -132,6 +133,7 @@ void MirrorCore::OnFreshnessProof(uint64_t revision, uint64_t epoch, Claim claim
   Build();
   versions_.Advance(revision, epoch);
   if (first_revision_ == 0) first_revision_ = head().revision;
+  if (proofs_.AgeOf(claim, env_.clock) <= kFreshWithin) override_ends_.OnFresh(head());
   Review();  // A trial may have waited for this revision.
   claim.revision = revision;
   proofs_.SetForHead(claim, head().build);
@@ -239,7 +241,10 @@ void MirrorCore::Reject(const Version& version, const RejectionCause& cause) {
     const bool is_the_cause =
         !rejection_.is_active() && !served_is_invalid_ && version.layer == served().layer &&
         version.change_before_last <= served().revision && !absl::IsDeadlineExceeded(cause.why);
-    Journal(withdrawal_.WithdrawChanges(served(), version, is_the_cause));
+    // A guard rejects a change as a whole. Otherwise any of several keys may be a revocation.
+    const bool is_one_fault = cause.reason == RejectionCause::Reason::kGuard || !FailsClosed();
+    const size_t cause_keys_max = !is_the_cause ? 0 : is_one_fault ? SIZE_MAX : 1;
+    Journal(withdrawal_.WithdrawChanges(served(), version, cause_keys_max));
   }
   Reject(version.records.revision(), cause);
 }
@@ -337,7 +342,7 @@ void MirrorCore::Publish(effect::LiveSource live_source) {
   const Version& version = served();
   Claim claim = proofs_.served();
   claim.source = version.from_disk ? Source::kDisk : Source::kMirror;
-  auto withdrawn = withdrawal_.KeysWith(overrides_.withdrawn_by_agent());
+  auto withdrawn = Union(withdrawal_.KeysWith(overrides_.withdrawn_by_agent()), BlockedOverride());
   const bool has_enforced_changes = rejection_.is_active() && head().SameHistory(served()) &&
                                     head().revision >= enforced_.until_revision();
   if (guards_.is_adopted() && !has_enforced_changes) withdrawn = enforced_.KeysWith(withdrawn);
@@ -403,6 +408,7 @@ void MirrorCore::MarkAccepted(uint64_t revision) {
 void MirrorCore::OnOwnOverride(Override file) {
   overrides_.SetOwn(std::move(file));
   ApplyOverride(overrides_.Combined());
+  override_ends_.Follow(overrides_.own(), head());
   Review();
 }
 
@@ -449,7 +455,7 @@ void MirrorCore::DropRecords() {
   skipped_file_.reset();
   Emit(effect::RecordProbation{});
   EndRejection();
-  Publish(effect::LiveSource::kDefaults);
+  Publish();
   Emit(effect::ReportForgotten{});
   Emit(effect::Notify{had_records, before.records, served().records});
 }

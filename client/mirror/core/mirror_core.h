@@ -43,6 +43,7 @@
 #include "client/mirror/core/change_guards.h"
 #include "client/mirror/core/effects.h"
 #include "client/mirror/core/freshness_proofs.h"
+#include "client/mirror/core/override_ends.h"
 #include "client/mirror/core/overrides.h"
 #include "client/mirror/core/rejection.h"
 #include "client/mirror/core/service_health.h"
@@ -114,6 +115,7 @@ class MirrorCore {
     bool in_probation = false;
     bool is_journaled = false;
     ChangedKeys changed = ChangedKeys();  // Since the previous CacheFile.
+    Override ended_override = {};  // The part of the operator's file that these records have ended.
   };
 
   explicit MirrorCore(const Options& options);
@@ -384,6 +386,8 @@ class MirrorCore {
   void Publish(effect::LiveSource live_source = effect::LiveSource::kUnchanged);
   void EmitRejectedRecords();
   void ApplyOverride(const Override& file);
+  // Returns the keys of an override that waits behind a rejected update of a fail-closed prefix.
+  std::shared_ptr<const WithdrawnKeys> BlockedOverride() const;
   void DropRecords();
   void FreeOldVersions();
 
@@ -443,6 +447,7 @@ class MirrorCore {
   TakesEffect takes_effect_;
   RejectedRecords rejected_records_;
   Overrides overrides_;
+  OverrideEnds override_ends_;
   Probation probation_;
   Quarantine quarantine_;
   std::optional<Loaded> skipped_file_;  // Until it or the cluster's data has become the head.

@@ -36,8 +36,11 @@ std::optional<JournalChange> JournalChangeBetween(const Version& served, const V
 
 std::optional<JournalChange> Withdrawal::WithdrawChanges(const Version& served,
                                                          const Version& rejected,
-                                                         bool is_the_cause) {
+                                                         size_t cause_keys_max) {
   const StoreRecords newer = rejected.store_records();
+  size_t changed = 0;
+  served.store_records().ForEachChangedKey(newer, [&changed](std::string_view) { ++changed; });
+  const bool is_the_cause = changed <= cause_keys_max;
   JournalChange change = RejectionAt(served, rejected.revision);
   served.store_records().ForEachChangedKey(newer, [&](std::string_view key) {
     const uint64_t written_at = newer.Find(key).value_or(EntryView()).mod_revision;
@@ -97,12 +100,12 @@ bool Withdrawal::Clear() {
   return std::exchange(keys_, nullptr) != nullptr;
 }
 
-std::shared_ptr<const WithdrawnKeys> Withdrawal::KeysWith(
-    const std::shared_ptr<const WithdrawnKeys>& others) const {
-  if (keys_ == nullptr) return others;
-  if (others == nullptr) return keys_;
-  auto both = std::make_shared<WithdrawnKeys>(*keys_);
-  both->insert(others->begin(), others->end());
+std::shared_ptr<const WithdrawnKeys> Union(const std::shared_ptr<const WithdrawnKeys>& a,
+                                           const std::shared_ptr<const WithdrawnKeys>& b) {
+  if (a == nullptr) return b;
+  if (b == nullptr) return a;
+  auto both = std::make_shared<WithdrawnKeys>(*a);
+  both->insert(b->begin(), b->end());
   return both;
 }
 

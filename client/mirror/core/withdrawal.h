@@ -29,13 +29,18 @@ namespace holdfast::internal {
 // and the history are equal.
 std::optional<JournalChange> JournalChangeBetween(const Version& served, const Version& next);
 
+// Either argument, and the result, may be null if it has no keys.
+std::shared_ptr<const WithdrawnKeys> Union(const std::shared_ptr<const WithdrawnKeys>& a,
+                                           const std::shared_ptr<const WithdrawnKeys>& b);
+
 class Withdrawal {
  public:
-  // Withdraws the keys that differ between `served` and `rejected`. Set `is_the_cause` only if
-  // `rejected` is the bad change itself: it begins the rejection, and is at most one change ahead
-  // of `served`. Its keys then keep their old values until they change again.
+  // Withdraws the keys that differ between `served` and `rejected`. If there are at most
+  // `cause_keys_max`, they are the bad change itself, and keep their old values until they change
+  // again. Pass 0 unless `rejected` begins the rejection, and is at most one change ahead of
+  // `served`.
   std::optional<JournalChange> WithdrawChanges(const Version& served, const Version& rejected,
-                                               bool is_the_cause);
+                                               size_t cause_keys_max);
   // Withdraws all keys, after a full sync that was too large to be examined. `revision` is the
   // revision of that sync, which the mirror must reach to end the withdrawal.
   std::optional<JournalChange> WithdrawAll(const Version& served, uint64_t revision);
@@ -62,7 +67,9 @@ class Withdrawal {
   // The same, together with `others`, which may be null. The agent, a local proxy that feeds this
   // mirror, has withdrawn those.
   std::shared_ptr<const WithdrawnKeys> KeysWith(
-      const std::shared_ptr<const WithdrawnKeys>& others) const;
+      const std::shared_ptr<const WithdrawnKeys>& others) const {
+    return Union(keys_, others);
+  }
 
   // Exempts this write from WithdrawChanges, as the cause of the rejection.
   void NoteCause(const EntryView& write) { cause_.emplace(write.key, write.mod_revision); }

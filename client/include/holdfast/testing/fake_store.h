@@ -65,7 +65,7 @@ class FakeStore {
   struct Options {
     // Addresses; all serve the same data. The first is the leader.
     int members = 1;
-    // That ages are measured with: the client's, or null for the kernel's.
+    // That ages and TTLs are measured with: the client's, or null for the kernel's.
     std::shared_ptr<const base::Clock> clock = nullptr;
     uint64_t cluster_id = 7;
     uint64_t incarnation = 1;
