@@ -16,8 +16,7 @@ const State kMirrorLags("a mirror lags behind a flood of writes");
 
 void MirrorBulk(World& world, const bool& done) {
   ClientOptions options = world.LibraryOptions();
-  options.prefixes = {
-      {kBulk, Policy::FailStatic().MemoryOnly().HoldIfGrows(1e9).Probation(absl::ZeroDuration())}};
+  options.prefixes = {{kBulk, Policy::Latest().MemoryOnly()}};
   const auto client = Client::Open(options);
   if (!client.ok()) return;
   ObservedRead reading = {.user = "",

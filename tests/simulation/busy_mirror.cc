@@ -37,13 +37,8 @@ Validator SlowValidator(double seconds, Dice dice) {
 void ReadBusily(World& world, Dice dice) {
   ClientOptions options = world.LibraryOptions();
   options.prefixes = {
-      {kData,
-       Policy::FailStatic()
-           .MemoryOnly()
-           .HoldIfDeletes(1)
-           .HoldIfGrows(1e9)
-           .StartupWait(kNever)
-           .Validate(SlowValidator(dice.Pick({0.001, 0.05, 0.9}), dice.Fork()), absl::Seconds(1))}};
+      {kData, Policy::Latest().MemoryOnly().StartupWait(kNever).Validate(
+                  SlowValidator(dice.Pick({0.001, 0.05, 0.9}), dice.Fork()), absl::Seconds(1))}};
   const auto client = Client::Open(options);
   if (!client.ok()) return;
   Mirror& mirror = *(*client)->mirror(kData);

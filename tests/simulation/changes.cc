@@ -340,7 +340,7 @@ void GrowAndApprove(World& world, Dice dice) {
 // recorded command has it among its desired values.
 void ProposeGrowth(World& world, Dice /*dice*/) {
   const OperatorLock lock(world.configuring);
-  if (!world.is_staged) return;
+  if (!world.is_staged || !world.settings.has_guards()) return;
   const Periods::Scope period(world.guarded);
   const std::string key = fmt::format("{}large", kAppConfig);
   world.Run({"put", key, LargeValue(world), "--staged"});

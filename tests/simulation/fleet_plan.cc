@@ -24,7 +24,7 @@ OptionTexts DrawService(const std::string& name, Dice& dice) {
                   {"machines", dice.Pick({"1", "1", "2", "3"})},
                   {"workers", dice.Pick({"1", "2"})},
                   {"harm", dice.Pick({"crash", "report"})},
-                  {"policy", dice.Pick({"fail-static", "latest"})},
+                  {"policy", dice.Pick({"fail-static", "latest", "latest", "latest"})},
                   {"key", dice.OneIn(4) ? "b" : "a"}});
   return options;
 }
@@ -89,7 +89,7 @@ std::vector<Step> DrawCheckedFleetSteps(Dice& dice) {
                                              {{"lifetime", "4s"}}});
   test.insert({{"harm", dice.Pick({"crash", "exit", "report"})},
                {"workers", dice.Pick({"1", "2"})},
-               {"policy", dice.Pick({"fail-static", "latest"})}});
+               {"policy", dice.Pick({"fail-static", "latest", "latest", "latest"})}});
   OptionTexts production = test;
   production.insert({"machines", "2"});
   test.insert({{"service", "test"}, {"tier", "test"}});

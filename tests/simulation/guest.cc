@@ -161,7 +161,7 @@ void MirrorAsGuest(World& world) {
   ClientOptions options = world.LibraryOptions();
   options.credentials = Credentials::Password("guest", kPassword);
   options.prefixes = {
-      {kData, Policy::FailStatic().MemoryOnly().StartupWait(kNever).ForgetWhenDenied(kForgetTime)}};
+      {kData, Policy::Latest().MemoryOnly().StartupWait(kNever).ForgetWhenDenied(kForgetTime)}};
   const auto client = Client::Open(options);
   if (!client.ok()) return;
   for (bool was_forgotten = false; !world.settling; Sleep(absl::Milliseconds(250))) {

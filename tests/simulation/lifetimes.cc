@@ -1,7 +1,8 @@
 // Steps that write keys with a lease or an expiry, and the checker that none of these keys is
-// deleted early (G7) or stays forever (G13).
+// deleted early (G7) or stays forever (G13), in the store or in a mirror.
 #include <algorithm>
 
+#include "holdfast/client.h"
 #include "tests/simulation/data_clients.h"
 #include "tests/simulation/steps.h"
 
@@ -14,7 +15,11 @@ constexpr char kExpiring[] = "/expiring/";
 constexpr absl::Duration kDeletionTime = absl::Seconds(4);
 // A member may count this much of an outage against a lease before it notices the outage.
 constexpr absl::Duration kOutageNoticed = absl::Milliseconds(500);
+// The cluster's time reaches a mirror over the network, and so may be this late there.
+constexpr absl::Duration kMirrorTimeLag = absl::Seconds(2);
 
+const State kMirrorHidesKey("a stale mirror hides a key that has expired");
+const State kMirrorKeepsLease("a stale mirror serves a key with a lease");
 const State kLeaseExpires("a lease expires");
 const State kLeaseOutlivesFault("a lease is renewed through a fault");
 const State kKeyExpires("a key expires");
@@ -109,7 +114,58 @@ void CheckLifetimesIn(const World& world, const Store& store) {
   }
 }
 
+// Reads all keys of the mirror of `prefix`. Only a stale read may lack a key of its revision, and
+// only one whose TTL has passed.
+void ReadLifetimeMirror(World& world, const Mirror& mirror, const std::string& prefix) {
+  const Result<std::vector<Entry>> read = mirror.Scan(prefix);
+  if (!Judge<"G16/mirror-fails-read">().Expect(read.ok(), "{}", read.status().ToString())) return;
+  ObservedRead& reading = world.seen.reads.emplace_back(
+      ObservedRead{.user = "",
+                   .path = ThisProcess()->name,
+                   .range = prefix,
+                   .began = Now(),
+                   .ended = Now(),
+                   .revision = static_cast<int64_t>(read->fresh.revision()),
+                   .from_mirror = true});
+  for (const Entry& entry : read->value) reading.values[entry.key] = entry.value;
+  if (read->fresh.Within(kFreshWithin)) return;
+  for (const Entry& entry : read->value) {
+    if (entry.lease != 0) kMirrorKeepsLease.Reach();
+    if (entry.expires == 0) continue;
+    Judge<"G7/mirror-serves-expired-key">().Expect(
+        absl::FromUnixSeconds(entry.expires) + kMirrorTimeLag >= TrueTime(Now()),
+        "it served {}, which expired at {}", entry.key, entry.expires);
+  }
+  for (const ObservedWrite& writing : world.seen.writes) {
+    if (!InRange(writing.key, kExpiring) || !InRange(writing.key, prefix) ||
+        writing.began + writing.ttl > Now() || reading.values.contains(writing.key)) {
+      continue;
+    }
+    reading.marked.insert(writing.key);
+    const Version* const stored =
+        world.cluster.store().timeline.Find(writing.key, reading.revision);
+    if (stored != nullptr && stored->value.has_value()) kMirrorHidesKey.Reach();
+  }
+}
+
 }  // namespace
+
+void StartLifetimeMirror(World& world, Dice dice) {
+  world.StartClient("lifetime-mirror", dice, [&world](Dice own) {
+    ClientOptions options = world.LibraryOptions();
+    options.prefixes = {{kExpiring}, {kLeased}};
+    absl::StatusOr<std::unique_ptr<Client>> client;
+    for (; !world.settling; Sleep(own.Seconds(0.1, 2))) {
+      if (!client.ok() || own.OneIn(20)) {
+        client = absl::CancelledError("it restarts");
+        client = Client::Open(options);
+      }
+      if (!client.ok()) continue;
+      for (const char* const prefix : {kExpiring, kLeased})
+        ReadLifetimeMirror(world, *(*client)->mirror(prefix), prefix);
+    }
+  });
+}
 
 void StartLeaseHolder(World& world, Dice dice) {
   StartOnAgentHost(world, "lease-holder", dice, [&world](Dice own) {

@@ -27,8 +27,7 @@ class LoginService {
   void RunProcess() {
     world_.logins.process = ThisProcess();
     ClientOptions options = world_.LibraryOptions();
-    options.prefixes = {{kAccounts, Policy::FailClosedAfter(kLoginAgeMax, Proof::kEstimated)},
-                        {"/accounts-signing/"}};
+    options.prefixes = {{kAccounts, Policy::FailClosedAfter(kLoginAgeMax)}, {"/accounts-signing/"}};
     const auto client = Client::Open(options);
     if (!client.ok()) return CheckAdmitted(client.status());
     const auto accounts = Accounts::Open(client->get(), kAccounts);

@@ -34,7 +34,8 @@ struct ObservedRead {
   Moment ended;
   int64_t revision = 0;  // 0 if the response has no revision.
   Values values = {};
-  // The keys that the response marks as coming from a trial or an override.
+  // The keys that the response marks as coming from a trial or an override, and those that a stale
+  // mirror may hide because they have expired.
   std::set<std::string> marked = {};
   bool from_mirror = false;
   bool linearizable = false;

@@ -40,7 +40,6 @@ class Planner {
   Plan DrawBenchmark() {
     settings_.theme = Theme::kBenchmark;
     settings_.length = absl::Minutes(5);
-    settings_.probation = absl::Minutes(1);
     Start("StartLibraryClient");
     Start("StartApplication", 5);
     Add("ChangeWell", 10);
@@ -91,7 +90,7 @@ class Planner {
     s.staged = Wants(Theme::kRollouts, 12);
     s.harm_kind =
         dice_.Pick({HarmKind::kCrash, HarmKind::kHang, HarmKind::kErrors, HarmKind::kInvalid});
-    s.probation = absl::Seconds(dice_.Pick({5, 60}));
+    s.probation = absl::Seconds(dice_.Pick({0, 0, 0, 0, 5, 60}));
     s.large_prefixes = dice_.OneIn(2);
   }
 
@@ -249,6 +248,7 @@ class Planner {
   void AddLifetimes() {
     Start("StartLeaseHolder", Count(0, 2));
     Start("StartExpiringWriter", Count(0, 1));
+    Start("StartLifetimeMirror", Count(0, 1));
     if (!dice_.OneIn(3)) AddWorker();
     if (AddWrongClock() && !dice_.OneIn(3)) AddBlackout();
     if (settings_.members == 1 || dice_.OneIn(4)) Add("PauseMember", Count(1, 4));

@@ -76,7 +76,9 @@ struct Settings {
   bool staged = false;
   HarmKind harm_kind = HarmKind::kCrash;
   // How long a service must serve new data before a crash is no longer blamed on that data.
-  absl::Duration probation = absl::Minutes(1);
+  // If it is zero, services have the default policy. Otherwise they name `fail-static`.
+  absl::Duration probation = absl::ZeroDuration();
+  bool has_guards() const { return probation > absl::ZeroDuration(); }
 
   std::string ToString() const;
 };

@@ -99,9 +99,12 @@ class ServiceProcess {
       if (world_.is_staged) options.prefixes.push_back({kAppConfig, closed});
       return options;
     }
-    Policy policy = Policy::FailStatic()
-                        .Probation(world_.settings.probation)
-                        .Disk(options.disk_dir, kCacheFiles);
+    Policy policy = Policy::Latest();
+    if (world_.settings.has_guards()) {
+      policy = Policy::FailStatic()
+                   .Probation(world_.settings.probation)
+                   .Disk(options.disk_dir, kCacheFiles);
+    }
     if (service_.kind == Service::Kind::kApplication)
       policy.Validate(std::bind_front(&ServiceProcess::Validate, this));
     if (!service_.takes_trials) policy.NoTrials();
@@ -234,7 +237,7 @@ class ServiceProcess {
     const bool may_be_approved = world_.has_approved && world_.compactions.Overlap(-kNever, Now());
     const bool is_one_store =
         world_.StoreOf(reading) != nullptr && world_.StoreOf(reading) == world_.StoreOf(*previous_);
-    if (world_.guarded.count() > 0) {
+    if (world_.settings.has_guards() && world_.guarded.count() > 0) {
       Judge<"G9/guard-lets-deletion-pass">()
           .Unless(!is_one_store, kBetweenStores)
           .When(may_be_approved, "after-approval-and-compaction")
@@ -298,7 +301,8 @@ class ServiceProcess {
       service_.harmed_by.insert(value);
       switch (world_.settings.harm_kind) {
         case HarmKind::kCrash:
-          if (!reading.marked.contains(key)) CheckCrashLoop(key, reading);
+          if (world_.settings.has_guards() && !reading.marked.contains(key))
+            CheckCrashLoop(key, reading);
           _exit(kCrashed);
         case HarmKind::kHang:
           Sleep(kHangNoticedAfter);
@@ -398,7 +402,7 @@ class ServiceProcess {
   Dice dice_;
   const std::string name_ = service_.host->name;
   const Moment began_ = Now();
-  const Proof min_proof_ = dice_.Pick({Proof::kProven, Proof::kEstimated});
+  const Proof min_proof_ = dice_.Pick({Proof::kProven, Proof::kEstimated, Proof::kEstimated});
   const ObservedRead* previous_ = nullptr;
   std::set<std::string> harmed_by_;
   std::set<std::string> marked_bad_;
@@ -555,7 +559,8 @@ void SettleServices(World& world) {
     const auto accidents = std::ranges::count_if(world.seen.incidents, [&](const Incident& one) {
       return one.kind == Incident::Kind::kAccident && one.service == service.host->name;
     });
-    if (!is_current() && accidents + std::ssize(service.harmed_by) > 1) {
+    if (world.settings.has_guards() && !is_current() &&
+        accidents + std::ssize(service.harmed_by) > 1) {
       world.has_approved = true;
       world.Run({"accept", kConfig});
       Sleep(2 * kFreshWithin);

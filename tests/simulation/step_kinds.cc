@@ -68,7 +68,7 @@ const std::map<std::string_view, StepKind> kStepKinds = {
      {.with_options = DeployService,
       .options = "service=web machines=1 workers=1 key=a|b reads=always|live|at-start|never "
                  "harm=crash|exit|report|reject lifetime=inf pause=1s idle_parent=false|true "
-                 "names_by_site=false|true policy=fail-static|latest tier=production|test",
+                 "names_by_site=false|true policy=latest|fail-static tier=production|test",
       .needs = "fleet"}},
     {"DisableAccount", {.plain = DisableAccount, .needs = "accounts"}},
     {"DisturbMachine",
@@ -165,6 +165,7 @@ const std::map<std::string_view, StepKind> kStepKinds = {
     {"StartIdleService", {.plain = StartIdleService}},
     {"StartLeaseHolder", {.plain = StartLeaseHolder}},
     {"StartLibraryClient", {.plain = StartLibraryClient}},
+    {"StartLifetimeMirror", {.plain = StartLifetimeMirror}},
     {"StartLoginService", {.plain = StartLoginService, .needs = "accounts"}},
     {"StartReadProbe", {.plain = StartReadProbe}},
     {"StartSessionClient", {.plain = StartSessionClient}},

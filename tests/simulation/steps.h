@@ -85,6 +85,8 @@ void OverwhelmReaders(World& world, Dice dice);
 // lifetimes.cc: clients that write keys with a lease or an expiry.
 void StartLeaseHolder(World& world, Dice dice);
 void StartExpiringWriter(World& world, Dice dice);
+// A service that mirrors the keys of those two, with the default policy.
+void StartLifetimeMirror(World& world, Dice dice);
 
 // space.cc: compaction and disk use.
 void CompactHistory(World& world, Dice dice);
