@@ -2,7 +2,7 @@ add_library(holdfast_base STATIC
   address_book.cc atomic_file.cc boot_identity.cc check.cc clock.cc crc32c.cc file.cc file_error.cc
   frames.cc futex.cc log.cc log_limit.cc log_queue.cc memory_limit.cc pem.cc pool.cc rng.cc
   runtime.cc secret_text.cc shell_line.cc standard_output.cc steady.cc strings.cc timer.cc
-  user_text.cc version.cc)
+  user_text.cc version.cc wall_reading.cc)
 set_source_files_properties(version.cc PROPERTIES SKIP_UNITY_BUILD_INCLUSION ON
   SKIP_PRECOMPILE_HEADERS ON COMPILE_DEFINITIONS HOLDFAST_VERSION="${PROJECT_VERSION}")
 target_include_directories(holdfast_base PUBLIC ${PROJECT_SOURCE_DIR})

@@ -99,6 +99,7 @@ class Replica {
   const storage::LogStore* log() const { return log_.get(); }
   const StorageMetrics* metrics() const { return &metrics_; }
   raft::RaftNode* node() const { return node_.get(); }
+  const raft::FreshnessFile* freshness_file() const { return freshness_file_.get(); }
   KvStateMachine* machine() const { return machine_.get(); }
   RequestPipeline* pipeline() const { return pipeline_.get(); }
   Admission* admission() const { return admission_.get(); }

@@ -305,6 +305,7 @@ void ServerImpl::MakeContext() {
              .peers = peers_.get(),
              .on_fatal = DieIn(runtime_, config_.data_dir)};
   member_.access = access_.get();
+  member_.freshness_file = replica_->freshness_file();
   if (config_.slow_request > absl::ZeroDuration()) member_.slow_request = config_.slow_request;
   member_.features = Add<Features>(AllowedClusterVersion(config_.use_segments));
   // Features stays behind the gate, because a store needs it to get its first revision.

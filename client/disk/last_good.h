@@ -33,6 +33,7 @@
 #include "absl/status/statusor.h"
 #include "absl/time/time.h"
 #include "base/clock.h"
+#include "base/wall_reading.h"
 #include "client/common/claim.h"
 #include "client/disk/cached_records.h"
 #include "client/disk/changed_keys.h"
@@ -50,13 +51,9 @@
 
 namespace holdfast::internal {
 
-// The wall clock, and whether the kernel calls it synchronized (adjtimex); the kernel's boot id and
-// time namespace. All replaceable in tests.
-struct WallReading {
-  absl::Time now;
-  bool synchronized = false;
-  absl::Duration error = absl::InfiniteDuration();  // the kernel's estimate (maxerror)
-};
+using base::WallReading;
+
+// The clocks, the kernel's boot id and the time namespace. All replaceable in tests.
 struct Surroundings {
   std::shared_ptr<const base::Clock> clock;  // not null
   std::function<WallReading()> wall;

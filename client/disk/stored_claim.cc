@@ -24,12 +24,8 @@ bool SameClock(const StoredClaim& stored, const Surroundings& surroundings,
          stored.claim.at.boot_ns <= stored.written.boot_ns && stored.written.boot_ns <= now.boot_ns;
 }
 
-absl::Duration AgeByWall(const StoredClaim& stored, const WallReading& wall,
-                         double max_clock_slow) {
-  const absl::Duration when_written =
-      stored.claim.extra + base::Elapsed(stored.claim.at, stored.written, max_clock_slow);
-  return when_written + std::max(absl::ZeroDuration(), wall.now - stored.wall.now) +
-         stored.wall.error + wall.error;
+absl::Duration AgeWhenWritten(const StoredClaim& stored, double max_clock_slow) {
+  return stored.claim.extra + base::Elapsed(stored.claim.at, stored.written, max_clock_slow);
 }
 
 Claim Unknown(Claim claim) {
@@ -51,9 +47,8 @@ Claim ByClock(const StoredClaim& stored, const base::ClockSample& now, WallReadi
   for (WallReading* reading : {&then, &wall}) {
     if (reading->error == absl::InfiniteDuration()) reading->error = absl::ZeroDuration();
   }
-  StoredClaim known = stored;
-  known.wall = then;
-  const absl::Duration by_wall = AgeByWall(known, wall, max_clock_slow);
+  const absl::Duration by_wall =
+      AgeWhenWritten(stored, max_clock_slow) + base::WallElapsed(then, wall);
   if (by_wall > claim.extra + base::Elapsed(claim.at, now, max_clock_slow)) {
     claim.at = now;
     claim.extra = by_wall;
@@ -117,12 +112,9 @@ Claim ClaimNow(const StoredClaim& stored, const Surroundings& surroundings, doub
     return Unknown(claim);
   }
   if (SameClock(stored, surroundings, now)) return ByClock(stored, now, wall, max_clock_slow);
-  const bool believed = stored.wall.synchronized && wall.synchronized &&
-                        stored.wall.now != absl::InfinitePast() && wall.now >= stored.wall.now &&
-                        wall.now >= latest_wall;
   const absl::Duration age =
-      believed ? AgeByWall(stored, wall, max_clock_slow) : absl::InfiniteDuration();
-  if (age == absl::InfiniteDuration()) return Unknown(claim);
+      AgeWhenWritten(stored, max_clock_slow) + base::EstimateElapsed(stored.wall, wall);
+  if (age == absl::InfiniteDuration() || wall.now < latest_wall) return Unknown(claim);
   Claim estimated = claim;
   estimated.at = now;
   estimated.extra = age;

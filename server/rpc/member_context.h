@@ -12,6 +12,7 @@
 #include "storage/damage.h"
 
 namespace holdfast::raft {
+class FreshnessFile;
 class RaftNode;
 }  // namespace holdfast::raft
 
@@ -42,6 +43,8 @@ struct MemberContext {
   std::function<void(const absl::Status&)> on_fatal = [](const absl::Status&) {};
   ClientAccess* access = nullptr;  // Remembers rejected clients. It may be null.
   absl::Duration slow_request = absl::InfiniteDuration();  // A request that takes longer is logged.
+  // Estimates the age of the data after a reboot. It may be null.
+  const raft::FreshnessFile* freshness_file = nullptr;
 
   // Stops the process if `status` reports corrupt data, because other data may then be corrupt too.
   void StopIfDamaged(const absl::Status& status) const {

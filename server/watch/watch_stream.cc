@@ -6,6 +6,7 @@
 #include "base/check.h"
 #include "base/strings.h"
 #include "protocol/store_order.h"
+#include "replication/freshness_record.h"
 #include "server/request/admission.h"
 #include "server/request/client_table.h"
 #include "server/watch/watch_hub_impl.h"
@@ -22,6 +23,23 @@ using etcdserverpb::WatchResponse;
 constexpr int64_t kNoWatch = -1;
 // A progress interval is stretched by up to a tenth (etcd's), so that streams spread.
 constexpr int64_t kJitterPart = 10;
+
+// Freshness F3: the age of the entries up to `delivered`, which the watch has got. Evaluated now;
+// what comes after, the client counts itself.
+void SetBookmarkAge(const MemberContext& member, Index delivered,
+                    etcdserverpb::WatchBookmark* bookmark) {
+  const auto in_us = [](absl::Duration age) {
+    return static_cast<uint64_t>(absl::ToInt64Microseconds(absl::Ceil(age, absl::Microseconds(1))));
+  };
+  if (const std::optional<raft::Claim> claim = member.node->ClaimFor(delivered))
+    return bookmark->set_age_us(in_us(claim->AgeAt(member.runtime->Sample())));
+  if (member.freshness_file == nullptr || member.node->claim().has_value()) return;
+  // Freshness F5. Every release takes age_us for a proof, so an estimate never goes there.
+  if (const std::optional<absl::Duration> age = member.freshness_file->EstimateAge(delivered)) {
+    bookmark->set_records_age_us(in_us(*age));
+    bookmark->set_records_age_is_estimated(true);
+  }
+}
 
 }  // namespace
 
@@ -342,15 +360,7 @@ void WatchHubImpl::Mark(StreamState& stream, const etcdserverpb::WatchMark& mark
         extension.set_time_ms(absl::ToUnixMillis(time->latest));
       bookmark->MergeFromString(extension.SerializeAsString());
     }
-    // Freshness F3: a claim of an index that is delivered. Evaluated now; what comes after, the
-    // client counts itself.
-    std::optional<raft::Claim> claim;
-    if (const auto index = IndexFor(delivered)) claim = member_.node->ClaimFor(*index);
-    if (claim.has_value()) {
-      const absl::Duration age = claim->AgeAt(member_.runtime->Sample());
-      bookmark->set_age_us(
-          static_cast<uint64_t>(absl::ToInt64Microseconds(absl::Ceil(age, absl::Microseconds(1)))));
-    }
+    if (const auto index = IndexFor(delivered)) SetBookmarkAge(member_, *index, bookmark);
     PushControl(stream, mark.watch_id(), delivered, response);
     sinks = TakeSinks();
   }

@@ -31,6 +31,7 @@ constexpr std::string_view kWallTimes[] = {"absl::Now()", "gettimeofday(", "time
 const std::map<std::string, std::string> kDates = {
     {"base/runtime.h", "the wall clock of members and agents"},
     {"base/steady_absl.cc", "turns Abseil's wall-clock deadlines into durations"},
+    {"base/wall_reading.cc", "estimates an age across a reboot (Freshness 7)"},
     {"client/accounts/accounts.cc", "whether an API key or a session has expired"},
     {"client/ctl/auth/auth_recover.cc", "the date of a recovery request"},
     {"client/ctl/backup/backup_job.cc", "the date of a backup, and the age of earlier ones"},
@@ -40,7 +41,6 @@ const std::map<std::string, std::string> kDates = {
     {"client/ctl/migrate/migrate.cc", "whether a key that the target lacks has expired"},
     {"client/config/tls_files.cc", "how long a certificate is valid"},
     {"client/examples/config_service.cc", "prints the time"},
-    {"client/disk/surroundings.cc", "estimates an age across a reboot (Freshness 7)"},
     {"client/disk/override_file.cc", "the age of a file, whose times are the wall clock's"},
     {"client/testing/fake_data.cc", "the time at which a TTL ends"},
     {"wire/tls/tls_context.h", "whether a new certificate is valid"},

@@ -330,6 +330,38 @@ TEST_F(FreshnessRecord, ComesBackInTheSameBoot) {
   EXPECT_EQ(read->at.raw_ns, claim.at.raw_ns);
 }
 
+// The wall clock, `after` an arbitrary time.
+base::WallReading SynchronizedWall(absl::Duration after) {
+  return {absl::FromUnixSeconds(1'800'000'000) + after, true, absl::Seconds(1)};
+}
+
+TEST_F(FreshnessRecord, OfAnotherBootGivesAnEstimateAndNoProof) {
+  Claim claim = Now();
+  claim.extra = absl::Minutes(10);
+  ASSERT_TRUE(WriteFreshnessRecord(path_, claim, "other-boot/", SynchronizedWall({})).ok());
+  FreshnessFile file(path_);
+  EXPECT_FALSE(file.Read().has_value());
+  const base::WallReading later = SynchronizedWall(absl::Hours(1));
+  const absl::Duration age = file.EstimateAge(claim.index, later).value_or(absl::ZeroDuration());
+  EXPECT_GE(age, absl::Minutes(70) + absl::Seconds(2));  // With the errors of both readings.
+  EXPECT_LT(age, absl::Minutes(75));
+  EXPECT_FALSE(file.EstimateAge(Index(claim.index.value - 1), later).has_value());
+}
+
+TEST_F(FreshnessRecord, GivesNoEstimateUnlessTheWallClockCanBeTrusted) {
+  base::WallReading unset = SynchronizedWall(absl::Hours(1));
+  unset.synchronized = false;
+  ASSERT_TRUE(WriteFreshnessRecord(path_, Now(), ClockOrigin(), SynchronizedWall({})).ok());
+  const FreshnessFile file(path_);
+  EXPECT_FALSE(file.EstimateAge(Index(42), unset).has_value());
+  EXPECT_FALSE(file.EstimateAge(Index(42), SynchronizedWall(-absl::Seconds(1))).has_value());
+  // This shorter record, which is also that of 1.0.0, leaves a part of the first behind it.
+  ASSERT_TRUE(WriteFreshnessRecord(path_, Now(), ClockOrigin(), unset).ok());
+  FreshnessFile undated(path_);
+  EXPECT_TRUE(undated.Read().has_value());
+  EXPECT_FALSE(undated.EstimateAge(Index(42), SynchronizedWall(absl::Hours(2))).has_value());
+}
+
 // What /proc says to a process with these offsets in a time namespace of this number.
 class FakeProc {
  public:
