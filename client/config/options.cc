@@ -11,12 +11,12 @@
 #include "base/user_text.h"
 #include "client/config/endpoint.h"
 #include "client/config/tls_files.h"
+#include "protocol/client_limits.h"
 #include "protocol/labels.h"
 
 namespace holdfast {
 namespace {
 
-constexpr size_t kPrefixesMax = 1000;
 constexpr std::string_view kTokenPrefix = "hf1.";
 
 absl::Status Invalid(std::string_view field, std::string_view why) {
@@ -83,8 +83,11 @@ absl::Status HedgePolicy::Validate() const {
 namespace {
 
 absl::Status CheckPrefixes(const std::vector<PrefixOptions>& prefixes) {
-  if (prefixes.size() > kPrefixesMax) {
-    return Invalid("prefixes", fmt::format("has more than {} entries", kPrefixesMax));
+  if (prefixes.size() > protocol::kClientPrefixesMax) {
+    return Invalid("prefixes",
+                   fmt::format("has {} entries, and the limit is {}: mirror a shorter prefix that "
+                               "covers several of them",
+                               prefixes.size(), protocol::kClientPrefixesMax));
   }
   std::vector<std::string_view> sorted;
   for (const PrefixOptions& one : prefixes) {

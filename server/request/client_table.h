@@ -25,6 +25,7 @@
 #include "absl/time/time.h"
 #include "base/clock.h"
 #include "holdfast/client.pb.h"
+#include "protocol/client_limits.h"
 #include "server/apply/credential_prefixes.h"
 #include "server/request/mirror_watches.h"
 
@@ -41,7 +42,7 @@ class ClientTable {
   static constexpr size_t kIdBytesMax = 64;
   static constexpr size_t kTextBytesMax = 256;  // name, version, why; a link has 32
   static constexpr size_t kPrefixBytesMax = 256;
-  static constexpr size_t kPrefixesMax = 64;
+  static constexpr size_t kPrefixesMax = protocol::kClientPrefixesMax;
   static constexpr int kReportedEndpointsMax = 32;
 
   ClientTable(const base::Clock* clock, Options options)

@@ -82,7 +82,9 @@ TEST(ClientTable, RefusesNonsenseAndCutsWhatIsTooLong) {
   EXPECT_FALSE(table.Take(Of("a b"), "").ok());
   EXPECT_FALSE(table.Take(Of(std::string(65, 'x')), "").ok());
   v1::ReportRequest many = Of("a");
-  for (int i = 0; i < 65; ++i) many.add_prefixes();
+  for (size_t i = 0; i < ClientTable::kPrefixesMax; ++i) many.add_prefixes();
+  EXPECT_TRUE(table.Take(many, "").ok());
+  many.add_prefixes();
   EXPECT_FALSE(table.Take(many, "").ok());
   v1::ReportRequest longs = Of("a");
   longs.set_name(std::string(10'000, '\xc3'));
