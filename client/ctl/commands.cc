@@ -101,14 +101,17 @@ absl::StatusOr<std::string> ReadAll(std::istream& in) {
   return all;
 }
 
-// Before all keys are deleted: an unset variable with --prefix says just that.
-bool Confirmed(Client& client, absl::Duration timeout, Io io) {
-  RangeQuery all = RangeQuery::Prefix("");
-  all.count_only = true;
-  const auto count = client.Range(all, ReadOptions::Linearizable().Deadline(timeout));
-  io.err << "The prefix is empty: this deletes all "
-         << (count.ok() ? fmt::format("{} keys", count->value.count) : std::string("keys")) << ". ";
-  return SaysYes(io);
+// An unset variable in a script makes the prefix empty.
+absl::Status CheckDeletionOfAllKeys(const Common& common, const std::vector<Op>& ops) {
+  const RangeQuery all = Op::DeletePrefix("").query();
+  const bool deletes_all = std::ranges::any_of(ops, [&](const Op& op) {
+    return op.kind() == Op::Kind::kDelete && op.query().key == all.key &&
+           op.query().range_end == all.range_end;
+  });
+  if (!deletes_all || common.staging.accept) return absl::OkStatus();
+  return absl::InvalidArgumentError(
+      "the prefix is empty, so this would delete every key; nothing was changed: name a prefix, or "
+      "add --accept if that is intended");
 }
 
 WriteOptions WriteOptionsOf(const Common& common) {
@@ -307,12 +310,10 @@ ExitCode Put(const Common& common, const std::string& key, std::optional<std::st
 ExitCode Delete(const Common& common, const std::string& key, bool prefix, Io io) {
   const auto client = OpenClient(common);
   if (!client.ok()) return UsageError(client.status(), io);
-  if (prefix && key.empty() && io.terminal && !Confirmed(**client, common.timeout, io)) {
-    return UsageError(absl::CancelledError("nothing was deleted"), io);
-  }
-  if (common.staging.propose) {
-    return ProposeChanges(common, {prefix ? Op::DeletePrefix(key) : Op::Delete(key)}, io);
-  }
+  const std::vector<Op> ops = {prefix ? Op::DeletePrefix(key) : Op::Delete(key)};
+  if (const absl::Status status = CheckDeletionOfAllKeys(common, ops); !status.ok())
+    return UsageError(status, io);
+  if (common.staging.propose) return ProposeChanges(common, ops, io);
   const WriteOptions options = WriteOptionsOf(common);
   const auto result =
       prefix ? (*client)->DeletePrefix(key, options) : (*client)->Delete(key, options);
@@ -320,8 +321,7 @@ ExitCode Delete(const Common& common, const std::string& key, bool prefix, Io io
   TellOfProposal(common, result->rollout, io);
   io.out << (common.json ? DeleteJson(*result) : fmt::format("{}\n", result->deleted))
          << std::flush;
-  return AfterWrite(common, {prefix ? Op::DeletePrefix(key) : Op::Delete(key)}, *result,
-                    result->deleted, io);
+  return AfterWrite(common, ops, *result, result->deleted, io);
 }
 
 ExitCode RunTxn(const Common& common, Io io) {
@@ -331,6 +331,9 @@ ExitCode RunTxn(const Common& common, Io io) {
   if (!script.ok()) return UsageError(script.status(), io);
   const auto txn = ParseTxnScript(*script);
   if (!txn.ok()) return UsageError(txn.status(), io);
+  absl::Status allowed = CheckDeletionOfAllKeys(common, txn->then_ops());
+  allowed.Update(CheckDeletionOfAllKeys(common, txn->else_ops()));
+  if (!allowed.ok()) return UsageError(allowed, io);
   if (common.staging.propose) {
     if (txn->compares().empty() && txn->else_ops().empty()) {
       return ProposeChanges(common, txn->then_ops(), io);

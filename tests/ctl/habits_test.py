@@ -44,6 +44,14 @@ class EverydayUse(Changes):
         self.ctl("get k -w table")
         self.assertIn("-w table has no effect", self.said)
 
+    def test_an_empty_variable_deletes_nothing_without_accept(self) -> None:
+        revision = self.put("/app/a", "1")
+        for words, script in (("del '' --prefix", b""), ("del '' --prefix --staged", b""),
+                              ("txn", b'\ndel "" --prefix\n'), ("txn", b'version("k") = "1"\n\n\ndel "" --prefix\n')):
+            self.assertIn("--accept", self.ctl(words, USAGE, script))
+        self.assertEqual(self.revision(), revision)
+        self.assertEqual(self.ctl("del '' --prefix --accept"), "1\n")
+
     def test_a_prefix_that_matches_nothing_is_warned_of(self) -> None:
         before, changed = self.put("/app/a", "1"), self.put("/app/a", "2")
         for line, words in ((f"undo {changed} 4", "one at a time"),

@@ -66,9 +66,10 @@ void AddStagedWrite(CLI::App& write, Common::Staging& staging) {
       "Propose the change to a staged prefix, and wait until its rollout commits or halts it");
   write.add_flag("--no-wait", staging.no_wait, "With --staged, do not wait for the rollout")
       ->needs(staged);
-  write.add_flag("--accept", staging.accept,
-                 "Let the change pass a rule's guards against mass deletion and growth; with "
-                 "--staged, also those of mirrors");
+  write.add_flag(
+      "--accept", staging.accept,
+      "Let the change pass a rule's guards against mass deletion and growth, or delete all "
+      "keys; with --staged, also pass the guards of mirrors");
   write
       .add_flag("--retry", staging.retry,
                 "With --staged, try the change even if it has failed before")
