@@ -5,7 +5,7 @@ include(CMakePackageConfigHelpers)
 # Objects of their own, never in a unit with others: a program that links the archive by hand needs
 # libcrypt only if it uses Accounts.
 add_library(holdfast_accounts OBJECT
-  accounts/account_snapshot.cc accounts/digests.cc accounts/fields.cc accounts/grant.cc accounts/loss_guard.cc
+  accounts/account_snapshot.cc accounts/digests.cc accounts/fields.cc accounts/grant.cc
   accounts/make_records.cc accounts/names.cc accounts/read_records.cc accounts/accounts.cc
   accounts/c_accounts.cc accounts/verification_cache.cc accounts/signing.cc)
 target_include_directories(holdfast_accounts PRIVATE include)

@@ -83,7 +83,7 @@ add_library(holdfast_server STATIC
   rollouts/proposals.cc
   apply/staging_records.cc
   apply/limit_check.cc apply/limit_rules.cc apply/prefix_counts.cc request/rule_approvals.cc
-  ui/history_checkup.cc
+  ui/accounts_checkup.cc ui/history_checkup.cc
   request/write_rates.cc rollouts/limit_plans.cc rollouts/limited_prefixes.cc
   rollouts/rollout_cache.cc rollouts/census_rounds.cc rollouts/check_ins.cc rollouts/controller.cc
   rollouts/driver.cc rollouts/past_rollouts.cc rollouts/plans.cc rollouts/rollout_writer.cc

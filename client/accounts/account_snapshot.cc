@@ -10,7 +10,6 @@
 #include "base/password.h"
 #include "base/strings.h"
 #include "client/accounts/digests.h"
-#include "client/accounts/loss_guard.h"
 #include "client/accounts/names.h"
 
 namespace holdfast::internal {
@@ -38,20 +37,30 @@ absl::StatusOr<Record> RecordIn(const AccountSnapshot& snapshot, const EntryView
   return std::get<ParseMemo<Record>>(*snapshot.memos).Get(entry.value, parse);
 }
 
+// Returns true if the rejected update has a new tombstone for the record at `key`. That tells a
+// removal from a record that a replaced store has merely lost.
+bool HasNewTombstone(const AccountSnapshot& snapshot, const std::string& key) {
+  if (snapshot.newer.records.size() == 0) return false;
+  const std::string tombstone = accounts::RemovalPath(snapshot.prefix, key);
+  const std::optional<EntryView> is = snapshot.newer.records.Find(tombstone);
+  return is.has_value() &&
+         is->mod_revision != snapshot.records.Find(tombstone).value_or(EntryView()).mod_revision;
+}
+
 // Finds and parses a record. Errors do not quote an unknown name, because people type their
 // password in place of their name.
 template <class Record>
 absl::StatusOr<Found<Record>> LookUp(const AccountSnapshot& snapshot, const std::string& key,
                                      const char* what) {
-  if (snapshot.withdrawn != nullptr && snapshot.withdrawn->contains(key)) {
+  if (snapshot.withdrawn != nullptr &&
+      (snapshot.withdrawn->contains(key) || snapshot.withdrawn->contains(""))) {
     return absl::UnavailableError(
         fmt::format("the {} has changed in the store, and this service or its agent has not "
                     "accepted the change",
                     what));
   }
   std::optional<EntryView> entry = snapshot.newer.records.Find(key);
-  if (snapshot.newer.IsIntended(key) ||
-      RemovedOnPurpose(snapshot.prefix, key, snapshot.records, snapshot.newer.records)) {
+  if (snapshot.newer.IsIntended(key) || HasNewTombstone(snapshot, key)) {
     if (!entry.has_value()) return snapshot.Deny(fmt::format("the {} was removed", what));
   } else if (!entry.has_value() || !RecordIn<Record>(snapshot, *entry).ok()) {
     entry = snapshot.records.Find(key);

@@ -51,10 +51,10 @@ struct AccountSnapshot {
   absl::Time now;      // The wall-clock time with which expiry times are compared.
   RecordMemos* memos;  // Must not be null.
   // An update that the mirror has rejected, if any. Its valid records take precedence over
-  // `records`. So do its deletions and invalid records if they are marked as intentional.
+  // `records`. So do its deletions and invalid records, unless a replaced store arrived with them.
   RejectedRecords newer = {};
-  // Keys with a change that an agent (the local proxy that feeds the mirror) has not accepted,
-  // which cannot be used. May be null.
+  // Keys that cannot be used, because they have a change that is in neither `records` nor `newer`.
+  // The empty key stands for all keys. May be null.
   std::shared_ptr<const WithdrawnKeys> withdrawn = nullptr;
 
   absl::StatusOr<CredentialRecords> FindUser(std::string_view name) const;

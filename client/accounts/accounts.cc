@@ -4,7 +4,6 @@
 
 #include <algorithm>
 #include <atomic>
-#include <functional>
 #include <optional>
 #include <utility>
 
@@ -15,7 +14,6 @@
 #include "base/password.h"
 #include "client/accounts/account_snapshot.h"
 #include "client/accounts/digests.h"
-#include "client/accounts/loss_guard.h"
 #include "client/accounts/names.h"
 #include "client/accounts/signing.h"
 #include "client/accounts/verification_cache.h"
@@ -82,7 +80,7 @@ class Accounts::Impl {
     if (!mirror->GetRejectedRecords().has_value()) return status;
     absl::Status named(status.code(),
                        fmt::format("newer account data was rejected (`holdfastctl clients` shows "
-                                   "why; if a removal is intended, run `accounts approve`), so: {}",
+                                   "why), so: {}",
                                    std::string(status.message())));
     status.ForEachPayload([&](auto type, const auto& payload) { named.SetPayload(type, payload); });
     return named;
@@ -196,10 +194,8 @@ absl::StatusOr<std::unique_ptr<Accounts>> Accounts::Open(Client* client, std::st
 
 std::unique_ptr<Accounts> internal::AccountsOn(MirrorImpl* mirror,
                                                const absl::StatusOr<MirrorImpl*>& signing) {
-  mirror->Adopt(
-      std::bind_front(CheckAccountLosses, mirror->prefix(), mirror->policy().hold_if_deletes()),
-      std::bind_front(IsDeliberateChange, mirror->prefix()));
-  if (signing.ok()) (*signing)->Adopt(CheckSigningLosses);
+  mirror->Adopt();
+  if (signing.ok()) (*signing)->Adopt();
   return std::unique_ptr<Accounts>(new Accounts(std::make_unique<Accounts::Impl>(mirror, signing)));
 }
 

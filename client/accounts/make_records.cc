@@ -44,7 +44,6 @@ std::string ApiKeyPath(std::string_view prefix, std::string_view id) {
 std::string SignerPath(std::string_view prefix, std::string_view id) {
   return fmt::format("{}signers/{}", prefix, id);
 }
-std::string ApprovalPath(std::string_view prefix) { return fmt::format("{}approved", prefix); }
 std::string RemovalPath(std::string_view prefix, std::string_view path) {
   if (path.starts_with(prefix)) path.remove_prefix(prefix.size());
   return fmt::format("{}removed/{}", prefix, path);
@@ -117,11 +116,6 @@ std::string ToJson(const Signer& signer) {
 
 std::string ToJson(const SigningKey& key) {
   return WithoutDefaults({{"private_key", base::ToBase64Url(key.private_key)}});
-}
-
-std::string ToJson(const Approval& approval) {
-  return WithoutDefaults(
-      {{"users", approval.users}, {"keys", approval.keys}, {"at", OrNull(approval.at)}});
 }
 
 }  // namespace holdfast::accounts

@@ -89,14 +89,6 @@ void ReadFields(Fields& fields, SigningKey& key) {
   key.private_key = fields.Base64Url("private_key", base::JwtKey::kEd25519Bytes);
 }
 
-void ReadFields(Fields& fields, Approval& approval) {
-  fields.Require("users");
-  fields.Require("keys");
-  approval.at = fields.Number("at");
-  approval.users = fields.Number("users").value_or(0);
-  approval.keys = fields.Number("keys").value_or(0);
-}
-
 template <class Record>
 absl::Status CheckNamed(const EntryView& entry, const std::string& name_error) {
   return name_error.empty() ? Parse<Record>(entry).status()
@@ -128,7 +120,6 @@ template absl::StatusOr<User> Parse(const EntryView&);
 template absl::StatusOr<ApiKey> Parse(const EntryView&);
 template absl::StatusOr<Signer> Parse(const EntryView&);
 template absl::StatusOr<SigningKey> Parse(const EntryView&);
-template absl::StatusOr<Approval> Parse(const EntryView&);
 
 absl::Status CheckRecord(std::string_view prefix, const EntryView& entry) {
   std::string_view name;
@@ -141,7 +132,8 @@ absl::Status CheckRecord(std::string_view prefix, const EntryView& entry) {
   if (in(ApiKeyPath(prefix, ""))) return CheckNamed<ApiKey>(entry, internal::RecordIdError(name));
   if (in(SignerPath(prefix, ""))) return CheckNamed<Signer>(entry, internal::RecordIdError(name));
   if (in(RemovalPath(prefix, ""))) return absl::OkStatus();
-  if (entry.key == ApprovalPath(prefix)) return Parse<Approval>(entry).status();
+  // Releases up to 1.0.0 have stored this record, which has no effect.
+  if (in(std::string(prefix)) && name == "approved") return absl::OkStatus();
   return BadRecord(entry, "this key is not used: records belong under users/, keys/ and signers/");
 }
 

@@ -11,7 +11,6 @@
 #include <optional>
 #include <string>
 
-#include "absl/status/status.h"
 #include "holdfast/snapshot.h"
 
 namespace holdfast::internal {
@@ -23,15 +22,6 @@ struct ApprovedChange {
   std::optional<size_t> bytes;
 };
 using ApprovedChanges = std::map<std::string, ApprovedChange, std::less<>>;
-
-// Returns OK if the update from the served records `before` to the newest records `after` may be
-// served, and otherwise the reason. It treats `before` as if `approved` were applied to it.
-using Guard = std::function<absl::Status(const MirrorSnapshot& before, const MirrorSnapshot& after,
-                                         const ApprovedChanges& approved)>;
-// Returns true if the change of `key` from `before` to `after` takes effect for the reader even
-// while its Guard rejects the update, and so may be a revocation. `before` has the key.
-using TakesEffect = std::function<bool(std::string_view key, const MirrorSnapshot& before,
-                                       const MirrorSnapshot& after)>;
 
 // Returns the size of the key, value and metadata, or nullopt if there is no entry.
 inline std::optional<size_t> BytesOf(const std::optional<EntryView>& entry) {

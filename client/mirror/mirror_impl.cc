@@ -339,14 +339,12 @@ void MirrorImpl::EndGrace() {
   PostStep([](MirrorCore& core) { core.EndGracePeriod(); });
 }
 
-void MirrorImpl::Adopt(Guard guard, TakesEffect takes_effect) {
+void MirrorImpl::Adopt() {
   if (IsInForkedChild()) return;
   RunAndWait([&] {
     adopted_ = true;
-    Step([&] { core_.Adopt(std::move(guard), std::move(takes_effect)); });
-    if (has_started_ && core_.rejection().is_active()) NoteCaughtUp();  // It may be approved.
+    Step([&] { core_.Adopt(); });
   });
-  if (!options_.scheduler->OnThread() && rejection_cause()) WaitStarted(policy().cluster_wait());
 }
 
 }  // namespace holdfast::internal

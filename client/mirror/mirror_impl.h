@@ -74,7 +74,7 @@ class MirrorImpl : public MirrorReader, public std::enable_shared_from_this<Mirr
   void MarkAccepted(uint64_t revision);
   void MarkBad(std::string_view why);
   void ReportHealth(const absl::Status& health);
-  void Adopt(Guard guard, TakesEffect takes_effect = nullptr);
+  void Adopt();
   // All live values are open, so a mirror that has started from disk need not wait for more.
   void EndGrace();
   // Declares that this process only starts the workers that use the data (Rollout D8).

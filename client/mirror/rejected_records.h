@@ -1,7 +1,6 @@
 // The records that a mirror (a client's in-memory copy of a prefix) has received but rejected. They
 // are passed to readers that must not miss a revocation, which are Accounts, the library's checker
-// of passwords and API keys, and the agent, which serves its mirrors to other programs. The guard
-// that is mentioned below is the mirror's check against mass deletions.
+// of passwords and API keys, and the agent, which serves its mirrors to other programs.
 #pragma once
 
 #include <memory>
@@ -14,8 +13,8 @@ namespace holdfast::internal {
 
 struct RejectedRecords {
   MirrorSnapshot records = {};  // The newest snapshot.
-  // The served keys whose change or removal may be a revocation, because it is not known to be part
-  // of the bad change. May be null.
+  // For Accounts: the served keys that a replaced store has changed or deleted since the mirror
+  // first loaded it. May be null.
   std::shared_ptr<const std::set<std::string>> intended = nullptr;
   // For the agent's mirrors: the keys that the first rejected revision deleted, if it deleted
   // several and was rejected by itself. May be null.

@@ -12,6 +12,7 @@
 #include "base/strings.h"
 #include "base/version.h"
 #include "server/peers/peers.h"
+#include "server/ui/accounts_checkup.h"
 #include "server/ui/deleted_live_keys.h"
 #include "server/ui/write_status.h"
 #include "wire/etcd/etcd_errors.h"
@@ -204,6 +205,8 @@ SharedRounds::Result OverviewService::CollectDiagnosis(bool with_causes) {
   for (auto& [id, checkup] : *replies) {
     if (checkup.ok()) checkups.push_back(*std::move(checkup));
   }
+  // Only this member has the reports of all clients.
+  checkups.front().mutable_problems()->MergeFrom(FindUnguardedAccounts(member_, checkups));
   const raft::NodeStatus status = member_.node->status();
   DiagnosisOptions how = {.platform = options_.setup.platform};
   if (with_causes) how.find_cause = std::bind_front(&CauseFinder::Find, &causes_);

@@ -1,8 +1,9 @@
 // Tests accounts whose mirror grows stale, because the store is down or the mirror has rejected an
 // update (Accounts U1, U2 and U4).
+#include <string>
 #include <utility>
+#include <vector>
 
-#include "client/mirror/approval_tracker.h"
 #include "tests/accounts/service.h"
 
 namespace holdfast::accounts {
@@ -53,24 +54,10 @@ TEST_F(Outage, ASignerThatAStaleMirrorLacksMayBeNew) {
   EXPECT_TRUE(FailsWith(accounts->CheckSession(token), "may be newer", Code::kUnavailable));
 }
 
-TEST_F(Outage, AWipeOfFewUsersOrOfThePrivateKeysIsRejected) {
-  Put("users/bob", ann);
-  for (const char* lost : {"/a/users/", "/a/", "/a-signing/"}) {
-    const uint64_t revision = store.DeletePrefix(lost);
-    ASSERT_TRUE(
-        store.WaitUntil([&] { return client->mirror(lost)->status().refused_revision == revision; },
-                        kAccountsWaitMax));
-    EXPECT_TRUE(accounts->CheckSession(IssueToken(Login())).ok());
-  }
-  clock.Advance(absl::Hours(25));
-  EXPECT_TRUE(FailsWith(Login(), "accounts approve", Code::kFailedPrecondition));
-  EXPECT_TRUE(BestAvailable(Login().status()).has_value());
-}
-
 struct Losses : AccountsServiceTest {
-  // Brings the number of users to 100 in two large steps. The guard never rejects growth.
+  // Brings the number of users to 100.
   Losses() {
-    AwaitRevision(PutMany("users/x", 69, ToJson(ann)));
+    PutMany("users/x", 69, ToJson(ann));
     AwaitRevision(PutMany("users/y", 30, ToJson(ann)));
   }
 
@@ -80,179 +67,113 @@ struct Losses : AccountsServiceTest {
     return store.Put(records);
   }
 
-  void ExpectUpdateRejected(uint64_t revision, std::string_view why) {
+  void AwaitRejection(uint64_t revision) {
     const Mirror* mirror = client->mirror("/a/");
-    ASSERT_TRUE(store.WaitUntil([&] { return mirror->status().refused_revision == revision; },
+    ASSERT_TRUE(store.WaitUntil([&] { return mirror->status().refused_revision >= revision; },
                                 kAccountsWaitMax));
-    EXPECT_TRUE(IsAccountsError(mirror->status().refused_why, Code::kFailedPrecondition, why));
+  }
+
+  // Replaces the store by one that lacks the keys under `lost`.
+  void ReplaceStoreWithout(const std::string& lost) {
+    store.StopServing();
+    const uint64_t revision = store.DeletePrefix(lost);
+    store.NewIncarnation();
+    store.ResumeServing();
+    AwaitRejection(revision);
   }
 };
 
-TEST_F(Losses, LosingOverThirtyPercentNeedsAMatchingApproval) {
-  Put("approved", Approval{.at = 2});  // Left from an earlier occasion.
-  AwaitRevision(store.DeletePrefix("/a/users/y"));
-  ExpectUpdateRejected(store.DeletePrefix("/a/users/x"), "accounts approve");
-  EXPECT_TRUE(Login("x1").ok());
-  ExpectUpdateRejected(store.Put("/a/approved", ToJson(Approval{.users = 70, .at = 3})),
-                       "69 records");
-  // An older approval, as a backup would bring it back.
-  ExpectUpdateRejected(store.Put("/a/approved", ToJson(Approval{.at = 1})), "69 records");
-  Put("approved", Approval{.users = 1, .at = 3});
-  EXPECT_TRUE(FailsWith(Login("x1"), "no such user"));
+TEST_F(Losses, AMirrorTakesWhatItsOwnStoreHasTakenUnderAnyPolicy) {
+  for (const Policy& policy :
+       {Policy::FailClosedAfter(absl::Hours(24)), Policy::Latest(), Policy::FailStatic()}) {
+    Start(policy);
+    AwaitRevision(PutMany("users/z", 1000, ToJson(ann)));
+    EXPECT_TRUE(Login("z1").ok());
+    AwaitRevision(store.DeletePrefix("/a/users/z"));
+    EXPECT_TRUE(FailsWith(Login("z1"), "no such user"));
+  }
+  AwaitRevision(PutMany("users/x", 69, "{"));
+  EXPECT_TRUE(FailsWith(Login("x1"), "invalid JSON", Code::kDataLoss));
+  AwaitRevision(store.DeletePrefix("/a-signing/"), "/a-signing/");
+  EXPECT_TRUE(FailsWith(accounts->IssueSession(Login().value(), absl::Hours(1)), "accounts signer",
+                        Code::kFailedPrecondition));
+  AwaitRevision(store.DeletePrefix("/a/"));
+  EXPECT_TRUE(FailsWith(Login(), "no such user"));
 }
 
-TEST_F(Losses, ARejectedUpdateGrantsNothingButStillRevokes) {
-  ExpectUpdateRejected(PutMany("users/x", 31, "{"), "invalid JSON");
-  store.Put("/a/users/new", ToJson(ann));
-  ann.scopes = {"read", "more"};
-  store.Put("/a/users/y1", ToJson(ann));
-  ann.disabled = true;
-  const uint64_t last = store.Put("/a/users/ann", ToJson(ann));
-  ExpectUpdateRejected(last, "31 records");
-  EXPECT_TRUE(FailsWith(Login(), "disabled"));
-  EXPECT_TRUE(FailsWith(accounts->CheckApiKey(key.text), "disabled"));
+TEST_F(Losses, AReplacedStoreThatLacksManyUsersIsRejectedUntilItIsAccepted) {
+  ReplaceStoreWithout("/a/users/x");
+  EXPECT_TRUE(IsAccountsError(client->mirror("/a/")->status().refused_why,
+                              Code::kFailedPrecondition, "`holdfastctl accept /a/`"));
+  EXPECT_TRUE(Login("x1").ok());
+  const uint64_t last = store.Put("/a/users/new", ToJson(ann));
+  AwaitRejection(last);
   EXPECT_TRUE(FailsWith(Login("new"), "may be newer", Code::kUnavailable));
-  clock.Advance(absl::Minutes(2));
-  const int marks = store.marks();
-  ASSERT_TRUE(store.WaitUntil([&] { return store.marks() > marks + 2; }, kAccountsWaitMax));
-  EXPECT_GE(Login("x1").value().fresh.MaxAge(), absl::Minutes(2));
-  EXPECT_EQ(Login("y1").value().scopes, Scopes{"read"});
-  client->mirror("/a/")->MarkAccepted(last);
+  store.Accept("/a/");
   AwaitRevision(last);
+  EXPECT_TRUE(FailsWith(Login("x1"), "no such user"));
   EXPECT_TRUE(Login("new").ok());
 }
 
-TEST_F(Losses, LaterRevocationsApplyButASecondMassDeletionDoesNot) {
-  const std::string session = IssueToken(Login("x1"));
-  ExpectUpdateRejected(store.DeletePrefix("/a/users/x"), "were deleted");
+TEST_F(Losses, RevocationsInARejectedStoreTakeEffect) {
+  const std::string session = IssueToken(Login("x2"));
+  ReplaceStoreWithout("/a/users/x");
   store.Delete("/a/keys/" + key.id);
   store.Delete("/a/signers/" + signer.id);
+  store.DeletePrefix("/a/users/y1");
   store.Put("/a/users/y2", R"({"disabled": "true"})");
-  ExpectUpdateRejected(store.Delete("/a/users/y1"), "were deleted");
-  ExpectUpdateRejected(store.DeletePrefix("/a/users/y"), "were deleted");
+  store.Put(RemovalPath("/a/", "/a/users/x1"), "");
+  ann.scopes = {"read", "more"};
+  store.Put("/a/users/y3", ToJson(ann));
+  ann.disabled = true;
+  AwaitRejection(store.Put("/a/users/y4", ToJson(ann)));
   EXPECT_TRUE(FailsWith(accounts->CheckApiKey(key.text), "API key was removed"));
   EXPECT_TRUE(FailsWith(accounts->CheckSession(session), "signer was removed"));
-  for (const char* name : {"y1", "y2"}) EXPECT_TRUE(FailsWith(Login(name), "removed"));
-  for (const char* name : {"x1", "y3"}) EXPECT_TRUE(Login(name).ok());
-}
-
-TEST_F(Losses, ADeletionOfSeveralUsersAppliesThoughItArrivesWithAMassDeletion) {
-  store.StopServing();
-  store.DeletePrefix("/a/users/x1");
-  store.DeletePrefix("/a/users/x");
-  const uint64_t last = store.DeletePrefix("/a/users/y3");
-  store.ResumeServing();
-  ExpectUpdateRejected(last, "were deleted");
-  for (const char* name : {"x1", "x15", "y3"}) EXPECT_TRUE(FailsWith(Login(name), "was removed"));
-  for (const char* name : {"x2", "y2"}) EXPECT_TRUE(Login(name).ok());
-}
-
-TEST_F(Losses, SmallDeletionsApplyThoughTheirSumIsRejected) {
-  store.StopServing();
-  uint64_t last = 0;
-  for (int i = 0; i < 40; ++i) last = store.Delete("/a/users/x" + std::to_string(i));
-  store.ResumeServing();
-  ExpectUpdateRejected(last, "40 records");
-  for (const char* name : {"x0", "x39"}) EXPECT_TRUE(FailsWith(Login(name), "was removed"));
-  EXPECT_TRUE(Login("x40").ok());
-}
-
-TEST_F(Losses, ALargeRevocationAppliesThoughAMassDeletionHidesIt) {
-  store.StopServing();
-  ann.disabled = true;
-  PutMany("users/x", 69, ToJson(ann));
-  store.DeletePrefix("/a/users/x");
-  const uint64_t last = store.DeletePrefix("/a/users/y");
-  store.ResumeServing();
-  ExpectUpdateRejected(last, "were deleted");
-  EXPECT_TRUE(FailsWith(Login("x1"), "was removed"));
-  EXPECT_TRUE(Login("y1").ok());
-}
-
-TEST_F(Losses, ARevocationAppliesThoughItsEventHasOverflowedTheLog) {
-  store.StopServing();
-  ann.disabled = true;
-  store.Put("/a/users/x1", ToJson(ann));
-  const std::string long_name(1000, 'n');
-  PutMany("other/" + long_name, static_cast<int>(internal::kChangeLogBytesMax / 1000), "");
-  const uint64_t last = store.DeletePrefix("/a/users/x");
-  store.ResumeServing();
-  ExpectUpdateRejected(last, "were deleted");
-  EXPECT_FALSE(Login("x1").ok());
-  EXPECT_TRUE(Login("y1").ok());
-}
-
-TEST_F(Losses, AnyNumberOfLaterRevocationsApply) {
-  constexpr int kRevoked = 5000;
-  AwaitRevision(PutMany("users/z", kRevoked, ToJson(ann)));
-  AwaitRevision(PutMany("keys/k", 10, ToJson(key.record)));
-  ExpectUpdateRejected(store.DeletePrefix("/a/keys/"), "were deleted");
-  ann.disabled = true;
-  ExpectUpdateRejected(PutMany("users/z", kRevoked, ToJson(ann)), "were deleted");
-  ExpectUpdateRejected(store.Delete("/a/users/y1"), "were deleted");
-  EXPECT_TRUE(FailsWith(Login("y1"), "was removed"));
-}
-
-TEST_F(Losses, AFullSyncAdmitsNoUserWhoMayHaveBeenRevokedBeforeTheLoss) {
-  store.StopServing();
-  ann.disabled = true;
-  store.Put("/a/users/x1", ToJson(ann));
-  const uint64_t loss = store.DeletePrefix("/a/users/x");
-  store.Compact();
-  store.ResumeServing();
-  ExpectUpdateRejected(loss, "were deleted");
-  EXPECT_TRUE(FailsWith(Login("x1"), "was removed"));
-  EXPECT_TRUE(Login("y1").ok());
-  ann.disabled = false;
-  AwaitRevision(PutMany("users/x", 69, ToJson(ann)));
+  for (const char* name : {"x1", "y1", "y15"}) EXPECT_TRUE(FailsWith(Login(name), "was removed"));
+  EXPECT_TRUE(FailsWith(Login("y2"), "invalid", Code::kDataLoss));
+  EXPECT_EQ(Login("y3").value().scopes, (Scopes{"admin", "read"}));
+  EXPECT_TRUE(FailsWith(Login("y4"), "disabled"));
   EXPECT_TRUE(Login("x2").ok());
 }
 
-TEST_F(Losses, AFullSyncOfAReplacedStoreKeepsTheUsers) {
-  store.StopServing();
+TEST_F(Losses, WhatASecondReplacedStoreLacksIsNotRevoked) {
+  ReplaceStoreWithout("/a/users/x");
+  AwaitRejection(store.Delete("/a/users/y1"));
+  ReplaceStoreWithout("/a/users/");
+  EXPECT_TRUE(Login("y2").ok());
+  EXPECT_TRUE(FailsWith(Login("y1"), "was removed"));
+}
+
+TEST_F(Losses, AnUpdateThatAValidatorRejectsGrantsNothingButStillRevokes) {
+  Start(Policy::Latest().Validate([](const MirrorSnapshot&, const MirrorSnapshot& after) {
+    return after.Find("/a/typo").has_value() ? absl::InvalidArgumentError("typo")
+                                             : absl::OkStatus();
+  }));
+  store.Put("/a/typo", "");
+  store.Put("/a/users/new", ToJson(ann));
   store.DeletePrefix("/a/users/x");
-  store.NewIncarnation();
+  ann.disabled = true;
+  AwaitRejection(store.Put("/a/users/ann", ToJson(ann)));
+  EXPECT_TRUE(FailsWith(Login(), "disabled"));
+  EXPECT_TRUE(FailsWith(accounts->CheckApiKey(key.text), "disabled"));
+  EXPECT_TRUE(FailsWith(Login("x1"), "was removed"));
+  EXPECT_TRUE(FailsWith(Login("new"), "may be newer", Code::kUnavailable));
+  EXPECT_TRUE(Login("y1").ok());
+  AwaitRevision(store.Delete("/a/typo"));
+  EXPECT_TRUE(Login("new").ok());
+}
+
+TEST_F(Losses, AFullSyncThatIsTooLargeToExamineAdmitsNobody) {
+  Start(Policy::Latest().MaxBytes(100'000));
+  store.StopServing();
+  store.Delete("/a/users/x1");
+  const uint64_t last = PutMany("users/z", 2000, ToJson(ann));
+  store.Compact();
   store.ResumeServing();
-  ASSERT_TRUE(store.WaitUntil([&] { return client->mirror("/a/")->status().refused_revision != 0; },
-                              kAccountsWaitMax));
-  EXPECT_TRUE(Login("x1").ok());
-}
-
-TEST_F(Losses, AcceptingALossDoesNotCoverALaterOne) {
-  ExpectUpdateRejected(store.DeletePrefix("/a/users/x"), "`holdfastctl accept /a/`");
-  const uint64_t second = store.DeletePrefix("/a/users/y1");
-  store.Accept("/a/users/x");
-  // The second deletion is compared with the users that are left. Out of the original 100, its 11
-  // users would pass the guard.
-  ASSERT_TRUE(store.WaitUntil(
-      [&] {
-        return IsAccountsError(client->mirror("/a/")->status().refused_why,
-                               Code::kFailedPrecondition, "11 records");
-      },
-      kAccountsWaitMax));
-  EXPECT_TRUE(Login("x1").ok());
-  store.Accept("/");
-  AwaitRevision(second);
-  EXPECT_TRUE(FailsWith(Login("x1"), "no such user"));
-}
-
-TEST_F(Losses, AcceptCoversInvalidRecordsAndAWipe) {
-  const uint64_t damaged = PutMany("users/x", 69, "{");
-  ExpectUpdateRejected(damaged, "invalid JSON");
-  store.Accept("/a/");
-  AwaitRevision(damaged);
-  store.DeletePrefix("/a/");
-  const uint64_t wiped = store.DeletePrefix("/a-signing/");
-  store.Accept("/a");
-  AwaitRevision(wiped);
-  AwaitRevision(wiped, "/a-signing/");
-}
-
-TEST_F(Losses, LostApiKeysCountUnlessTheirUserIsRemovedToo) {
-  AwaitRevision(PutMany("keys/k", 200, ToJson(key.record)));
-  ExpectUpdateRejected(store.DeletePrefix("/a/keys/"), "201 records");
-  EXPECT_TRUE(accounts->CheckApiKey(key.text).ok());
-  AwaitRevision(store.Delete("/a/users/ann"));
+  AwaitRejection(last);
+  EXPECT_TRUE(FailsWith(Login("x1"), "has not accepted", Code::kUnavailable));
+  AwaitRevision(store.DeletePrefix("/a/users/z"));
+  EXPECT_TRUE(Login("x2").ok());
 }
 
 }  // namespace

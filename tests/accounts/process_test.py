@@ -3,7 +3,7 @@
 
 The Python module calls the C API, so the tests cover that too.
 
-process_test.py BUILD_DIR [TEST...]     (built: holdfastd, holdfastctl, holdfast_c)
+process_test.py BUILD_DIR [TEST...]     (built: holdfastd, holdfastctl, holdfast_c, fake_machine)
 """
 
 import base64
@@ -12,8 +12,11 @@ import hashlib
 import json
 import os
 import re
+import shutil
+import signal
 import sys
 import time
+import uuid
 from pathlib import Path
 from unittest import mock
 
@@ -28,25 +31,28 @@ sys.path.insert(0, MODULE["PYTHONPATH"])
 
 import holdfast  # noqa: E402
 from client.ctl_auth_test import HASH  # noqa: E402
-from ctl.shell import REFUSED, UNAVAILABLE, USAGE, Base, main, read_until  # noqa: E402
+from ctl.shell import ANN, REFUSED, ROOT, UNAVAILABLE, USAGE, Base, main, read_until  # noqa: E402
 from harness.waiting import PATIENCE, eventually  # noqa: E402
 from tls.manual import blocks, commands  # noqa: E402
 
 NOT_FOUND = 1
 PREFIXES = [{"prefix": prefix, "policy": "fail-static"} for prefix in ("/accounts/", "/accounts-signing/")]
+FAIL_CLOSED = [{"prefix": "/accounts/", "policy": "fail-closed", "max_age": "24h"}]
 
 
 class Store(Base):
+    size = 1
+
     def setUp(self) -> None:
         super().setUp()
-        self.serve()
+        self.serve(self.size)
         self.client = None
 
     def config(self, prefixes: list = PREFIXES) -> dict:
         return {"endpoints": [self.endpoints], "disk_dir": str(self.folder / "cache"), "prefixes": prefixes}
 
-    def open(self, prefixes: list = PREFIXES) -> None:
-        self.client = self.enterContext(holdfast.Client(**self.config(prefixes)))
+    def open(self, prefixes: list = PREFIXES, **settings) -> None:
+        self.client = self.enterContext(holdfast.Client(**self.config(prefixes) | settings))
         self.accounts = holdfast.Accounts(self.client, "/accounts/")
 
     def run_accounts(self, words: str, given: bytes = b""):
@@ -61,6 +67,18 @@ class Store(Base):
         self.signer = self.run_accounts("signer")["id"]
         self.run_accounts("add ann --cost 4 --scopes 'read, write' --fresh-scopes admin", b"sesame-h\n")
 
+    def import_users(self, *names: str) -> None:
+        self.write("users", "".join(f"{name}:{HASH}\n" for name in names).encode())
+        self.run_accounts("import users")
+
+    def guards(self, login: str = "") -> dict[str, float | None]:
+        return {base64.b64decode(one["prefix"]).decode(): one.get("max_delete_percent")
+                for one in self.json(f"{login} rule list")["limits"]}
+
+    def unguarded(self) -> list[str]:
+        """Returns the commands that `doctor` recommends for accounts."""
+        return [one["command"] for one in self.json("doctor", code=1)["problems"] if one["kind"] == "unguarded-accounts"]
+
     def login(self, name: str = "ann", password: str = "sesame-h") -> holdfast.Identity:
         return self.accounts.check_password(name, password)
 
@@ -72,7 +90,7 @@ class Store(Base):
 
     def python(self, program: str):
         self.write("service.py", program.encode())
-        return self.spawn(f"{sys.executable} -Bu service.py", MODULE)
+        return self.spawn(f"{sys.executable} -Bu service.py", MODULE | {"HOLDFAST_CACHE_DIR": "cache"})
 
 
 class Manual(Store):
@@ -179,18 +197,24 @@ class Commands(Store):
             self.assertIn('"/accounts/users/ann": it has invalid JSON', self.ctl("accounts " + words, REFUSED))
         self.run_accounts("remove ann")
 
-    def test_an_import_applies_at_once_and_a_mass_removal_after_approval(self) -> None:
+    def test_an_import_applies_at_once_and_a_mass_deletion_once_it_is_accepted(self) -> None:
         self.open()
         self.add_signer_and_user()
         names = ["ann"] + [f"u{number}" for number in range(2500)]
         self.write("users", "\r\n".join(["# staff", ""] + [f"{name}:{HASH}" for name in names]).encode("utf-8-sig"))
         self.assertEqual(self.run_accounts("import users --scopes read"), {"added": 2500, "existing": 1})
         self.assertEqual(self.run_accounts("import users")["existing"], 2501)
-        self.client.delete_prefix("/accounts/users/u")
-        eventually(lambda: "accounts approve" in self.ctl("clients"))
+        self.refused("--accept", self.client.delete_prefix, "/accounts/users/u")
         self.assertEqual(self.login("u2499").scopes, ["read"])
-        self.run_accounts("approve")
+        self.ctl("del /accounts/users/u --prefix --accept")
+        self.run_accounts(f"add new --password-hash {HASH}")
         self.refused("user", self.login, "u2499")
+        self.login("new")
+
+    def test_the_approval_of_an_earlier_release_is_no_bad_record(self) -> None:
+        self.add_signer_and_user()
+        self.ctl("put /accounts/approved", given=b'{"users":1,"keys":0,"at":1}')
+        self.assertEqual(self.run_accounts("check")["bad"], [])
 
     def test_an_import_names_the_removed_users_that_it_adds_again(self) -> None:
         self.write("users", f"bob:{HASH}\neve:{HASH}\n".encode())
@@ -219,6 +243,113 @@ class Commands(Store):
         self.refused("accounts signer", self.session)
         self.run_accounts("signer")
         self.assertEqual(self.run_accounts("check")["signers"], 1)
+
+
+class Guard(Store):
+    def test_each_command_that_creates_records_sets_it(self) -> None:
+        self.write("users", f"bob:{HASH}\n".encode())
+        for words in ("add ann --no-password", "import users", "key ann"):
+            self.run_accounts(words)
+            self.assertEqual(self.guards(), {"/accounts/": 30})
+            self.assertNotIn("warning", self.said)
+            self.ctl("rule remove /accounts/ --limits")
+        self.run_accounts("disable ann")
+        self.assertEqual(self.guards(), {})
+        self.run_accounts("signer --prefix /people/")
+        self.assertEqual(self.guards(), {"/people/": 30, "/people-signing/": 30})
+        self.ctl("del /people-signing/ --prefix", REFUSED)
+
+    def test_the_limits_of_an_operator_stay(self) -> None:
+        self.ctl("rule limit /accounts/ --max-keys 7")
+        self.run_accounts("add ann --no-password")
+        self.assertEqual([(one["max_keys"], one["max_delete_percent"]) for one in self.json("rule list")["limits"]], [(7, 30)])
+        for share, stored in (("5%", 5), ("off", 100)):
+            self.ctl(f"rule limit /accounts/ --max-delete {share}")
+            self.run_accounts("key ann")
+            self.assertEqual((self.guards(), self.unguarded()), ({"/accounts/": stored}, []))
+
+    def test_it_blocks_no_revocation(self) -> None:
+        self.add_signer_and_user()
+        for prefix in ("/accounts/", "/accounts-signing/"):
+            self.ctl(f"rule limit {prefix} --max-delete 0%")
+        key = self.run_accounts("key ann")["id"]
+        for number in range(150):
+            self.ctl(f"put /accounts/keys/{number}", given=json.dumps({"user": "ann", "sha256": "0" * 64}).encode())
+        self.run_accounts("remove-key " + key)
+        self.run_accounts("signer --after 0 --keep 0")
+        last = self.run_accounts("signer --after 0 --keep 0")["id"]  # It deletes the first one.
+        self.assertEqual(self.run_accounts("check")["signers"], 2)
+        self.run_accounts("remove-signer " + last)
+        self.assertEqual(self.run_accounts("remove ann")["keys"], 150)
+
+    def test_a_user_who_may_not_set_it_still_creates_accounts(self) -> None:
+        self.enable()
+        self.ctl(f"{ROOT} role grant-permission app readwrite /accounts/ --prefix")
+        self.ctl(f"{ANN} accounts add bob --no-password")
+        self.assertRegex(self.said, "could not be set .* rule limit /accounts/ --max-delete 30%")
+        self.assertEqual(self.guards(ROOT), {})
+        self.ctl(f"{ROOT} rule limit /accounts/ --max-delete 30%")
+        self.ctl(f"{ANN} accounts add eve --no-password")
+        self.assertEqual(self.said, "")
+
+    def test_doctor_names_the_accounts_that_lack_it(self) -> None:
+        self.assertEqual(self.unguarded(), [])
+        for prefix in ("/accounts/", "/people/"):
+            self.ctl(f"put {prefix}users/ann", given=json.dumps({"hash": HASH}).encode())
+        self.ctl("put /tokens/users/ann other")
+        self.open([FAIL_CLOSED[0] | {"prefix": prefix} for prefix in ("/accounts/", "/people/", "/tokens/")])
+        eventually(lambda: len(self.unguarded()) > 1)
+        commands = [f"rule limit {prefix} --max-delete 30%" for prefix in ("/accounts/", "/people/")]
+        self.assertEqual([one[one.index("rule"):] for one in self.unguarded()], commands)
+        for command in commands:
+            self.ctl(command)
+        self.assertEqual(self.unguarded(), [])
+
+
+class ThreeMembers(Store):
+    size = 3
+
+    def test_an_account_is_created_while_a_member_is_silent(self) -> None:
+        leader = next(one for one in self.members if one.metrics()["etcd_server_is_leader"])
+        silent = next(one for one in self.members if one is not leader)
+        silent.signal(signal.SIGSTOP)
+        self.endpoints = leader.url
+        self.assertEqual(self.ctl("accounts add ann --no-password"), "User ann added\n")
+        self.assertIn("could not be set", self.said)
+        silent.signal(signal.SIGCONT)
+        self.settle()
+        self.run_accounts("add bob --no-password")
+        self.assertEqual(self.guards(), {"/accounts/": 30})
+
+    def test_a_rebooted_survivor_gives_a_new_machine_an_estimated_age(self) -> None:
+        survivor, record = self.members[0], self.members[0].data / "freshness"
+        survivor.env = {"FAKE_MACHINE": str(self.folder),
+                        "LD_PRELOAD": str(Path(sys.argv[1]).resolve() / "tests/agent/libfake_machine.so")}
+
+        def reboot() -> None:
+            survivor.kill()
+            self.write("boot_id", f"{uuid.uuid4()}\n".encode())
+            survivor.start()
+
+        self.write("synchronized", b"")
+        reboot()
+        self.settle()
+        self.import_users("ann")
+        self.settle()
+        for _ in range(2):  # The second record is certainly from after the import.
+            before = record.read_text()
+            eventually(lambda: record.read_text() != before)
+        for other in self.members[1:]:
+            other.kill()
+        (self.folder / "synchronized").unlink()
+        reboot()
+        self.open(FAIL_CLOSED)
+        self.refused("unknown", self.login)
+        self.write("synchronized", b"")
+        eventually(lambda: self.client.mirror("/accounts/").status()["fresh"].proof == "estimated")
+        self.assertEqual(self.login().freshness().proof, "estimated")
+        self.open([FAIL_CLOSED[0] | {"at_least": "proven", "memory_only": True}])
+        self.refused("estimated", self.login)
 
 
 class Services(Store):
@@ -262,42 +393,28 @@ class Services(Store):
         self.refused("true or false", self.login, "eve")
         self.assertEqual(self.login().withheld_scopes, ["admin"])
 
-    def test_removals_during_a_rejected_update_survive_a_restart(self) -> None:
-        self.write("users", "".join(f"{name}:{HASH}\n" for name in ["eve", *(f"u{i}" for i in range(9))]).encode())
-        self.run_accounts("import users")
-        key = self.run_accounts("key ann")["key"]
-        self.open()
-        session = self.session()
-        self.client = self.client.close()
-        self.ctl("del --prefix /accounts/users/u")
-        for words in ("remove eve", "remove u1 --lost", "remove-key " + key, "remove-signer " + self.signer):
-            self.run_accounts(words)
-        self.open()
-        revision = self.client.put("/accounts/seen", "").revision
-        eventually(lambda: self.client.mirror("/accounts/").status()["refused_revision"] == revision)
-        self.login("u2")
-        for check, what in [(self.login, "eve"), (self.login, "u1"), (self.accounts.check_api_key, key),
-                            (self.accounts.check_session, session)]:
-            self.refused("was removed", check, what)
-        self.refused("accounts approve", self.session)
-        self.ctl("accounts approve")
-        self.assertEqual(self.client.scan("/accounts/removed/").entries, [])
-
-    def revoke_behind_a_mass_deletion(self, **policy) -> None:
-        prefixes = [{"prefix": "/accounts/", "cluster_wait": "1h", **policy}]
-        revoked = ["away", "disabled", "removed", "deleted", "before", "u0"]
-        names = [*revoked, *(f"u{i}" for i in range(1, 9))]
-        self.write("users", "".join(f"{name}:{HASH}\n" for name in names).encode())
-        self.run_accounts("import users")
-        self.open(prefixes)
+    def test_a_machine_that_is_seeded_with_a_cache_directory_keeps_its_override(self) -> None:
+        self.import_users("eve")
+        self.open(FAIL_CLOSED)
         self.client.close()
-        self.ctl("del /accounts/users/before")
-        self.ctl("accounts disable u0")
-        self.ctl("del --prefix /accounts/users/u")
-        self.ctl("accounts disable away")
-        self.open(prefixes)
-        for words in ("accounts disable disabled", "accounts remove removed",
-                      "del /accounts/users/deleted"):
+        self.members[0].kill()
+        self.ctl("""cache override cache --note why --prefix /accounts/ --put '/accounts/users/eve={"disabled":true}'""")
+        shutil.copytree(self.folder / "cache", self.folder / "seeded")
+        self.open(FAIL_CLOSED, disk_dir=self.folder / "seeded")
+        self.login()
+        self.refused("disabled", self.login, "eve")
+
+    def revoke_behind_a_rejected_update(self, **policy) -> None:
+        prefixes = [{"prefix": "/accounts/", "cluster_wait": "1h", **policy}]
+        validators = {"/accounts/": lambda records: b"/accounts/typo" not in records}
+        revoked = ["away", "disabled", "removed", "deleted", "before"]
+        self.import_users(*revoked)
+        self.open(prefixes, validators=validators)
+        self.client.close()
+        for words in ("del /accounts/users/before", "put /accounts/typo 1", "accounts disable away"):
+            self.ctl(words)
+        self.open(prefixes, validators=validators)
+        for words in ("accounts disable disabled", "accounts remove removed", "del /accounts/users/deleted"):
             self.ctl(words)
         revision = self.client.put("/accounts/seen", "").revision
         mirror = self.client.mirror("/accounts/")
@@ -306,38 +423,16 @@ class Services(Store):
             self.client.close()
             if "store" in why:
                 self.members[0].kill()
-            self.open(prefixes)
+            self.open(prefixes, validators=validators)
             self.login()
-            self.login("u1")
             for name in revoked:
                 self.refused(why, self.login, name)
 
-    def test_no_restart_undoes_a_revocation_behind_a_mass_deletion(self) -> None:
-        self.revoke_behind_a_mass_deletion(policy="latest")
+    def test_no_restart_undoes_a_revocation_behind_a_rejected_update(self) -> None:
+        self.revoke_behind_a_rejected_update()
 
     def test_no_restart_undoes_a_revocation_under_fail_closed(self) -> None:
-        self.revoke_behind_a_mass_deletion(policy="fail-closed", max_age="1h")
-
-    def test_no_restart_undoes_a_revocation_that_a_full_sync_hides(self) -> None:
-        prefixes = [{"prefix": "/accounts/", "cluster_wait": "1h", "policy": "fail-closed", "max_age": "1h"}]
-        self.write("users", "".join(f"u{i}:{HASH}\n" for i in range(10)).encode())
-        self.run_accounts("import users")
-        self.open(prefixes)
-        self.client.close()
-        self.ctl("accounts disable u0")
-        self.ctl("del --prefix /accounts/users/u")
-        revision = int(self.json("put /accounts/seen 1")["header"]["revision"])
-        self.ctl(f"compact {revision}")
-        self.open(prefixes)
-        mirror = self.client.mirror("/accounts/")
-        eventually(lambda: mirror.status()["refused_revision"] == revision)
-        self.login()
-        self.refused("was removed", self.login, "u0")
-        self.client.close()
-        self.members[0].kill()
-        self.open(prefixes)
-        self.login()
-        self.refused("has changed in the store", self.login, "u0")
+        self.revoke_behind_a_rejected_update(policy="fail-closed", max_age="1h")
 
     def test_a_call_in_flight_survives_close(self) -> None:
         self.open()

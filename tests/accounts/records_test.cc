@@ -62,7 +62,6 @@ TEST(AccountRecords, OtherBadRecordsKeysAndLeasesAreNamedWithTheirCause) {
   ExpectBad({"/a/keys/k", R"({"user": "ann", "sha256": "sesame"})"}, "hex");
   ExpectBad({"/a/signers/s", R"({"public_key": "sesame"})"}, "32 bytes");
   ExpectBad({"/a/signers/s", ToJson(Signer{std::string(32, '\0')})}, "placeholder");
-  ExpectBad({"/a/approved", "{}"}, "missing");
 }
 
 TEST(AccountRecords, WhatEditorsAddIsHarmlessAndZeroIsKept) {

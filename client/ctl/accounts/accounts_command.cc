@@ -1,44 +1,50 @@
 #include "client/ctl/accounts/accounts_command.h"
 
+#include <algorithm>
 #include <map>
+#include <string>
+#include <vector>
 
+#include <fmt/format.h>
+
+#include "base/shell_line.h"
 #include "base/strings.h"
 #include "client/accounts/names.h"
 #include "client/ctl/accounts/accounts_handler.h"
+#include "client/ctl/changes/changes_remote.h"
 #include "client/ctl/json_fields.h"
 #include "client/ctl/passwords.h"
 #include "client/disk/last_good.h"
 #include "client/engine.h"
+#include "holdfast/rollouts.grpc.pb.h"
+#include "protocol/account_guard.h"
 
 namespace holdfast::ctl {
 namespace accounts_handler {
 namespace {
 
 constexpr int kConflictAttemptsMax = 16;
+// The cluster's first limit needs every member, so the call may wait for one that is silent.
+constexpr absl::Duration kGuardWaitMax = absl::Seconds(2);
+
+enum class AccountsEffect { kReads, kChanges, kCreates };
 
 struct AccountsSubcommand {
   AccountsResult (*run)(AccountsHandler&);
-  bool read_only = false;
+  AccountsEffect effect = AccountsEffect::kChanges;
 };
 
 AccountsSubcommand FindSubcommand(const std::string& command) {
-  const std::map<std::string, AccountsSubcommand> all = {{"add", {AddUser}},
-                                                         {"import", {ImportUsers}},
-                                                         {"password", {SetPassword}},
-                                                         {"scopes", {SetScopes}},
-                                                         {"disable", {DisableUser}},
-                                                         {"enable", {EnableUser}},
-                                                         {"end-sessions", {EndSessions}},
-                                                         {"remove", {RemoveUser}},
-                                                         {"key", {AddKey}},
-                                                         {"remove-key", {RemoveKey}},
-                                                         {"signer", {AddSigner}},
-                                                         {"remove-signer", {RemoveSigner}},
-                                                         {"approve", {ApproveRemovals}},
-                                                         {"list", {ListAccounts, true}},
-                                                         {"show", {ShowUser, true}},
-                                                         {"jwks", {PrintJwks, true}},
-                                                         {"check", {CheckAccounts, true}}};
+  using enum AccountsEffect;
+  const std::map<std::string, AccountsSubcommand> all = {
+      {"add", {AddUser, kCreates}},      {"import", {ImportUsers, kCreates}},
+      {"password", {SetPassword}},       {"scopes", {SetScopes}},
+      {"disable", {DisableUser}},        {"enable", {EnableUser}},
+      {"end-sessions", {EndSessions}},   {"remove", {RemoveUser}},
+      {"key", {AddKey, kCreates}},       {"remove-key", {RemoveKey}},
+      {"signer", {AddSigner, kCreates}}, {"remove-signer", {RemoveSigner}},
+      {"list", {ListAccounts, kReads}},  {"show", {ShowUser, kReads}},
+      {"jwks", {PrintJwks, kReads}},     {"check", {CheckAccounts, kReads}}};
   return all.at(command);
 }
 
@@ -63,6 +69,46 @@ absl::Status CompleteArgs(const std::string& command, AccountsArgs& args, Io io)
   return hash.status();
 }
 
+// Gives `prefix` the guard against a mass deletion, unless an operator has set it or turned it off.
+// The other limits of the prefix stay as they are.
+absl::Status GuardPrefix(Common common, const std::string& prefix) {
+  common.timeout = std::min(common.timeout, kGuardWaitMax);
+  auto remote = ChangesRemote::Open(common, common.timeout);
+  if (!remote.ok()) return remote.status();
+  v1::RolloutStatusRequest query;
+  query.set_prefix(prefix);
+  query.set_limits(true);
+  const auto rules = remote->Read(&v1::Rollouts::Stub::Status, query);
+  if (!rules.ok()) return rules.status();
+  for (const v1::LimitedPrefix& one : rules->limited()) {
+    if (one.limits().prefix() == prefix && one.limits().has_max_delete_percent())
+      return absl::OkStatus();
+  }
+  v1::SetLimitsRequest request;
+  request.mutable_limits()->set_prefix(prefix);
+  request.mutable_limits()->set_max_delete_percent(protocol::kAccountsDeletePercent);
+  request.set_why("guard the accounts against a mass deletion");
+  return remote->Write(&v1::Rollouts::Stub::SetLimits, request).status();
+}
+
+// A failure is only reported, because the record has been created (Accounts U4).
+void GuardAccounts(const std::string& command, const Common& common, const AccountsArgs& args,
+                   Io io) {
+  std::vector<std::string> prefixes = {args.prefix};
+  if (command == "signer") prefixes.push_back(args.signing_prefix);
+  absl::Status status;
+  for (const std::string& prefix : prefixes) {
+    if (status.ok()) status = GuardPrefix(common, prefix);
+    if (status.ok()) continue;
+    io.err << fmt::format(
+        "holdfastctl: warning: the guard against a mass deletion could not be set ({}). Once all "
+        "members are up, run this as a user who may set limits: {}\n",
+        base::Message(status),
+        base::ShellLine(common.program + " rule limit", prefix,
+                        fmt::format("--max-delete {}%", protocol::kAccountsDeletePercent)));
+  }
+}
+
 }  // namespace
 }  // namespace accounts_handler
 
@@ -74,7 +120,7 @@ ExitCode RunAccounts(const std::string& command, const Common& common, AccountsA
   if (!client.ok()) return Complain(client.status(), io.err);
   const accounts_handler::AccountsSubcommand subcommand = accounts_handler::FindSubcommand(command);
   ReadOptions read = ReadOptions::Linearizable().Deadline(common.timeout);
-  if (subcommand.read_only) {
+  if (subcommand.effect == accounts_handler::AccountsEffect::kReads) {
     read.OrStale(absl::InfiniteDuration());
   } else {
     // On busy links, each round trip counts for a revocation.
@@ -92,6 +138,8 @@ ExitCode RunAccounts(const std::string& command, const Common& common, AccountsA
       return absl::IsNotFound(report.status()) ? kNotFound : code;
     }
     io.out << (common.json ? JsonLine(report->json) : report->text) << std::flush;
+    if (subcommand.effect == accounts_handler::AccountsEffect::kCreates)
+      accounts_handler::GuardAccounts(command, common, args, io);
     return report->code;
   }
 }

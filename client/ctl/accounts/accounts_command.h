@@ -40,8 +40,6 @@ struct AccountsArgs {
   std::optional<std::vector<std::string>> fresh_scopes;
   // A free-form comment that is stored with the record.
   std::string note;
-  // --lost: remove the record even if the store has lost it, because services may still serve it.
-  bool lost = false;
 
   // The lifetime of a new API key.
   absl::Duration expires_in = absl::InfiniteDuration();

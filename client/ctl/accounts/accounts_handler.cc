@@ -27,10 +27,8 @@ absl::StatusOr<Entry> AccountsHandler::Fetch(const std::string& key) {
   auto found = client.Get(key, read);
   if (!found.ok()) return found.status();
   if (found->value.has_value()) return *std::move(found->value);
-  if (args.lost) return Entry{key};
   return absl::NotFoundError(
-      fmt::format("there is no \"{}\": `holdfastctl accounts list` shows the existing records. To "
-                  "remove a record that the store has lost but services still serve, add --lost",
+      fmt::format("there is no \"{}\": `holdfastctl accounts list` shows the existing records",
                   base::EscapeForMessage(key)));
 }
 
@@ -53,7 +51,7 @@ absl::Status AccountsHandler::ForEachEntry(const std::string& prefix,
   }
 }
 
-absl::Status AccountsHandler::Commit(const Txn& txn) {
+absl::Status AccountsHandler::Commit(const Txn& txn, bool accept) {
   for (const Op& op : txn.then_ops()) {
     if (op.kind() != Op::Kind::kPut || !op.query().key.starts_with(args.prefix)) continue;
     absl::Status status = accounts::CheckRecord(args.prefix, {op.query().key, op.value()});
@@ -61,8 +59,8 @@ absl::Status AccountsHandler::Commit(const Txn& txn) {
   }
   // The write is a push, which skips any staged rollout, so that revocations take effect at once
   // (Rollout S12). Under a prefix that is not staged, it is an ordinary write.
-  const auto result =
-      client.Commit(txn, {.deadline = read.deadline(), .push = protocol::kAccountPushReason});
+  const auto result = client.Commit(
+      txn, {.deadline = read.deadline(), .push = protocol::kAccountPushReason, .accept = accept});
   if (!result.ok() || result->succeeded) return result.status();
   conflicted = true;
   return absl::AbortedError("other clients keep changing these records: try again");

@@ -38,18 +38,17 @@ struct AccountsHandler {
   bool conflicted = false;
   bool stale = false;  // Set if a read returned data that may be stale.
 
-  // Reads `key`. If it does not exist, returns NOT_FOUND, or with --lost an entry in which only the
-  // key is set.
+  // Reads `key`. Returns NOT_FOUND if it does not exist.
   absl::StatusOr<Entry> Fetch(const std::string& key);
-  // Returns the operations that delete the record at `key` and write a tombstone key, which tells
-  // services that the deletion is intended (Accounts U4).
+  // Returns the operations that delete the record at `key` and write its tombstone (Accounts U4).
   std::vector<Op> RemovalOps(const std::string& key) const;
   // Calls `visit` for each key under `prefix`. Reads page by page, all at one revision.
   absl::Status ForEachEntry(const std::string& prefix,
                             absl::FunctionRef<void(const EntryView&)> visit);
   // Commits `txn`, unless it would write a record that services consider invalid. If a compare
-  // fails, sets `conflicted` and returns ABORTED.
-  absl::Status Commit(const Txn& txn);
+  // fails, sets `conflicted` and returns ABORTED. With `accept`, it passes the guards of the
+  // prefix, as a revocation always does (Limits L4).
+  absl::Status Commit(const Txn& txn, bool accept = false);
 };
 
 // Returns a time such as "2025-11-18T11:20:00Z".
@@ -86,8 +85,5 @@ AccountsResult ListAccounts(AccountsHandler& handler);
 AccountsResult ShowUser(AccountsHandler& handler);
 // Lists the records that are invalid or unusable.
 AccountsResult CheckAccounts(AccountsHandler& handler);
-// Approves the current numbers of users and API keys, so that services which have rejected a mass
-// deletion accept it. It also deletes the tombstone keys.
-AccountsResult ApproveRemovals(AccountsHandler& handler);
 
 }  // namespace holdfast::ctl::accounts_handler

@@ -130,16 +130,10 @@ void DeclareAccounts(CLI::App& group, AccountsArgs& args) {
       signer, "--keep", args.keep, absl::ZeroDuration(),
       "How long sessions of the previous signers stay valid after that; default 720h");
   add("remove-signer", "ID", "Remove a signer, which ends all sessions that it signed");
-  for (const char* name : {"remove", "remove-key", "remove-signer"}) {
-    group.get_subcommand(name)->add_flag(
-        "--lost", args.lost,
-        "Remove it even if the store has lost it, for services that rejected that loss");
-  }
   add("list", nullptr, "Print all users, API keys and signers, without hashes");
   add("show", "USER", "Print a user and its API keys, without hashes");
   add("jwks", nullptr, "Print the signers' public keys as a JSON Web Key Set");
   add("check", nullptr, "List invalid records; exit code 5 if there are any");
-  add("approve", nullptr, "Approve a mass removal that services have rejected");
 }
 
 }  // namespace holdfast::ctl

@@ -1,5 +1,4 @@
-// The subcommands of `holdfastctl accounts` that scan many records: list, show, check and approve.
-#include <algorithm>
+// The subcommands of `holdfastctl accounts` that scan many records: list, show and check.
 #include <map>
 #include <utility>
 
@@ -22,7 +21,6 @@ struct AccountScan {
   RecordIndex<accounts::User> users = {};
   RecordIndex<accounts::ApiKey> keys = {};
   RecordIndex<accounts::Signer> signers = {};
-  int64_t approved_at = 0;
   nlohmann::json bad = nlohmann::json::array();
 
   void ReportIfInvalid(std::string_view key, const absl::Status& status) {
@@ -44,9 +42,6 @@ struct AccountScan {
   void AddEntry(const EntryView& entry) {
     const absl::Status status = accounts::CheckRecord(prefix, entry);
     if (!status.ok()) return ReportIfInvalid(entry.key, status);
-    if (entry.key == accounts::ApprovalPath(prefix)) {
-      approved_at = accounts::Parse<accounts::Approval>(entry)->at.value_or(0);
-    }
     AddToIndex(entry, accounts::UserPath(prefix, ""), users);
     AddToIndex(entry, accounts::ApiKeyPath(prefix, ""), keys);
     AddToIndex(entry, accounts::SignerPath(prefix, ""), signers);
@@ -181,20 +176,6 @@ AccountsResult CheckAccounts(AccountsHandler& handler) {
   AccountsOutput report = scan->Counts();
   for (const auto& one : scan->bad) report.text += one["why"].get<std::string>() + "\n";
   if (!scan->bad.empty()) report.code = kRefused;
-  return report;
-}
-
-AccountsResult ApproveRemovals(AccountsHandler& handler) {
-  const auto scan = ScanAccounts(handler, handler.args.prefix);
-  if (!scan.ok()) return scan.status();
-  const accounts::Approval approval{std::ssize(scan->users), std::ssize(scan->keys),
-                                    std::max(handler.now, scan->approved_at)};
-  const absl::Status status = handler.Commit(
-      Txn().Then({Op::Put(accounts::ApprovalPath(handler.args.prefix), accounts::ToJson(approval)),
-                  Op::DeletePrefix(accounts::RemovalPath(handler.args.prefix, ""))}));
-  if (!status.ok()) return status;
-  AccountsOutput report = scan->Counts();
-  report.text.insert(0, "Approved: ");
   return report;
 }
 

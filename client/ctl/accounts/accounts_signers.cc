@@ -57,7 +57,8 @@ AccountsResult AddSigner(AccountsHandler& handler) {
   made.record.from = from;
   txn.Then({Op::Put(accounts::SignerPath(args.prefix, made.id), accounts::ToJson(made.record)),
             Op::Put(args.signing_prefix + made.id, accounts::ToJson(made.key))});
-  if (status.ok()) status = handler.Commit(txn);
+  // The expired signers may be a large share of the records.
+  if (status.ok()) status = handler.Commit(txn, /*accept=*/true);
   if (!status.ok()) return status;
   return AccountsOutput{
       fmt::format("Signer {} signs from {}{}\n", made.id, UtcText(from),

@@ -66,23 +66,14 @@ struct SigningKey {
   std::string private_key = {};  // Ed25519, 32 bytes.
 };
 
-// An operator's confirmation that these numbers of valid records are intended. Without it, services
-// reject an update that deletes many users or API keys at once (Accounts U4).
-struct Approval {
-  int64_t users = 0;
-  int64_t keys = 0;  // API keys.
-  // When it was given. An earlier approval, such as one restored from a backup, does not apply.
-  std::optional<int64_t> at = {};
-};
-
 // These return the key under which a record is stored. A SigningKey is stored at the signing prefix
 // followed by its signer's id.
 std::string UserPath(std::string_view prefix, std::string_view name);
 std::string ApiKeyPath(std::string_view prefix, std::string_view id);
 std::string SignerPath(std::string_view prefix, std::string_view id);
-std::string ApprovalPath(std::string_view prefix);
-// Returns a marker key. Write it, with any value, together with the deletion of the record at
-// `path`, to confirm that the deletion is intended (Accounts U4).
+// Returns the key of a tombstone. Write it, with an empty value, together with the deletion of the
+// record at `path`. Services then honor the removal even if they reject the store, as after a
+// restore (Accounts U4).
 std::string RemovalPath(std::string_view prefix, std::string_view path);
 // Returns the default signing prefix, such as "/accounts-signing/" for "/accounts/".
 std::string SigningPrefixOf(std::string_view prefix);
@@ -114,9 +105,8 @@ std::string ToJson(const User& user);
 std::string ToJson(const ApiKey& key);
 std::string ToJson(const Signer& signer);
 std::string ToJson(const SigningKey& key);
-std::string ToJson(const Approval& approval);
 
-// Parses an entry. `Record` is one of the five types above. An error names the entry's key and the
+// Parses an entry. `Record` is one of the four types above. An error names the entry's key and the
 // cause.
 template <class Record>
 absl::StatusOr<Record> Parse(const EntryView& entry);

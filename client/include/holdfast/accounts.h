@@ -83,9 +83,9 @@ class Accounts {
   // policy's ReducedAfter, if set, replaces this limit.
   static constexpr absl::Duration kFreshScopesWithin = absl::Minutes(5);
 
-  // Call this right after Client::Open. From then on, the mirror rejects mass deletions of accounts
-  // (Accounts U4), and new data has no probation, the period in which a crash is blamed on it
-  // (Accounts U8). `client` must outlive every call.
+  // Call this right after Client::Open. From then on, no guard of the policy holds back a change of
+  // the mirror's own store (Accounts U4), and new data has no probation, the period in which a
+  // crash is blamed on it (Accounts U8). `client` must outlive every call.
   //
   // Returns INVALID_ARGUMENT if a prefix does not end with '/'. Returns FAILED_PRECONDITION if the
   // client does not mirror exactly this prefix, or mirrors it with FailOpenAfter.

@@ -52,20 +52,15 @@ ChangeGuards::ChangeGuards(std::string_view prefix, const Policy* policy, const 
 absl::Status ChangeGuards::RunGuards(const ApprovedChanges& approved, absl::Duration now) const {
   const Version& head = versions_->head();
   const Version& served = versions_->served();
-  if (!is_adopted()) {
-    return CheckChange(*policy_, served.records, head.records, versions_->overridden_keys(),
-                       snapshot_history_, now, approved, !head.SameHistory(served),
-                       head.store_records().IsEmpty());
-  }
-  // Only the override has changed, and an operator has reviewed that.
-  if (head.layer != served.layer && head.revision == served.revision && head.SameHistory(served))
-    return absl::OkStatus();
-  return adopted_rule_(served.records, head.records, approved);
+  return CheckChange(*policy_, served.records, head.records, versions_->overridden_keys(),
+                     snapshot_history_, now, approved, !head.SameHistory(served),
+                     head.store_records().IsEmpty());
 }
 
 absl::Status ChangeGuards::Check(absl::Duration now) const {
   const Version& head = versions_->head();
   const Version& served = versions_->served();
+  if (is_adopted_ && head.SameHistory(served)) return absl::OkStatus();
   // The first check ignores approvals, so that one never blocks an update that would pass without
   // it.
   absl::Status status = RunGuards({}, now);
@@ -79,7 +74,7 @@ absl::Status ChangeGuards::Check(absl::Duration now) const {
     status = RunGuards(approvals_.approved(), now);
   if (status.ok()) return status;
   uint64_t cause = 0;
-  if (!is_adopted() && head.SameHistory(served)) {
+  if (head.SameHistory(served)) {
     const auto& ignored = versions_->overridden_keys();
     const size_t baseline = snapshot_history_.GrowthBaseline(now);
     if (served.revision >= approvals_.log_from() ||
@@ -92,10 +87,6 @@ absl::Status ChangeGuards::Check(absl::Duration now) const {
   std::string why = head.SameHistory(served) ? "" : "the store was replaced or rolled back: ";
   why += base::Message(status);
   const auto advice = [&](std::string_view shown_prefix) -> std::string {
-    if (is_adopted()) {  // The rule's message has offered the safe action.
-      return UsesApprovals() ? fmt::format(". Or accept it: `holdfastctl accept {}`", shown_prefix)
-                             : "";
-    }
     const std::string revert = RevertAdvice(served, head, cause, shown_prefix);
     if (UsesApprovals())
       return fmt::format("{}. If intended: `holdfastctl accept {}`", revert, shown_prefix);

@@ -13,7 +13,6 @@
 #include <cstdint>
 #include <optional>
 #include <string_view>
-#include <utility>
 #include <vector>
 
 #include "absl/status/status.h"
@@ -37,11 +36,9 @@ class ChangeGuards {
   // for a revert.
   absl::Status Check(absl::Duration now) const;
 
-  // Replaces the policy's guards with `rule`, a pure function. A reader in this library, such as
-  // Accounts, does this to adopt the mirror.
-  void Adopt(Guard rule) { adopted_rule_ = std::move(rule); }
-  const Guard& adopted_rule() const { return adopted_rule_; }
-  bool is_adopted() const { return adopted_rule_ != nullptr; }
+  // From now on, only a replaced store is checked (Accounts U4).
+  void Adopt() { is_adopted_ = true; }
+  bool is_adopted() const { return is_adopted_; }
 
   // Returns true if approvals apply to this mirror. They never do with etcd, which has no
   // incarnation.
@@ -68,7 +65,6 @@ class ChangeGuards {
   // needed.
   void OnServed();
   uint64_t newest_approval() const { return approvals_.newest_approval(); }
-  const ApprovalTracker& events() const { return approvals_; }
   // Whether a guard has rejected a change after the served data, also in an earlier process. A full
   // sync, which hides the single changes, must not end that rejection.
   bool is_holding() const { return is_holding_; }
@@ -92,7 +88,7 @@ class ChangeGuards {
   const std::string_view prefix_;
   const Policy* const policy_;
   const Versions* const versions_;
-  Guard adopted_rule_;
+  bool is_adopted_ = false;
   ApprovalTracker approvals_;
   uint64_t waived_to_ = 0;
   bool is_holding_ = false;

@@ -137,16 +137,14 @@ bool MirrorCore::Journal(std::optional<JournalChange> change) {
 
 // The rejected records are only in memory, so a restart would undo the revocations among them.
 void MirrorCore::JournalEnforcedChanges() {
-  if (takes_effect_ == nullptr || !has_records() || !head().SameHistory(served())) return;
+  if (!has_records() || !head().SameHistory(served())) return;
   std::vector<std::string> keys;
   const StoreRecords before = served().store_records();
   const StoreRecords after = head().store_records();
   before.ForEachChangedKey(after, [&](std::string_view key) {
     const std::optional<EntryView> was = before.Find(key);
-    if (!was.has_value() || was->value == after.Find(key).value_or(EntryView()).value) return;
-    if (rejected_records_.IsIntended(std::string(key)) ||
-        takes_effect_(key, served().records, head().records))
-      keys.emplace_back(key);
+    const std::optional<EntryView> is = after.Find(key);
+    if (was.has_value() && (!is.has_value() || is->value != was->value)) keys.emplace_back(key);
   });
   Enforce(head().revision, std::move(keys));
 }

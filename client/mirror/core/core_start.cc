@@ -86,16 +86,10 @@ void MirrorCore::ReturnToCache(std::string_view key) {
   PublishOlder(newer.records);
 }
 
-void MirrorCore::Adopt(Guard rule, TakesEffect takes_effect) {
-  takes_effect_ = std::move(takes_effect);
-  guards_.Adopt(std::move(rule));
-  // The rule has not seen the update with which this process started.
-  const Version* const cached = CachedAlternative();
-  if (cached != nullptr && !guards_.adopted_rule()(cached->records, served().records, {}).ok()) {
-    ReturnToCache("");
-  } else if (startup_.cached.has_value() && !KeepsDeletions()) {
+void MirrorCore::Adopt() {
+  guards_.Adopt();
+  if (startup_.cached.has_value() && !KeepsDeletions())
     Journal(JournalChangeBetween(*startup_.cached, served()));
-  }
   cache_.NoteJournalBegins();
   if (quarantine_.Clear()) Emit(effect::ForgetCrashes{});
   EndProbation();

@@ -64,6 +64,7 @@ bool MirrorCore::UpdatePosition(const v1::LoadHead& load) {
   rollouts_.ForgetRevisions();
   guards_.ForgetHistory(load.revision());
   rejection_.ForgetHistory();
+  if (guards_.is_adopted()) rejected_records_.records = {};
   return true;
 }
 
@@ -77,7 +78,7 @@ void MirrorCore::OnTooLarge(const v1::LoadHead& load, size_t bytes) {
   if (has_records() && StoreOf(load) == served().store && !load.forked()) {
     if (WithdrawsKeys()) {
       Journal(withdrawal_.WithdrawAll(served(), load.revision()));
-    } else if (TracksDeletions() && options_.journals_deletions) {
+    } else if (guards_.is_adopted() || (TracksDeletions() && options_.journals_deletions)) {
       Enforce(load.revision(), {""});  // Any key may have been deleted.
     }
   }
@@ -264,7 +265,7 @@ void MirrorCore::Reject(uint64_t revision, const RejectionCause& cause) {
 
 void MirrorCore::EndWithdrawals(const Version& next) {
   withdrawal_.EndAt(served(), next);
-  // In the grace period, an adopter may still return to the cached data.
+  // In the grace period, a parser may still lead back to the cached data.
   if (!startup_.cached.has_value()) enforced_.EndAt(served(), next);
 }
 
@@ -364,8 +365,7 @@ void MirrorCore::Publish(effect::LiveSource live_source) {
 
 void MirrorCore::EmitRejectedRecords() {
   if (rejection_.is_active() && guards_.is_adopted()) {
-    rejected_records_ = RejectedRecordsForAdopter(rejected_records_, head(), served(),
-                                                  guards_.adopted_rule(), guards_.events());
+    rejected_records_ = RejectedRecordsForAdopter(rejected_records_, head(), served());
     JournalEnforcedChanges();
     rejected_records_.enforced = enforced_.keys();
   } else if (rejection_.is_active() && TracksDeletions() && head().SameHistory(served())) {

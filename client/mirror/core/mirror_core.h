@@ -271,9 +271,10 @@ class MirrorCore {
   void NoteTrialUse(size_t unused_keys);
   // With `keeps_files`, reports that the reload of the served trial has ended.
   void NoteTrialLoaded();
-  // Lets a reader such as Accounts replace the guards with `rule`. This ends probation permanently,
-  // because that reader survives any data, and going back could restore revoked permissions.
-  void Adopt(Guard rule, TakesEffect takes_effect = nullptr);
+  // Accounts calls this to take every change of the mirror's own store. It ends probation
+  // permanently, because that reader survives any data, and going back could restore revoked
+  // permissions.
+  void Adopt();
   // Ends the current trial, and declines all further ones.
   void EndTrialsPermanently();
 
@@ -444,7 +445,6 @@ class MirrorCore {
   // They are withdrawn whenever `rejected_records_` lacks those changes. In an agent's mirror
   // without an adopter, they are the served keys that the store has deleted (Agent R10).
   Withdrawal enforced_;
-  TakesEffect takes_effect_;
   RejectedRecords rejected_records_;
   Overrides overrides_;
   OverrideEnds override_ends_;
