@@ -23,6 +23,7 @@
 #include "client/common/process.h"
 #include "client/config/config_json.h"
 #include "client/disk/orderly_exit.h"
+#include "client/mirror/judge.h"
 #include "client/mirror/mirror_impl.h"
 #include "client/mirror/predecessors.h"
 #include "client/status/mirror_log.h"
@@ -414,6 +415,8 @@ void hf_around_each_fork(const hf_fork_handlers* given) {
       [] { finish(handlers.in_parent); }, [] { finish(handlers.in_child); });
 }
 
+void hf_count_processor_time(void) { hf::internal::Judge::CountProcessorTime(); }
+
 void hf_set_log_fd(int fd) { hf::internal::SetLogDescriptor(fd); }
 
 void hf_prepare_exit(void) { hf::internal::PrepareOrderlyExit(); }
@@ -570,6 +573,13 @@ const hf_mirror* hf_mirror_of(const hf_client* client, hf_bytes key_or_prefix) {
   }
   return nullptr;
 }
+const hf_mirror* hf_mirror_at(const hf_client* client, size_t index) {
+  for (const auto& [prefix, mirror] : client->mirrors) {
+    if (index-- == 0) return reinterpret_cast<const hf_mirror*>(mirror->handle());
+  }
+  return nullptr;
+}
+
 hf_bytes hf_mirror_prefix(const hf_mirror* mirror) { return Bytes(ToCpp(mirror)->prefix()); }
 
 hf_code hf_mirror_get(const hf_mirror* mirror, hf_bytes key, hf_read** out, hf_error** error) {

@@ -1,6 +1,11 @@
 #include "client/mirror/judge.h"
 
+#include <pthread.h>
+
+#include <algorithm>
+#include <atomic>
 #include <condition_variable>
+#include <ctime>
 #include <mutex>
 #include <optional>
 #include <thread>
@@ -31,6 +36,49 @@ absl::Duration BudgetOf(const Job& job) {
   return budget;
 }
 
+std::atomic<bool> judges_count_processor_time = false;
+
+// Infinite if the thread of the clock has ended.
+absl::Duration ProcessorTimeOf(clockid_t clock) {
+  timespec time = {};
+  return clock_gettime(clock, &time) == 0 ? absl::DurationFromTimespec(time)
+                                          : absl::InfiniteDuration();
+}
+
+// Ends a job with DEADLINE_EXCEEDED once its budget is spent. It first runs after that much time.
+struct JobWatchdog {
+  static constexpr absl::Duration kPauseMin = absl::Milliseconds(10);
+
+  void operator()() const {
+    if (*told) return;
+    if (processor_clock.has_value() && scheduler->Now() < waits_until) {
+      const absl::Duration left = budget - (ProcessorTimeOf(*processor_clock) - used_before);
+      if (left > absl::ZeroDuration()) {
+        scheduler->After(std::max(std::min(left, waits_until - scheduler->Now()), kPauseMin),
+                         *this);
+        return;
+      }
+    }
+    *told = true;
+    std::move (*done)({build,
+                       absl::DeadlineExceededError(fmt::format(
+                           "the validators took longer than their budget of {}: make them faster, "
+                           "or raise validator_timeout",
+                           absl::FormatDuration(budget))),
+                       {}});
+  }
+
+  Scheduler* scheduler = nullptr;  // The one that runs this.
+  uint64_t build = 0;
+  std::shared_ptr<Judge::Done> done;
+  std::shared_ptr<bool> told;
+  absl::Duration budget;
+  // These are set if only processor time counts.
+  std::optional<clockid_t> processor_clock = {};
+  absl::Duration used_before = {};
+  absl::Duration waits_until = {};
+};
+
 }  // namespace
 
 struct Judge::State {
@@ -42,6 +90,8 @@ struct Judge::State {
   bool stop = false;
   std::thread thread;  // started with the first job
 };
+
+void Judge::CountProcessorTime() { judges_count_processor_time = true; }
 
 Judge::Judge(std::shared_ptr<Scheduler> scheduler) : state_(std::make_shared<State>()) {
   state_->scheduler = std::move(scheduler);
@@ -77,23 +127,24 @@ void Judge::Start(uint64_t build, const std::vector<Policy::ValidatorTerms>& val
           std::move(before),
           std::move(after),
           std::make_shared<Done>(std::move(done))};
-  const absl::Duration budget = timeout.value_or(BudgetOf(job));
-  state_->scheduler->After(budget, [told = job.told, done = job.done, build, budget] {
-    if (std::exchange(*told, true)) return;
-    std::move (*done)({build,
-                       absl::DeadlineExceededError(
-                           base::ToAbsl(fmt::format("the validators took longer than their budget "
-                                                    "of {}: make them faster, or raise "
-                                                    "validator_timeout",
-                                                    absl::FormatDuration(budget)))),
-                       {}});
-  });
+  Scheduler& scheduler = *state_->scheduler;
+  JobWatchdog watchdog{&scheduler, build, job.done, job.told, timeout.value_or(BudgetOf(job))};
+  if (!state_->thread.joinable()) StartJudging();
+  if (clockid_t clock = {}; judges_count_processor_time &&
+                            pthread_getcpuclockid(state_->thread.native_handle(), &clock) == 0) {
+    watchdog.processor_clock = clock;
+    watchdog.used_before = ProcessorTimeOf(clock);
+    watchdog.waits_until = scheduler.Now() + watchdog.budget + kWaitMax;
+  }
+  scheduler.After(watchdog.budget, watchdog);
   std::lock_guard lock(state_->mutex);
   CHECK(!state_->busy);
   state_->busy = true;
   state_->job = std::move(job);
   state_->wake.notify_one();
-  if (state_->thread.joinable()) return;
+}
+
+void Judge::StartJudging() {
   state_->thread = StartThread("hf-validation", [state = state_] {
     std::unique_lock lock(state->mutex);
     for (;;) {

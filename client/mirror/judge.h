@@ -63,6 +63,13 @@ class Judge {
   // Beside the validators' own budgets, for the parsers.
   static constexpr absl::Duration kParseBudget = absl::Milliseconds(200);
 
+  // With CountProcessorTime, code of the service may wait this much longer than its budget.
+  static constexpr absl::Duration kWaitMax = absl::Seconds(5);
+
+  // From now on, the budgets in this process count only the processor time of the judging thread.
+  // Code in an interpreter has to wait for its lock, which says nothing about the data.
+  static void CountProcessorTime();
+
   explicit Judge(std::shared_ptr<Scheduler> scheduler);
   // Code of the service that has overrun its time is left behind on its thread.
   ~Judge();
@@ -81,6 +88,9 @@ class Judge {
 
  private:
   struct State;
+
+  void StartJudging();
+
   const std::shared_ptr<State> state_;
 };
 

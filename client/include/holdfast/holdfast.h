@@ -268,6 +268,10 @@ HF_API void hf_end_startup(hf_client* client);
 /* Clients without an observer log their problems to standard error. This sends the lines of all
  * clients to `fd` instead, which must stay open, or drops them if it is negative. */
 HF_API void hf_set_log_fd(int fd);
+/* For a binding whose callbacks wait for an interpreter's lock. From now on, the time limit of the
+ * validators and parsers in this process counts only their processor time. One that keeps waiting
+ * fails 5 s after its limit. */
+HF_API void hf_count_processor_time(void);
 /* For an interpreter inside a program that forks in C. Before each fork() of this process,
  * `applies` is called. If it does not return 0, `lock` and `before` follow, and after the fork
  * `in_parent` or `in_child`, and `unlock` with the result of `lock`. Only the first call has an
@@ -492,6 +496,8 @@ typedef struct hf_mirror hf_mirror;
 /* The copy of the mirrored prefix that the key lies in; NULL: there is none. (With NULL, what
  * returns a code below returns HF_FAILED_PRECONDITION; the rest must not be called.) */
 HF_API const hf_mirror* hf_mirror_of(const hf_client* client, hf_bytes key_or_prefix);
+/* The mirrors in the order of their prefixes, and NULL after the last. */
+HF_API const hf_mirror* hf_mirror_at(const hf_client* client, size_t index);
 HF_API hf_bytes hf_mirror_prefix(const hf_mirror* mirror);
 
 /* Both apply the prefix's policy to the age that the data has now, and never wait.
