@@ -1,7 +1,7 @@
 #!/usr/bin/env python3
 """An asyncio service whose typed limit follows the store, and never takes an invalid value.
 
-    rate_limiter.py 127.0.0.1:2379 /config/edge/limits CACHE_DIRECTORY
+    rate_limiter.py 127.0.0.1:2379 /config/edge/limits
 
 The key holds JSON such as {"rps": 200}.
 """
@@ -31,17 +31,17 @@ def report(prefix: str, revision: int, why: str) -> None:
     print(f"rejected revision {revision} of {prefix}: {why}", flush=True)
 
 
-async def serve(endpoints: str, key: str, cache: str) -> None:
+async def serve(endpoints: str, key: str) -> None:
     prefix = key[:key.rindex("/") + 1]
-    async with await AsyncClient.open(endpoints=endpoints.split(","), disk_dir=cache,
-                                      prefixes=[{"prefix": prefix}], on_rejected=report) as client:
+    async with await AsyncClient.open(endpoints=endpoints.split(","), prefixes=[{"prefix": prefix}],
+                                      on_rejected=report) as client:
         limits = await client.live(key, parse_limits, default=Limits(rps=100))
         async for update in client.watch(key):
             print(f"revision {update.revision}: {limits.value.rps} requests a second", flush=True)
 
 
 if __name__ == "__main__":
-    if len(sys.argv) != 4:
+    if len(sys.argv) != 3:
         sys.exit(__doc__)
     try:
         asyncio.run(serve(*sys.argv[1:]))

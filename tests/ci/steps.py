@@ -50,6 +50,7 @@ LONG_RUN = [
     Step("conda", "HOLDFAST_WERROR=OFF ./dev --conda test -LE '^long$'", may_skip_tests=True),
     Step("mixed", "HOLDFAST_WERROR= ./dev mixed"),
     Step("embed", "./dev embed"),
+    Step("pythons", "./dev pythons"),
     Step("fresh-seed", f"{SETUP} && {FRESH_SEED} ./dev test -LE '^long$'"),
     Step("raft-simulation", "./dev sim raft --minutes 3"),
     Step("simulation", "./dev sim --minutes 15 --jobs $(nproc)"),

@@ -48,7 +48,7 @@ holdfast_python_test(login_process_test client REAL_TIME login_process_test.py $
   ${PROJECT_SOURCE_DIR})
 holdfast_python_test(python_client_test client REAL_TIME python_client_test.py ${CMAKE_BINARY_DIR}
   ${PROJECT_SOURCE_DIR})
-foreach(part boundary fork fork_stress sessions signals start)
+foreach(part boundary fork fork_stress interpreter sessions signals start)
   holdfast_python_test(python_${part}_test client REAL_TIME python_${part}_test.py
     ${CMAKE_BINARY_DIR} ${PROJECT_SOURCE_DIR})
 endforeach()

@@ -246,8 +246,9 @@ class ExampleTest(Test):
         program.close()
 
     def test_python(self):
-        self.survives(sys.executable, "-B", os.path.join(EXAMPLES, "config_service.py"),
-                      self.store.endpoints[0], "/config/edge/limits", self.dir.name, "0.02")
+        self.survives("env", f"HOLDFAST_CACHE_DIR={self.dir.name}", sys.executable, "-B",
+                      os.path.join(EXAMPLES, "config_service.py"), self.store.endpoints[0],
+                      "/config/edge/limits", "0.02")
 
     def test_c(self):
         self.survives(os.path.join(BUILD, "bin", "holdfast_example_c"), self.store.endpoints[0],

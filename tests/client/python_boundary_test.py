@@ -32,7 +32,6 @@ from harness.seed import SEED  # noqa: E402
 from harness.waiting import PATIENCE  # noqa: E402
 
 ORDINARY = (TypeError, ValueError, holdfast.Error)
-NO_GUARDS = {"hold_if_deletes": 1, "hold_if_grows": 1e9}
 
 
 class Base(Cluster):
@@ -45,7 +44,7 @@ class Base(Cluster):
         return self.enterContext(holdfast.Client(
             endpoints=[self.member.client], validators=validators,
             on_rejected=lambda prefix, revision, why: self.rejections.put(why),
-            prefixes=[{"prefix": prefix, "memory_only": True, **NO_GUARDS, **fields}
+            prefixes=[{"prefix": prefix, "memory_only": True, **fields}
                       for prefix in ("/c/", "/accounts/")]))
 
 

@@ -1,7 +1,7 @@
 #!/usr/bin/env python3
 """Tests watches, live values, typed reads, transactions and asyncio in Python, on a real member.
 
-python_client_test.py BUILD_DIR SOURCE_DIR [TEST...]     (built: holdfastd, holdfast_c)
+python_client_test.py BUILD_DIR SOURCE_DIR [TEST...]     (built: holdfastd, holdfastctl, holdfast_c)
 """
 
 import asyncio
@@ -41,7 +41,7 @@ class Base(Cluster):
         super().setUp()
         [self.member] = self.found(NEW)
         self.config = {"endpoints": [self.member.client], "disk_dir": self.folder / "cache",
-                       "prefixes": [{"prefix": "/c/", "hold_if_deletes": 1}]}
+                       "prefixes": [{"prefix": "/c/"}]}
         self.rejections = queue.SimpleQueue()
         self.client = self.enterContext(holdfast.Client(
             on_rejected=lambda prefix, revision, why: self.rejections.put(why), **self.config))
@@ -109,7 +109,7 @@ class Watches(Base):
 
     def test_an_exit_with_a_subscription_is_no_crash(self):
         program = f"""import holdfast
-client = holdfast.Client(endpoints=["{self.member.client}"], disk_dir="own", prefixes=[{{"prefix": "/c/"}}])
+client = holdfast.Client(endpoints=["{self.member.client}"], disk_dir="own", prefixes=[{{"prefix": "/c/", "policy": "fail-static"}}])
 client.on_change("/c/", lambda update: client)
 client.mirror("/c/").wait_for(client.put("/c/a", "1").token, {PATIENCE})"""
         subprocess.run([sys.executable, "-B", "-c", program], cwd=self.folder, check=True)
@@ -121,7 +121,7 @@ atexit.register(lambda: "again" in sys.argv and os.kill(os.getpid(), signal.SIGK
 import holdfast
 def serve():
     global client
-    client = holdfast.Client(endpoints=["{self.member.client}"], disk_dir=sys.argv[1], prefixes=[{{"prefix": "/c/"}}])
+    client = holdfast.Client(endpoints=["{self.member.client}"], disk_dir=sys.argv[1], prefixes=[{{"prefix": "/c/", "policy": "fail-static"}}])
     threading.Thread(target=lambda kept=client: threading.Event().wait(), daemon=True).start()
 """
         in_worker = "worker = multiprocessing.get_context('fork').Process(target={}); worker.start(); worker.join()"
@@ -163,7 +163,7 @@ class Values(Base):
         self.assertEqual(limits.value, [2])
         self.write(Op.delete("/c/limits"))
         self.assertEqual((limits.value, limits.freshness().max_age), ([2], None))
-        self.assertRaises(holdfast.Error, limits.get)
+        self.assertEqual(limits.get(), [2])
         self.client.close()
         self.assertRaises(ValueError, getattr, limits, "value")
 
@@ -191,10 +191,10 @@ class Values(Base):
         self.write(Op.put("/c/a", "1"))
         self.assertEqual((limit.value, optional.value, received.get(timeout=PATIENCE)), (1, 1, 1))
         self.write(Op.delete("/c/a"))
-        self.assertEqual(limit.get(), 1)
+        self.assertEqual((limit.value, optional.value, received.get(timeout=PATIENCE)), (7, None, 7))
         self.client.close()
         with holdfast.Client(**self.config) as restarted:
-            self.assertEqual(restarted.live("/c/a", int, default=7).value, 1)
+            self.assertEqual(restarted.live("/c/a", int, default=7).value, 7)
             self.assertEqual(restarted.live("/c/other", int, default=7).value, 7)
 
     def test_repeated_calls_share_a_live_value_or_cause_a_warning(self):
@@ -212,10 +212,32 @@ class Values(Base):
             for _ in range(100):
                 self.client.live("/c/a", lambda data: int(data))
         self.assertEqual(sum("call it once" in line for line in logs.output), 1)
-        self.write(Op.delete("/c/a"))
-        with self.assertRaises(holdfast.Error) as caught:
-            self.client.live("/c/a", parse)
-        self.assertEqual(caught.exception.code, "NOT_FOUND")
+
+    def test_under_fail_closed_a_live_value_fails_when_it_is_deleted_or_too_old(self):
+        def fails(live):
+            try:
+                live.value
+            except holdfast.Error:
+                return True
+            return False
+
+        self.write(Op.put("/c/a", "1"), Op.put("/c/b", "2"))
+        strict = self.enterContext(holdfast.Client(endpoints=[self.member.client], prefixes=[
+            {"prefix": "/c/", "policy": "fail-closed", "max_age": "5s", "memory_only": True}]))
+        deleted, aging = strict.live("/c/a", int), strict.live("/c/b", int)
+        self.assertEqual((deleted.value, aging.value), (1, 2))
+        strict.mirror("/c/").wait_for(self.client.delete("/c/a").token, PATIENCE)
+        self.assertTrue(fails(deleted))
+        self.member.kill()
+        eventually(lambda: fails(aging))
+
+    def test_a_client_has_up_to_256_prefixes_and_the_cluster_sees_them_all(self):
+        prefixes = [{"prefix": f"/team{number}/", "memory_only": True} for number in range(257)]
+        with self.assertRaisesRegex(holdfast.Error, "257 entries, and the limit is 256"):
+            holdfast.Client(endpoints=[self.member.client], prefixes=prefixes)
+        self.enterContext(holdfast.Client(endpoints=[self.member.client], prefixes=prefixes[:256]))
+        clients = [BUILD / "bin/holdfastctl", "--endpoints", self.member.client, "clients"]
+        eventually(lambda: subprocess.check_output(clients, text=True).count("/team") == 256)
 
     def test_a_new_client_finds_a_key_that_was_just_written(self):
         self.client.put("/c/new", "1")
@@ -323,7 +345,8 @@ class Asyncio(Base):
         self.client.put("/e/limits", '{"rps": 200}')
         example = self.enterContext(subprocess.Popen(
             [sys.executable, "-B", SOURCE / "client/examples/rate_limiter.py", self.member.client,
-             "/e/limits", self.folder / "example"], stdout=subprocess.PIPE, text=True))
+             "/e/limits"], env=os.environ | {"HOLDFAST_CACHE_DIR": str(self.folder / "example")},
+            stdout=subprocess.PIPE, text=True))
         self.addCleanup(example.kill)
         for printed, following in (("200 requests", 0), ("must be positive", 5), ("5 requests", 6)):
             self.assertIn(printed, example.stdout.readline())

@@ -60,12 +60,21 @@ def child():
 write("/c/b", ""); write("/c/a", "1"); in_child(child)
 in_child(lambda: (print(value.value), write("/c/a", "2"), print(value.value)))"""), ["1", "1", "2"])
 
-    def test_a_child_prefers_the_last_value_of_a_deleted_key_to_the_default(self) -> None:
+    def test_a_child_has_the_default_while_the_key_is_absent(self) -> None:
         self.assertEqual(self.python(self.preamble("memory_only=True") + """
 limit = client.live("/c/limit", int, default=7)
-def child(): write("/c/b", ""); print(limit.value, limit.get())
-in_child(child); write("/c/limit", "1")
-mirror.wait_for(client.delete("/c/limit").token, 60); in_child(child)"""), ["7", "7", "1", "1"])
+def child(): write("/c/b", ""); print(limit.value)
+in_child(child); write("/c/limit", "1"); in_child(child)
+mirror.wait_for(client.delete("/c/limit").token, 60); in_child(child)"""), ["7", "1", "7"])
+
+    def test_a_child_fails_closed_while_the_key_is_absent(self) -> None:
+        self.assertEqual(self.python(self.preamble("policy='fail-closed', max_age='1h'") + LONG_WAITS + """
+def child():
+    write("/c/b", "")
+    try: print(value.value)
+    except holdfast.Error: print("denied")
+    write("/c/a", "1"); print(value.value)
+mirror.wait_for(client.delete("/c/a").token, 60); in_child(child)"""), ["denied", "1"])
 
     def test_a_fork_in_an_outage_loses_no_data(self):
         for fields in ("", "memory_only=True, startup_wait='100ms'"):
@@ -244,29 +253,14 @@ os.register_at_fork({event}=lambda: forks.append(1))
 client.on_change("/c/", callback); begun.get()
 in_child(lambda: print(done.get() == os.getpid()))"""), [str(wait == 0)])
 
-    def test_an_idle_worker_of_a_pool_follows_the_store_and_runs_no_callback(self):
-        self.assertEqual(self.python(self.preamble("memory_only=True") + """
-told = queue.SimpleQueue(); value.on_change(told.put); told.get()
+    def test_an_idle_child_follows_the_store_whichever_module_has_forked_it(self):
+        self.python(self.preamble() + """
 def idle():
     while client._session.own_client() is None: time.sleep(0.01)
-    return told.empty()
-def use(): return value.value, told.get()
-with multiprocessing.get_context("fork").Pool(1) as pool:
-    write("/c/a", "1"); print(pool.apply(idle), pool.apply(use)[1])"""), ["True", "1"])
-        self.assertEqual(self.log.count("in_pools=True"), 1, self.log)
-
-    def test_a_callback_says_whether_it_runs_in_the_workers_of_a_pool(self):
-        for option, seen in (("True", "1"), ("False", "0")):
-            self.writer.put("/c/a", "0")
-            self.assertEqual(self.python(self.preamble() + f"""
-told = queue.SimpleQueue(); value.on_change(told.put, in_pools={option}); told.get()
-def look():
-    if {option}: return told.get()
-    while value.value != 1: time.sleep(0.01)
-    return len(client._session.subscriptions) + told.qsize()
-with multiprocessing.get_context("fork").Pool(1) as pool:
-    write("/c/a", "1"); print(pool.apply(look))"""), [seen])
-            self.assertEqual(self.log, "")
+context = multiprocessing.get_context("fork")
+with context.Pool(1) as pool: pool.apply(idle)
+(job := context.Process(target=idle)).start(); job.join()
+in_child(idle)""")
 
     def test_a_child_without_a_cache_keeps_the_revocations_of_a_rejected_update(self):
         fields = "memory_only=True, policy='fail-closed', max_age='1h'"

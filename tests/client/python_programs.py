@@ -1,6 +1,7 @@
 """Runs Python programs that use the client, against one member.
 
-A script that imports this module takes BUILD_DIR and SOURCE_DIR as its first arguments.
+A script that imports this module takes BUILD_DIR and SOURCE_DIR as its first arguments. The
+programs run in the interpreter that HOLDFAST_PYTHON names, or else in this one.
 """
 
 import importlib.util
@@ -21,9 +22,12 @@ from harness.members import Cluster  # noqa: E402
 from harness.programs import NEW  # noqa: E402
 from harness.waiting import PATIENCE  # noqa: E402
 
+PYTHON = os.environ.get("HOLDFAST_PYTHON", sys.executable)
+
 
 def needs(module):
-    return unittest.skipUnless(importlib.util.find_spec(module), f"{module} is not installed")
+    return unittest.skipUnless(PYTHON == sys.executable and importlib.util.find_spec(module),
+                               f"{module} is not installed")
 
 
 class Base(Cluster):
@@ -36,7 +40,8 @@ class Base(Cluster):
     def preamble(self, fields="", more=""):
         return f"""import holdfast, multiprocessing, os, queue, sys, threading, time
 client = holdfast.Client(endpoints=["{self.member.client}"], disk_dir="cache", {more}
-                         prefixes=[dict(prefix="/c/", hold_if_deletes=1, {fields})])
+                         prefixes=[dict(prefix="/c/", policy="fail-static", hold_if_deletes=1)
+                                   | dict({fields})])
 mirror, value = client.mirror("/c/"), client.live("/c/a", int)
 def write(key, text): mirror.wait_for(client.put(key, text).token, {PATIENCE})
 def in_child(work):
@@ -45,8 +50,11 @@ def in_child(work):
     assert os.waitpid(child, 0)[1] == 0
 """
 
-    def python(self, program, given="", status=0):
-        done = subprocess.run([sys.executable, "-c", program], cwd=self.folder, input=given,
+    def python(self, program, given="", status=0, as_file=False):
+        if as_file:  # Only a file can be imported again by the children of multiprocessing.
+            (self.folder / "program.py").write_text(program)
+        words = ["program.py"] if as_file else ["-c", program]
+        done = subprocess.run([PYTHON, *words], cwd=self.folder, input=given,
                               capture_output=True, text=True, timeout=2 * PATIENCE, check=False)
         self.assertEqual(done.returncode, status, done.stderr)
         self.log = done.stderr

@@ -35,8 +35,9 @@ def beat(*unused): client.put("/jobs/beat", "x", deadline={PATIENCE})
 
     def test_forked_workers_close_theirs(self) -> None:
         self.run_job(f"""beat()
-(worker := multiprocessing.Process(target=beat)).start(); worker.join()
-with multiprocessing.Pool(2) as pool: pool.map(beat, range(8))
+context = multiprocessing.get_context("fork")
+(worker := context.Process(target=beat)).start(); worker.join()
+with context.Pool(2) as pool: pool.map(beat, range(8))
 for code in 0, 5:
     if os.fork() == 0: beat(); os._exit(code)
     assert os.waitstatus_to_exitcode(os.wait()[1]) == code

@@ -28,7 +28,7 @@ class ShortProcesses(Cluster):
     def job(self, code, endpoint=None, cache="cache", validator="lambda records: True"):
         config = {"endpoints": (endpoint or self.member.client).split(","),
                   "disk_dir": cache and str(self.folder / cache),
-                  "prefixes": [{"prefix": "/c/", "policy": "latest", "cluster_wait": "1h",
+                  "prefixes": [{"prefix": "/c/", "cluster_wait": "1h",
                                 "validator_timeout": "1h"}]}
         program = ("import holdfast, logging, os, sys\n"
                    "logging.basicConfig(format='%(name)s %(levelname)s %(message)s')\n"

@@ -59,7 +59,7 @@ class Commands(Staged):
         self.assertIn("not under a staged prefix",
                       self.ctl("put", "--staged", "/other", "1", code=REFUSED))
         self.assertIn("it is empty", self.ctl("put", "--push", "", "/config/a", "1", code=USAGE))
-        self.assertIn("rule remove", self.ctl("del", "", "--prefix", code=REFUSED))
+        self.assertIn("rule remove", self.ctl("del", "", "--prefix", "--accept", code=REFUSED))
         self.ctl("rule", "remove", "/config/", "--why", "too slow")
         self.assertRegex(self.ctl("history", "/config/"), "rule  from .*\n    why: too slow")
         self.store.put("/config/a", "new")
