@@ -326,6 +326,8 @@ static hf_code OpenAfter(const hf::ClientOptions* earlier, const char* config_js
                          const hf_open_options* options, hf_client** out, hf_error** error) {
   auto parsed = hf::internal::ParseClientConfig(config_json == nullptr ? "" : config_json, earlier);
   if (!parsed.ok()) return Fail(parsed.status(), error);
+  hf::ClientOptions resolved = {
+      .endpoints = parsed->endpoints, .prefixes = parsed->prefixes, .name = parsed->name};
   const hf_open_options with = options == nullptr ? hf_open_options{} : *options;
   if (with.observer != nullptr) parsed->observer = std::make_shared<CObserver>(*with.observer);
   for (size_t i = 0; i < with.validators_size; ++i) {
@@ -335,8 +337,7 @@ static hf_code OpenAfter(const hf::ClientOptions* earlier, const char* config_js
   auto client = hf::Client::Open(*parsed);
   if (!client.ok()) return Fail(client.status(), error);
   *out = new hf_client{{}, hf::internal::ProcessGeneration(), *std::move(client)};
-  (*out)->resolved.endpoints = parsed->endpoints;
-  (*out)->resolved.name = parsed->name;
+  (*out)->resolved = std::move(resolved);
   for (const hf::PrefixOptions& one : parsed->prefixes) {
     if (hf::Mirror* const mirror = (*out)->client->mirror(one.prefix))
       (*out)->mirrors[one.prefix] = hf::internal::MirrorImpl::Behind(mirror)->shared_from_this();

@@ -15,6 +15,7 @@
 #include "base/secret.h"
 #include "base/strings.h"
 #include "client/config/config_fields.h"
+#include "client/config/service_dir.h"
 
 namespace holdfast::internal {
 namespace {
@@ -23,11 +24,15 @@ using nlohmann::json;
 using Fields = ConfigFields;
 
 // Which fields belong to which rule; a rule's own field anywhere else is a mistake.
-absl::StatusOr<Policy> ParseRule(Fields& fields) {
-  std::string rule = "latest";
+// `recorded` is the service directory's policy for the prefix, or null.
+absl::StatusOr<Policy> ParseRule(Fields& fields, const Policy* recorded) {
+  const bool is_recorded_closed =
+      recorded != nullptr && recorded->rule() == Policy::Rule::kFailClosed;
+  std::string rule = is_recorded_closed ? "fail-closed" : "latest";
   fields.Text("policy", &rule);
-  absl::Duration max_age;
-  const bool bounded = fields.Duration("max_age", &max_age);
+  absl::Duration max_age = is_recorded_closed ? recorded->max_age() : absl::ZeroDuration();
+  const bool bounded =
+      fields.Duration("max_age", &max_age) || (is_recorded_closed && rule == "fail-closed");
   std::string proof_name = "estimated";
   const bool with_proof = fields.Text("at_least", &proof_name);
   Proof proof = Proof::kEstimated;
@@ -103,17 +108,63 @@ void ParseModifiers(Fields& fields, Policy& policy) {
 }
 
 absl::StatusOr<PrefixOptions> ParsePrefix(const json& object, const std::string& path,
+                                          const std::vector<PrefixOptions>& recorded,
                                           const MoreConfig& more) {
   Fields fields(object, path);
   std::string prefix;
   if (!fields.Text("prefix", &prefix)) fields.Fail("prefix", "is missing");
-  absl::StatusOr<Policy> policy = ParseRule(fields);
+  const auto same = std::ranges::find(recorded, prefix, &PrefixOptions::prefix);
+  absl::StatusOr<Policy> policy =
+      ParseRule(fields, same != recorded.end() ? &same->policy : nullptr);
   if (!policy.ok()) return policy.status();
   ParseModifiers(fields, *policy);
   PrefixOptions options = {std::move(prefix), *std::move(policy)};
   if (more.of_prefix != nullptr) more.of_prefix(fields, options);
   if (absl::Status status = fields.Status(); !status.ok()) return status;
   return options;
+}
+
+// Parses the field "prefixes", and adds those of `recorded` that overlap none of them.
+absl::Status ParsePrefixes(Fields& fields, const std::vector<PrefixOptions>& recorded,
+                           const MoreConfig& more, std::vector<PrefixOptions>* prefixes) {
+  const auto add = [&](const json& object) {
+    auto prefix =
+        ParsePrefix(object, fmt::format("prefixes[{}].", prefixes->size()), recorded, more);
+    if (prefix.ok()) prefixes->push_back(*std::move(prefix));
+    return prefix.status();
+  };
+  absl::Status status;
+  if (const json* own = fields.Find("prefixes"); own != nullptr) {
+    if (!own->is_array()) fields.Fail("prefixes", "must be a list of objects");
+    for (size_t i = 0; status.ok() && own->is_array() && i < own->size(); ++i)
+      status = add((*own)[i]);
+  }
+  for (const PrefixOptions& one : recorded) {
+    if (status.ok() && !OverlapsAny(one.prefix, *prefixes))
+      status = add(json::object({{"prefix", one.prefix}}));
+  }
+  return status;
+}
+
+// Applies the login of a service directory, and returns the prefixes that it has recorded.
+absl::StatusOr<std::vector<PrefixOptions>> ParseServiceDir(Fields& fields,
+                                                           const ClientOptions* earlier,
+                                                           ClientOptions* options) {
+  std::string dir;
+  if (!fields.Text("service_dir", &dir)) return std::vector<PrefixOptions>();
+  absl::Status status = UseServiceLogin(dir, options);
+  if (!status.ok() && earlier != nullptr) {
+    options->endpoints = earlier->endpoints;
+    status = UseServiceLogin(dir, options);
+  }
+  if (!status.ok()) return status;
+  if (earlier != nullptr) {
+    if (options->name.empty()) options->name = earlier->name;
+    return earlier->prefixes;
+  }
+  const auto recorded = ServicePrefixes::Read(dir);
+  if (!recorded.ok()) return recorded.status();
+  return recorded->Mirrors();
 }
 
 absl::Status ParseRetry(const json& object, RetryPolicy* retry) {
@@ -218,29 +269,16 @@ absl::StatusOr<ClientOptions> ParseClientConfigTree(const json& root, const More
   if (std::vector<Entry> labels; fields.Entries("labels", &labels)) {
     for (const Entry& label : labels) options.labels[label.key] = label.value;
   }
-  if (const json* prefixes = fields.Find("prefixes"); prefixes != nullptr) {
-    if (!prefixes->is_array()) fields.Fail("prefixes", "must be a list of objects");
-    for (size_t i = 0; prefixes->is_array() && i < prefixes->size(); ++i) {
-      auto prefix = ParsePrefix((*prefixes)[i], fmt::format("prefixes[{}].", i), more);
-      if (!prefix.ok()) return prefix.status();
-      options.prefixes.push_back(*std::move(prefix));
-    }
-  }
   if (const json* retry = fields.Find("retry"); retry != nullptr) {
     if (absl::Status status = ParseRetry(*retry, &options.retry); !status.ok()) return status;
   }
   if (const json* tls = fields.Find("tls"); tls != nullptr) {
     if (absl::Status status = ParseTls(*tls, &options.tls); !status.ok()) return status;
   }
-  if (std::string dir; fields.Text("service_dir", &dir)) {
-    absl::Status status = options.UseServiceDir(dir);
-    if (!status.ok() && more.earlier != nullptr) {
-      options.endpoints = more.earlier->endpoints;
-      status = options.UseServiceDir(dir);
-    }
-    if (!status.ok()) return status;
-    if (options.name.empty() && more.earlier != nullptr) options.name = more.earlier->name;
-  }
+  const auto recorded = ParseServiceDir(fields, more.earlier, &options);
+  if (!recorded.ok()) return recorded.status();
+  if (absl::Status status = ParsePrefixes(fields, *recorded, more, &options.prefixes); !status.ok())
+    return status;
   if (const json* who = fields.Find("credentials"); who != nullptr) {
     if (absl::Status status = ParseCredentials(*who, &options.credentials); !status.ok())
       return status;

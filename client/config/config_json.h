@@ -13,7 +13,8 @@ namespace holdfast::internal {
 
 // The fields are listed in docs/use/c-and-python.md. InvalidArgument names the field that is
 // unknown, of the wrong type, or makes no sense; no field is passed over in silence.
-// `earlier` supplies the endpoints and the name if the service directory can no longer be read.
+// `earlier` has what the same text gave the parent process. It supplies the prefixes of the service
+// directory, and the endpoints and the name if that can no longer be read.
 absl::StatusOr<ClientOptions> ParseClientConfig(std::string_view json,
                                                 const ClientOptions* earlier = nullptr);
 

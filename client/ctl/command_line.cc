@@ -855,7 +855,8 @@ void RejectEmptyOptionValues(int argc, char** argv) {
         word == "--push=" || word == "--steps=" || word == "--check=" || word == "--max-bytes=" ||
         word == "--max-keys=" || word == "--max-value-bytes=" || word == "--max-rate=" ||
         word == "--max-byte-rate=" || word == "--max-delete=" || word == "--max-growth=" ||
-        word == "--service-dir=" || word == "--read=" || word == "--write=") {
+        word == "--service-dir=" || word == "--read=" || word == "--write=" ||
+        word == "--accounts=") {
       throw CLI::ValidationError(std::string(word.substr(0, word.size() - 1)), CheckTextOption(""));
     }
   }

@@ -138,6 +138,12 @@ absl::Status ClusterDirectory::IssueClient(const std::string& name) {
   return status.ok() ? Distribute() : status;
 }
 
+absl::Status ClusterDirectory::RecordPrefixes(const std::string& name,
+                                              const internal::ServicePrefixes& prefixes) {
+  return Write(fmt::format("clients/{}/{}", name, internal::ServicePrefixes::kFile),
+               prefixes.ToText());
+}
+
 absl::Status ClusterDirectory::Revoke(const std::vector<std::string>& certificate_files) {
   std::vector<std::string> of_clients;
   std::vector<std::string> of_members;

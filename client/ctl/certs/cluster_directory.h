@@ -5,7 +5,9 @@
 //   hosts                    the name and the host of each member, for shell loops
 //   client-ca/, member-ca/   ca.crt, ca.key, revoked.crl
 //   members/NAME/            everything that belongs in /etc/holdfast on that machine
-//   clients/NAME/            ca.crt, client.crt, client.key, endpoints, name, env
+//   clients/NAME/            ca.crt, client.crt, client.key, endpoints, name, env; a service also
+//   has
+//                            prefixes
 //   issued/                  a copy of every certificate, so that a replaced one can be revoked
 //
 // The members are the directories under members/, and their hosts are read from their peer.crt.
@@ -23,6 +25,7 @@
 #include "absl/time/time.h"
 #include "base/certificate.h"
 #include "base/file.h"
+#include "client/config/service_dir.h"
 #include "client/ctl/certs/member_settings.h"
 
 namespace holdfast::ctl {
@@ -45,6 +48,8 @@ class ClusterDirectory {
   absl::StatusOr<bool> IssueMember(PlannedMember member);
   // Issues or renews the certificate in clients/NAME/, which logs in as the user `name`.
   absl::Status IssueClient(const std::string& name);
+  // Replaces the record of what the service `name` mirrors.
+  absl::Status RecordPrefixes(const std::string& name, const internal::ServicePrefixes& prefixes);
   // Adds certificates to the revocation lists. Revokes nothing unless every file holds a
   // certificate from one of the two CAs.
   absl::Status Revoke(const std::vector<std::string>& certificate_files);

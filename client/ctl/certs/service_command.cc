@@ -2,6 +2,7 @@
 
 #include <algorithm>
 #include <filesystem>
+#include <set>
 
 #include <fmt/format.h>
 #include <CLI/CLI.hpp>
@@ -11,25 +12,57 @@
 #include "base/shell_line.h"
 #include "base/strings.h"
 #include "base/user_text.h"
+#include "client/accounts/names.h"
+#include "client/config/service_dir.h"
 #include "client/ctl/certs/cluster_directory.h"
 #include "client/ctl/remote/admin.h"
 #include "etcd/auth.grpc.pb.h"
+#include "holdfast/account_records.h"
 
 namespace holdfast::ctl {
 namespace {
+
+using internal::ServicePrefixes;
+
+// Returns true if the arguments ask for the permission to read `prefix`.
+bool AsksToRead(const ServiceArgs& args, const std::string& prefix) {
+  return std::ranges::count(args.read, prefix) + std::ranges::count(args.accounts, prefix) > 0;
+}
+
+// Each key has one policy, so accounts cannot be a part of another mirror.
+absl::Status CheckAccountsAreApart(const ServicePrefixes& prefixes) {
+  for (const PrefixOptions& outer : prefixes.Mirrors()) {
+    for (const std::string& accounts : prefixes.accounts) {
+      if (accounts == outer.prefix || !accounts.starts_with(outer.prefix)) continue;
+      return absl::InvalidArgumentError(fmt::format(
+          R"(the accounts "{}" need a mirror of their own, but the service would also mirror )"
+          R"("{}": let it read narrower prefixes instead of that one)",
+          base::EscapeForMessage(accounts), base::EscapeForMessage(outer.prefix)));
+    }
+  }
+  return absl::OkStatus();
+}
 
 class ServiceAccount {
  public:
   ServiceAccount(const Common& common, const std::string& name) : common_(common), name_(name) {}
 
-  // The role gets its permissions last, so an interrupted call leaves no role that looks foreign.
-  absl::Status Create(const ServiceArgs& args) {
-    AddUserAndRole(args);
+  // Returns what the service mirrors from now on. `recorded` is what it has mirrored so far. The
+  // role gets its permissions last, so an interrupted call leaves no role that looks foreign.
+  absl::StatusOr<ServicePrefixes> Create(const ServiceArgs& args, const ServicePrefixes& recorded) {
+    const bool has_role = HasName(Call(&Stub::RoleList, [](auto&) {}).roles());
+    if (has_role) role_ = Call(&Stub::RoleGet, [this](auto& request) { request.set_role(name_); });
+    const ServicePrefixes mirrored = PrefixesToMirror(args, recorded);
+    status_.Update(CheckAccountsAreApart(mirrored));
+    AddUserAndRole(args, has_role);
     for (const std::string& prefix : args.write) Grant(prefix, Permission::READWRITE);
-    for (const std::string& prefix : args.read) {
-      if (std::ranges::count(args.write, prefix) == 0) Grant(prefix, Permission::READ);
+    for (const auto* const prefixes : {&args.read, &args.accounts}) {
+      for (const std::string& prefix : *prefixes) {
+        if (std::ranges::count(args.write, prefix) == 0) Grant(prefix, Permission::READ);
+      }
     }
-    return status_;
+    if (!status_.ok()) return status_;
+    return mirrored;
   }
 
   bool has_changed = false;
@@ -52,19 +85,42 @@ class ServiceAccount {
     return response;
   }
 
-  void AddUserAndRole(const ServiceArgs& args) {
-    const auto has_name = [this](const auto& names) {
-      return std::count(names.begin(), names.end(), name_) > 0;
-    };
+  bool HasName(const google::protobuf::RepeatedPtrField<std::string>& names) const {
+    return std::count(names.begin(), names.end(), name_) > 0;
+  }
+
+  // The result follows the role, so it lacks a prefix whose permission has been revoked. A prefix
+  // that the service can write may hold locks or counters, and is mirrored only on request.
+  ServicePrefixes PrefixesToMirror(const ServiceArgs& args, const ServicePrefixes& recorded) const {
+    ServicePrefixes mirrored = {.read = {args.read.begin(), args.read.end()},
+                                .accounts = {args.accounts.begin(), args.accounts.end()}};
+    std::set<std::string> written(args.write.begin(), args.write.end());
+    for (const Permission& one : role_.perm()) {
+      const std::string& prefix = one.key();
+      if (one.permtype() == Permission::WRITE || one.range_end() != base::PrefixEnd(prefix) ||
+          !base::DescribeStrayCharacters(prefix).empty()) {
+        continue;
+      }
+      if (recorded.accounts.contains(prefix)) mirrored.accounts.insert(prefix);
+      const bool is_read = one.permtype() == Permission::READ || recorded.read.contains(prefix);
+      (is_read ? mirrored.read : written).insert(prefix);
+    }
+    for (const std::string& prefix : mirrored.accounts) {
+      mirrored.read.erase(prefix);
+      if (const std::string signing = accounts::SigningPrefixOf(prefix); written.contains(signing))
+        mirrored.read.insert(signing);
+    }
+    return mirrored;
+  }
+
+  void AddUserAndRole(const ServiceArgs& args, bool has_role) {
     const auto named = [this](auto& request) { request.set_name(name_); };
-    const bool has_user = has_name(Call(&Stub::UserList, [](auto&) {}).users());
-    const bool has_role = has_name(Call(&Stub::RoleList, [](auto&) {}).roles());
-    if (has_role) role_ = Call(&Stub::RoleGet, [this](auto& request) { request.set_role(name_); });
-    if (has_user && has_name(Call(&Stub::UserGet, named).roles())) return;
+    const bool has_user = HasName(Call(&Stub::UserList, [](auto&) {}).users());
+    if (has_user && HasName(Call(&Stub::UserGet, named).roles())) return;
     const auto is_asked_for = [&args](const Permission& one) {
       return one.range_end() == base::PrefixEnd(one.key()) &&
              (std::ranges::count(args.write, one.key()) > 0 ||
-              (one.permtype() == Permission::READ && std::ranges::count(args.read, one.key()) > 0));
+              (one.permtype() == Permission::READ && AsksToRead(args, one.key())));
     };
     if (!std::ranges::all_of(role_.perm(), is_asked_for)) {
       status_.Update(absl::FailedPreconditionError(fmt::format(
@@ -110,7 +166,7 @@ class ServiceAccount {
 
 absl::Status LogInFrom(const std::string& dir, Common& common) {
   ClientOptions options = {.endpoints = common.endpoints, .tls = common.tls};
-  absl::Status status = options.UseServiceDir(dir);
+  absl::Status status = internal::UseServiceLogin(dir, &options);
   common.endpoints = options.endpoints;
   common.tls = options.tls;
   return status;
@@ -118,8 +174,15 @@ absl::Status LogInFrom(const std::string& dir, Common& common) {
 
 absl::Status CheckServiceArgs(const ServiceArgs& args) {
   if (args.name == "root") return absl::InvalidArgumentError("a service cannot be named root");
-  if (args.read.empty() && args.write.empty())
-    return absl::InvalidArgumentError("name its keys with --read PREFIX or --write PREFIX");
+  if (args.read.empty() && args.write.empty() && args.accounts.empty()) {
+    return absl::InvalidArgumentError(
+        "name its keys with --read PREFIX, --write PREFIX or --accounts PREFIX");
+  }
+  for (const std::string& prefix : args.accounts) {
+    const std::string flaw =
+        internal::AccountPrefixesError(prefix, accounts::SigningPrefixOf(prefix));
+    if (!flaw.empty()) return absl::InvalidArgumentError(flaw);
+  }
   return CheckCertifiedName(args.name);
 }
 
@@ -146,9 +209,13 @@ void DeclareService(CLI::App& app, ServiceArgs& args) {
       ->check(check);
   add->add_option("NAME", args.name, "The name of the service, its user and its role")->required();
   for (CLI::Option* const option :
-       {add->add_option("--read", args.read, "It may read this prefix; can be repeated"),
+       {add->add_option("--read", args.read,
+                        "It may read this prefix, and mirrors it; can be repeated"),
         add->add_option("--write", args.write,
-                        "It may read and write this prefix; can be repeated")})
+                        "It may read and write this prefix; can be repeated"),
+        add->add_option("--accounts", args.accounts,
+                        "It may read the accounts under this prefix, and mirrors them fail-closed "
+                        "for 24 hours; can be repeated")})
     option->type_name("PREFIX")->check(check)->allow_extra_args(false);
   add->add_option("--days", args.certs.days, "How long a new certificate is valid, up to 3650")
       ->check(CLI::Range(1, ClusterDirectory::kCaDays).description(""))
@@ -190,17 +257,26 @@ ExitCode AddService(const Common& common, const ServiceArgs& args, Io io) {
   absl::Status status = directory->Distribute();
   if (status.ok() && !root.tls.given()) status = LogInFrom(clients / "root", root);
   if (status.ok()) status = internal::TlsFiles(root.tls).Read().problem;
-  if (status.ok()) status = account.Create(args);
+  if (!status.ok()) return Complain(status, io.err);
+  const absl::StatusOr<ServicePrefixes> recorded = ServicePrefixes::Read(path);
+  if (!recorded.ok()) return Complain(recorded.status(), io.err);
+  const absl::StatusOr<ServicePrefixes> mirrored = account.Create(args, *recorded);
+  if (!mirrored.ok()) return Complain(mirrored.status(), io.err);
+  const bool has_new_prefixes = *mirrored != *recorded;
+  status = directory->RecordPrefixes(args.name, *mirrored);
   std::error_code ignored;
   const bool is_new = !std::filesystem::exists(path + "/client.crt", ignored);
   if (status.ok() && is_new) status = directory->IssueClient(args.name);
   if (!status.ok()) return Complain(status, io.err);
   if (common.json) {
     const nlohmann::json result = {{"service_dir", path},
-                                   {"changed", is_new || account.has_changed}};
+                                   {"changed", is_new || account.has_changed || has_new_prefixes}};
     io.out << result.dump(-1, ' ', false, nlohmann::json::error_handler_t::replace) << "\n";
   } else if (is_new) {
     io.out << path << ": copy this directory to the service, and set service_dir to it\n";
+  } else if (has_new_prefixes) {
+    io.out << path
+           << ": mirrors other prefixes now; copy it to the service again, and restart that\n";
   } else {
     io.out << path << (account.has_changed ? ": has new permissions" : ": is unchanged")
            << "; if its certificate is old or revoked, use `certs client`\n";

@@ -1,5 +1,5 @@
-// Implements `holdfastctl service add`, which gives a service its user, role and certificate, and
-// the option --service-dir, which uses the result.
+// Implements `holdfastctl service add`, which gives a service its user, role, certificate and
+// prefixes, and the option --service-dir, which uses the result.
 #pragma once
 
 #include <string>
@@ -15,6 +15,7 @@ struct ServiceArgs {
   std::string name = {};
   std::vector<std::string> read = {};
   std::vector<std::string> write = {};
+  std::vector<std::string> accounts = {};
 };
 
 void DeclareService(CLI::App& app, ServiceArgs& args);
