@@ -6,7 +6,7 @@ add_library(holdfast_agent_flags STATIC command_line.cc)
 target_link_libraries(holdfast_agent_flags PUBLIC holdfast_base CLI11::CLI11)
 
 add_library(holdfast_agent STATIC
-  config/check_program.cc config/commented_json.cc config/config.cc config/files_config.cc
+  config/check_program.cc config/commented_json.cc config/config.cc config/default_directory.cc config/files_config.cc
   files/file_directory.cc files/file_keeper.cc
   start/directory.cc start/handoff_state.cc start/graceful_reload.cc start/inheritance.cc
   copy/catch_up.cc copy/pending_writes.cc copy/agent_mirror.cc copy/local_read.cc
@@ -16,7 +16,7 @@ add_library(holdfast_agent STATIC
   store/permission_cache.cc store/forward_watchdog.cc serve/load.cc start/first_process.cc
   serve/call.cc serve/endless_streams.cc serve/forward.cc serve/reads.cc serve/routes.cc
   serve/login_checks.cc serve/mark_bad.cc serve/watch_call.cc serve/writes.cc
-  serve/reports.cc serve/unknown_writes.cc copy/mirror_log.cc
+  serve/reports.cc copy/mirror_log.cc
   serve/workers_kv_backend.cc serve/listener.cc start/reload_request.cc start/sockets.cc agent.cc)
 target_link_libraries(holdfast_agent PUBLIC holdfast_workers_kv holdfast::holdfast holdfast_key_files
   OpenSSL::Crypto)

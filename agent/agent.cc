@@ -228,9 +228,7 @@ void Agent::RestoreEventBuffers(const v1::AgentEstate& state) {
 
 void Agent::StartWatches(const v1::AgentEstate* handoff) {
   for (const auto& mirror : mirrors_.all()) {
-    if (!config_.plain_clients) {
-      mirror->ForgetServedKeys();
-    } else if (handoff == nullptr) {
+    if (handoff == nullptr) {
       mirror->FollowReads(std::nullopt);
     } else {
       const auto& buffers = handoff->rings();
@@ -322,7 +320,7 @@ void Agent::Stop() {
   runtime_->Sleep(kFirstRequestTime);
   for (const auto& listener : listeners_) listener->Drain();
   // Without a successor, the first clients would wait for the last. npm's etcd3 gives up after 1 s.
-  endless_streams_.EndAll(/*at_once=*/config_.plain_clients && !has_successor_);
+  endless_streams_.EndAll(/*at_once=*/!has_successor_);
   for (const auto& listener : listeners_) listener->DrainHttp1();
   const absl::Duration deadline = runtime_->Now() + kCallsTimeMax;
   for (const auto& listener : listeners_) listener->AwaitCalls(deadline);

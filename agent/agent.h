@@ -90,17 +90,15 @@ class Agent {
   EndlessStreams endless_streams_{&timers_};
   ReadCounts reads_;
   LoginCounts logins_;
-  UnknownWrites unknown_writes_{runtime_};
   AgentMirrors mirrors_;
   TimeKeeper time_{runtime_, &members_, directory_.lock().valid() ? config_.client.disk_dir : ""};
   const AgentContext context_{
-      *runtime_,      config_,
-      engine_,        timers_,
-      mirrors_,       members_,
-      authorizer_,    endless_streams_,
-      reads_,         logins_,
-      time_,          std::make_shared<workers_kv::MemoryBudget>(runtime_, config_.memory),
-      unknown_writes_};
+      *runtime_,   config_,
+      engine_,     timers_,
+      mirrors_,    members_,
+      authorizer_, endless_streams_,
+      reads_,      logins_,
+      time_,       std::make_shared<workers_kv::MemoryBudget>(runtime_, config_.memory)};
 };
 
 }  // namespace holdfast::agent

@@ -18,11 +18,11 @@
 #include "absl/strings/strip.h"
 #include "agent/config/check_program.h"
 #include "agent/config/commented_json.h"
+#include "agent/config/default_directory.h"
 #include "base/file.h"
 #include "base/memory_limit.h"
 #include "base/strings.h"
 #include "base/user_text.h"
-#include "client/common/process.h"
 #include "client/config/config_fields.h"
 #include "client/config/config_json.h"
 #include "client/config/endpoint.h"
@@ -41,6 +41,10 @@ constexpr uint16_t kEtcdPort = 2379;
 constexpr mode_t kModeMax = 0777;
 constexpr absl::Duration kProgressIntervalMin = absl::Milliseconds(100);
 constexpr size_t kNameLookupBytes = size_t{64} << 10;
+constexpr mode_t kOwnUserMode = 0600;
+constexpr std::string_view kNameTheReaders =
+    "this agent logs in to read its data, and every user of the machine can connect to a TCP port. "
+    R"(Use a unix socket, or give the listener "readers": "by-token" or "anybody")";
 
 // Parses a field that has two possible values, and returns true if it is `other`. A missing field
 // means `usual`.
@@ -153,8 +157,12 @@ void ParseAccess(ConfigFields& fields, ListenerConfig& listener) {
   }
 }
 
+bool LogsIn(const ClientOptions& client) {
+  return client.credentials.given() || !client.tls.cert_file.empty();
+}
+
 absl::StatusOr<ListenerConfig> ParseListener(const json& object, size_t index,
-                                             const std::vector<PrefixOptions>& prefixes,
+                                             const ClientOptions& client,
                                              const std::vector<ListenerConfig>& before) {
   ConfigFields fields(object, fmt::format("listen[{}].", index));
   ListenerConfig listener;
@@ -172,7 +180,7 @@ absl::StatusOr<ListenerConfig> ParseListener(const json& object, size_t index,
       return one.prefix == listener.accounts && one.prefix.ends_with('/') &&
              one.policy.rule() == Policy::Rule::kFailClosed;
     };
-    if (std::ranges::none_of(prefixes, holds_them))
+    if (std::ranges::none_of(client.prefixes, holds_them))
       fields.Fail("accounts",
                   R"((by default "/accounts/") must be one of "prefixes", end with a slash, )"
                   R"(and have the policy "fail-closed")");
@@ -182,6 +190,8 @@ absl::StatusOr<ListenerConfig> ParseListener(const json& object, size_t index,
   ParseAccess(fields, listener);
   if (ParseEitherOr(fields, "identity", "caller", "agent")) listener.identity = Identity::kAgent;
   listener.by_token = ParseEitherOr(fields, "readers", "anybody", "by-token");
+  if (LogsIn(client) && !listener.is_unix() && !listener.health_only && !fields.Has("readers"))
+    fields.Fail("readers", fmt::format("is missing: {}", kNameTheReaders));
   if (listener.by_token && listener.identity == Identity::kAgent) {
     fields.Fail("readers", R"(cannot be "by-token" where every caller has the agent's identity)");
   }
@@ -195,18 +205,32 @@ absl::StatusOr<ListenerConfig> ParseListener(const json& object, size_t index,
   return listener;
 }
 
-absl::Status ParseListeners(const json* list, const std::vector<PrefixOptions>& prefixes,
+absl::Status ParseListeners(const json& list, const ClientOptions& client,
                             std::vector<ListenerConfig>* listeners) {
-  if (list == nullptr) {
-    listeners->emplace_back().url = {.host = "127.0.0.1", .port = kEtcdPort};
-    return absl::OkStatus();
-  }
-  for (size_t i = 0; i < list->size(); ++i) {
-    absl::StatusOr<ListenerConfig> listener = ParseListener((*list)[i], i, prefixes, *listeners);
+  for (size_t i = 0; i < list.size(); ++i) {
+    absl::StatusOr<ListenerConfig> listener = ParseListener(list[i], i, client, *listeners);
     if (!listener.ok()) return listener.status();
     listeners->push_back(*std::move(listener));
   }
   return absl::OkStatus();
+}
+
+absl::Status AddDefaultListener(const ClientOptions& client, bool has_service_dir,
+                                std::vector<ListenerConfig>* listeners) {
+  ListenerConfig& listener = listeners->emplace_back();
+  if (!has_service_dir) {
+    listener.url = {.host = "127.0.0.1", .port = kEtcdPort};
+    if (!LogsIn(client)) return absl::OkStatus();
+    return absl::InvalidArgumentError(fmt::format("listen is missing, and its default is {}: {}",
+                                                  listener.Address(), kNameTheReaders));
+  }
+  listener.path = client.disk_dir + "/agent.sock";
+  listener.mode = kOwnUserMode;
+  if (!client.disk_dir.empty() && listener.path.size() < sizeof(sockaddr_un::sun_path))
+    return absl::OkStatus();
+  return absl::InvalidArgumentError(
+      R"(listen is missing, and its default is a unix socket in "disk_dir", which is not set or )"
+      "too long for that: set one of the two");
 }
 
 PrefixConfig ParsePrefixConfig(ConfigFields& fields, const PrefixOptions& prefix,
@@ -222,11 +246,10 @@ PrefixConfig ParsePrefixConfig(ConfigFields& fields, const PrefixOptions& prefix
       R"(a key with a lease needs fresh data under "fail-closed", and under no other policy)");
   settings.workers_kv = IsWorkersKvPrefix(prefix.prefix);
   fields.Bool("workers_kv", &settings.workers_kv);
-  settings.trials_cancel_watches = prefix.policy.quarantines();  // False only for "latest".
-  fields.Bool("trials_cancel_watches", &settings.trials_cancel_watches);
-  fields.Bool("max_age_cancels_watches", &settings.max_age_cancels_watches);
-  if (settings.max_age_cancels_watches && prefix.policy.rule() != Policy::Rule::kFailClosed)
-    fields.Fail("max_age_cancels_watches", R"(needs the policy "fail-closed")");
+  fields.Fixed("trials_cancel_watches", false,
+               "a watch gets a trial as events, and the previous values if it is dropped");
+  fields.Fixed("max_age_cancels_watches", true,
+               "the watches of a fail-closed prefix end at its max_age, so list and watch again");
   std::vector<std::string> directories;
   for (const PrefixConfig& other : before) {
     if (other.files.has_value()) directories.push_back(other.files->directory);
@@ -335,6 +358,7 @@ absl::StatusOr<Config> ParseConfig(std::string_view bytes, const std::string& na
   if (!file.ok()) return file.status();
   Config config;
   const json* listen = nullptr;
+  bool has_service_dir = false;
   std::vector<size_t> unbounded;  // The indexes of the mirrored prefixes without "max_bytes".
   const auto of_root = [&](ConfigFields& fields) {
     listen = fields.Find("listen");
@@ -345,7 +369,10 @@ absl::StatusOr<Config> ParseConfig(std::string_view bytes, const std::string& na
                               R"("127.0.0.1:2379"}}])",
                               kListenersMax));
     }
-    fields.Bool("plain_clients", &config.plain_clients);
+    has_service_dir = fields.Has("service_dir");
+    fields.Fixed("plain_clients", true,
+                 "watches follow what reads return, and an outage is not UNAVAILABLE. A client "
+                 "that needs every event has to watch a member");
     fields.Duration("progress_notify_interval", &config.progress_notify_interval);
     if (config.progress_notify_interval < kProgressIntervalMin) {
       fields.Fail("progress_notify_interval", R"(must be at least "100ms")");
@@ -369,17 +396,19 @@ absl::StatusOr<Config> ParseConfig(std::string_view bytes, const std::string& na
   };
   auto client = internal::ParseClientConfigTree(file->root, {of_root, of_prefix});
   absl::Status status = client.status();
-  if (status.ok()) status = ParseListeners(listen, client->prefixes, &config.listeners);
+  if (status.ok() && client->disk_dir.empty()) client->disk_dir = DefaultDirectory();
+  if (status.ok()) {
+    status = listen != nullptr ? ParseListeners(*listen, *client, &config.listeners)
+                               : AddDefaultListener(*client, has_service_dir, &config.listeners);
+  }
   if (status.ok()) status = client->Validate();
   for (const ListenerConfig& listener : config.listeners) {
     if (status.ok()) status = CheckNotOwnEndpoint(client->endpoints, listener);
   }
   if (!status.ok()) return AtLine(status, *file, name);
-  for (ListenerConfig& listener : config.listeners) listener.plain_clients = config.plain_clients;
   config.memory = memory;
   config.client = *std::move(client);
   config.client.handle_termination = false;
-  if (config.client.disk_dir.empty()) config.client.disk_dir = internal::DefaultCacheDir();
   for (size_t i = 0; i < config.prefix_configs.size(); ++i) {
     config.prefix_configs[i].has_accounts =
         std::ranges::any_of(config.listeners, [&](const ListenerConfig& one) {
@@ -449,7 +478,6 @@ std::string Describe(const Config& config) {
                          : "logs in as " + base::EscapeForMessage(user) + "\n";
   }
   text += fmt::format("disk_dir {}\n", client.disk_dir.empty() ? "(none)" : client.disk_dir);
-  if (config.plain_clients) text += "plain_clients\n";
   for (const ListenerConfig& listener : config.listeners) text += DescribeListener(listener);
   for (size_t i = 0; i < config.prefix_configs.size(); ++i) {
     text += DescribePrefix(client.prefixes[i], config.prefix_configs[i]);

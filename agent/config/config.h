@@ -44,11 +44,9 @@ struct ListenerConfig {
   // If true, a caller may read only the mirrored keys that its auth token permits.
   bool by_token = false;
   // If true, the listener does not serve the store. Only such a listener may use a TCP address
-  // other
-  // than loopback, and only without `accounts`.
+  // other than loopback, and only without `accounts`.
   bool health_only = false;
-  std::string accounts;        // If not empty, it checks logins against this prefix.
-  bool plain_clients = false;  // The same as Config::plain_clients.
+  std::string accounts;  // If not empty, it checks logins against this prefix.
 
   bool is_unix() const { return !path.empty(); }
   // The address as it is written in the configuration file, and as etcd clients expect it.
@@ -68,8 +66,6 @@ struct PrefixConfig {
   // The prefix holds keys of the Cloudflare Workers KV API, where a deletion may be a logout.
   bool workers_kv = false;
   bool has_accounts = false;  // A listener checks logins against it.
-  bool trials_cancel_watches = true;
-  bool max_age_cancels_watches = false;
   // Set if the agent also keeps the keys as files in a directory.
   std::optional<FilesConfig> files;
 
@@ -89,9 +85,6 @@ struct Config {
   std::vector<ListenerConfig> listeners;     // Never empty.
   // How often an idle watch gets a progress notification, if it has requested them.
   absl::Duration progress_notify_interval = absl::Minutes(10);
-  // If true, watches follow what reads return (Agent W7), and a call that had no effect fails with
-  // a code that etcd clients do not hold against the host (Agent R12).
-  bool plain_clients = false;
   std::optional<size_t> memory;  // The memory limit of this process, in bytes.
 };
 

@@ -81,8 +81,7 @@ AgentMirror::AgentMirror(base::Runtime* runtime, const PrefixOptions& options,
       engine_(*engine),
       scheduler_(*scheduler),
       hub_(*hub),
-      topic_(hub->AddTopic(/*checked=*/settings.validates(), kEventBufferBytes,
-                           settings.trials_cancel_watches)),
+      topic_(hub->AddTopic(/*checked=*/settings.validates())),
       served_path_(disk_dir.empty()
                        ? ""
                        : fmt::format("{}/{}.served", disk_dir, internal::CacheStem(prefix()))),
@@ -118,11 +117,9 @@ void AgentMirror::FollowReads(std::optional<std::string> handed_over) {
     if (!read.ok() || read->fresh.source() != Source::kDefault) return std::nullopt;
     return std::move(read->value);
   };
-  if (!on_disk()) ForgetServedKeys();
+  if (!on_disk()) ServedFile(served_path_).Remove();  // It is about to become outdated.
   hub_.FollowReads(topic_, {on_disk() ? served_path_ : "", std::move(handed_over), defaults});
 }
-
-void AgentMirror::ForgetServedKeys() const { ServedFile(served_path_).Remove(); }
 
 bool AgentMirror::ForbidsForwarding() const {
   if (settings_.validates()) return true;

@@ -52,11 +52,8 @@ class AgentMirror final : public internal::MirrorTap {
   void Attach(internal::MirrorImpl* impl);
 
   // Lets the watches of this prefix follow what reads return (Agent W7). `handed_over` comes from
-  // the previous process in a graceful reload. Call this or ForgetServedKeys before the first
-  // watch.
+  // the previous process in a graceful reload. Call this before the first watch.
   void FollowReads(std::optional<std::string> handed_over);
-  // Removes the file that FollowReads keeps, because it is about to become outdated.
-  void ForgetServedKeys() const;
 
   const std::string& prefix() const { return options_.prefix; }
   const KeySpan& span() const { return span_; }

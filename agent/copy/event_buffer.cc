@@ -123,11 +123,8 @@ EventBuffer::Change EventBuffer::OnPublished(const MirrorSnapshot& records,
                                              const internal::VersionInfo& info) {
   const Position now = PositionOf(info);
   const bool other_history = !info.usable || !usable_ || now.origin != origin_;
-  // The commit of a change that was on trial produces events like any other write.
-  const bool commits = info.trial == nullptr && internal::SameContent(records_, records);
   const bool invalidates_reads = usable_ && now.revision > last_ && revisions_to_invalidate_ > 0;
   if (invalidates_reads) --revisions_to_invalidate_;
-  const bool invalidates_trial_keys = RecordInvalidations(info, commits, now.revision);
   const bool override_changed = info.layer != override_ || invalidates_reads;
   const bool is_reset = override_changed || (usable_ && other_history);
   if (usable_ && !info.usable) OnLoaded(now);  // The mirror has discarded its data.
@@ -144,10 +141,7 @@ EventBuffer::Change EventBuffer::OnPublished(const MirrorSnapshot& records,
   if (gap || !batch.empty()) changed_at_ = gap ? now.revision : RevisionOf(batch.back());
   gap = gap || override_changed || !ContinuesAfter(last_, batch);
   const bool must_withhold = !gap && !FillPrevKvs(batch, {records_, hidden_by_trial_});
-  if (other_history) {
-    withheld_through_ = 0;
-    invalidations_.clear();
-  }
+  if (other_history) withheld_through_ = 0;
   if (must_withhold || override_changed || (gap && rejected_)) withheld_through_ = now.revision;
 
   usable_ = info.usable;
@@ -163,48 +157,16 @@ EventBuffer::Change EventBuffer::OnPublished(const MirrorSnapshot& records,
   hidden_by_trial_ = info.trial != nullptr ? info.hidden : nullptr;
   if (gap || must_withhold) {
     ResetAt(now.revision);
-    return {is_reset ? Change::kReset : Change::kGap, 0, invalidates_trial_keys};
+    return {is_reset ? Change::kReset : Change::kGap, 0};
   }
   last_ = std::max(last_, now.revision);
   for (mvccpb::Event& event : batch) bytes_ += BytesOf(events_.emplace_back(std::move(event)));
-  return {Change::kEvents, batch.size(), invalidates_trial_keys};
-}
-
-bool EventBuffer::RecordInvalidations(const internal::VersionInfo& info, bool commits,
-                                      int64_t revision) {
-  const size_t before = invalidations_.size();
-  if (revision > last_) {
-    for (Invalidation& one : std::exchange(invalidate_again_, {}))
-      invalidations_.push_back({std::move(one.keys), revision, one.after});
-  }
-  if (info.trial == trial_ || commits) return invalidations_.size() > before;
-  const int64_t after = trials_cancel_all_ ? -1 : std::exchange(trial_began_at_, revision);
-  for (const auto& trial : {trial_, trials_cancel_all_ ? info.trial : nullptr}) {
-    if (trial == nullptr) continue;
-    auto keys = std::make_shared<std::vector<std::string>>(trial->keys.deleted);
-    for (const Entry& entry : trial->keys.put) keys->push_back(entry.key);
-    std::ranges::sort(*keys);
-    // A client may have read the trial's values at this revision, and watch from the next one.
-    if (trial == trial_ && revision <= last_ && invalidate_again_.size() < kInvalidationsMax)
-      invalidate_again_.push_back({keys, revision, after});
-    invalidations_.push_back({std::move(keys), revision, after});
-  }
-  return invalidations_.size() > before;
-}
-
-int64_t EventBuffer::InvalidatedThrough(const KeySpan& keys, int64_t start) const {
-  for (auto one = invalidations_.rbegin(); one != invalidations_.rend(); ++one) {
-    const auto first = std::ranges::lower_bound(*one->keys, keys.begin);
-    if (start > one->after && first != one->keys->end() && keys.Contains(*first))
-      return one->through;
-  }
-  return 0;
+  return {Change::kEvents, batch.size()};
 }
 
 std::optional<EventBuffer::EarlierDigest> EventBuffer::DigestBeforeDeletions(
     const KeySpan& keys, int64_t revision) const {
-  if (revision < std::max({first_ - 1, resumable_from_, InvalidatedThrough(keys, revision + 1)}))
-    return std::nullopt;
+  if (revision < std::max(first_ - 1, resumable_from_)) return std::nullopt;
   auto missed = std::ranges::subrange(From(revision + 1), events_.end());
   const auto deletes = [&keys](const mvccpb::Event& event) {
     return event.type() == mvccpb::Event::DELETE && keys.Contains(event.kv().key());
@@ -240,10 +202,6 @@ void EventBuffer::Trim() {
   while (bytes_ > bytes_max_ && RevisionOf(events_.front()) < RevisionOf(events_.back())) {
     DropThrough(RevisionOf(events_.front()));
   }
-  for (; invalidations_.size() > kInvalidationsMax; invalidations_.pop_front()) {
-    withheld_through_ = std::max(withheld_through_, invalidations_.front().through);
-    DropThrough(invalidations_.front().through);
-  }
 }
 
 EventBuffer::Events::const_iterator EventBuffer::From(int64_t revision) const {
@@ -253,19 +211,14 @@ EventBuffer::Events::const_iterator EventBuffer::From(int64_t revision) const {
 void EventBuffer::SaveForReload(v1::AgentEstate::Ring* out) const {
   out->set_cluster_id(origin_.store.cluster_id);
   out->set_incarnation(origin_.store.incarnation);
-  // The next process does not learn which keys the trials had, so omit all events up to the last
-  // trial.
-  const int64_t invalidated_through =
-      invalidations_.empty() || !trials_cancel_all_ ? 0 : invalidations_.back().through;
-  const int64_t first = std::max(first_, invalidated_through + 1);
-  out->set_first(first);
+  out->set_first(first_);
   out->set_last(last_);
-  out->set_withheld_through(std::max(withheld_through_, invalidated_through));
+  out->set_withheld_through(withheld_through_);
   out->set_changed_at(changed_at_);
-  if (base_events() != nullptr && first == first_) {
+  if (base_events() != nullptr) {
     out->mutable_opening()->mutable_events()->Add(base_events_.begin(), base_events_.end());
   }
-  out->mutable_events()->Add(From(first), events_.end());
+  out->mutable_events()->Add(events_.begin(), events_.end());
 }
 
 void EventBuffer::Restore(const v1::AgentEstate::Ring& old) {

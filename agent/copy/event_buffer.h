@@ -8,10 +8,9 @@
 // The buffer has every event from revision first() to last(). If that cannot be maintained, it is
 // cleared and starts again, so it never has a hole (Agent W4).
 //
-// Two things change the served data without an event: an override, which is an operator's file that
-// replaces values on this machine, and a trial, in which the mirror serves an uncommitted change of
-// a staged rollout (a change that some mirrors try before all readers get it). Both invalidate what
-// clients have read.
+// An override, which is an operator's file that replaces values on this machine, changes the served
+// data without an event, and so invalidates what clients have read. A trial of a staged rollout
+// does not: the buffer has only committed events, like the records that a client library loads.
 //
 // The owner passes in the mirror's input with OnLoaded and OnEvents. For each version that the
 // mirror then serves, it calls OnPublished, updates the watches, and calls Trim. This class does no
@@ -61,12 +60,8 @@ class EventBuffer {
   // can be kept as files. `bytes_max` limits the buffer and the pending events, each separately.
   // Beyond it, Trim drops old revisions from the buffer, and pending events are all discarded,
   // which causes a gap. A single revision may exceed the limit.
-  // Without `trials_cancel_all`, a trial invalidates only watches that start within it, and only if
-  // it
-  // ends without a commit, because their clients may have listed its values.
-  explicit EventBuffer(bool checked, size_t bytes_max = kEventBufferBytes,
-                       bool trials_cancel_all = true)
-      : checked_(checked), trials_cancel_all_(trials_cancel_all), bytes_max_(bytes_max) {}
+  explicit EventBuffer(bool checked, size_t bytes_max = kEventBufferBytes)
+      : checked_(checked), bytes_max_(bytes_max) {}
 
   // These receive the mirror's input. OnLoaded reports that the mirror jumped to `head` without
   // events. OnEvents adds whole revisions that are not validated yet. OnBaseEvents supplies the
@@ -84,8 +79,6 @@ class EventBuffer {
     };
     Kind kind = kEvents;
     size_t added = 0;
-    // Earlier reads of a trial's keys are invalid. See InvalidatedThrough.
-    bool invalidates_trial_keys = false;
   };
   // Reports that the mirror has accepted `records` and serves them. `info` has their revision, and
   // any override or trial. Moves their pending events into the buffer, and returns how the watches
@@ -112,7 +105,7 @@ class EventBuffer {
   int64_t first() const { return first_; }
   int64_t last() const { return last_; }
   // Up to this revision, the cluster has events that no watcher may receive, because they conflict
-  // with an override or a trial, or may hold a value that the mirror never accepted. A watch that
+  // with an override, or may hold a value that the mirror never accepted. A watch that
   // starts there must not be forwarded to a member.
   int64_t withheld_through() const { return withheld_through_; }
   const Events& events() const { return events_; }
@@ -120,10 +113,6 @@ class EventBuffer {
   const Events& pending() const { return pending_; }
   // Returns the first event at or after `revision`, or events().end() if there is none.
   Events::const_iterator From(int64_t revision) const;
-
-  // A trial cannot be expressed as events. Returns the revision after which a watch of `keys` has
-  // to start, or 0 if no trial has affected a watch of them from the revision `start`.
-  int64_t InvalidatedThrough(const KeySpan& keys, int64_t start) const;
 
   // What the digest of some keys was at an earlier revision: that of their `records` now, plus
   // `difference`.
@@ -140,8 +129,7 @@ class EventBuffer {
   // the very revision at which a client has read.
   void InvalidateEarlierReads() { revisions_to_invalidate_ = 2; }
 
-  // Copies the buffer into `out`, from which the next agent process restores it. Events up to the
-  // last trial are omitted.
+  // Copies the buffer into `out`, from which the next agent process restores it.
   void SaveForReload(v1::AgentEstate::Ring* out) const;
   // Prepends the events that the previous agent process saved, if they connect to this buffer's
   // events without a gap. It does nothing until OnPublished has reported data from the same
@@ -149,16 +137,6 @@ class EventBuffer {
   void Restore(const v1::AgentEstate::Ring& old);
 
  private:
-  static constexpr size_t kInvalidationsMax = 64;
-  struct Invalidation {
-    std::shared_ptr<const std::vector<std::string>> keys;  // Sorted.
-    int64_t through = 0;
-    int64_t after = -1;  // It does not affect a watch that starts at this revision or earlier.
-  };
-
-  // Records the keys that a trial invalidates. Returns false unless a trial begins, ends without a
-  // commit, or has just ended.
-  bool RecordInvalidations(const internal::VersionInfo& info, bool commits, int64_t revision);
   void DropThrough(int64_t revision);
   Events TakePending(int64_t through);
   // Sets the prev_kv of each event. Returns false if one of the events must be withheld.
@@ -166,7 +144,6 @@ class EventBuffer {
   void ResetAt(int64_t revision);
 
   const bool checked_;
-  const bool trials_cancel_all_;
   const size_t bytes_max_;
 
   Events pending_;
@@ -197,10 +174,6 @@ class EventBuffer {
   std::shared_ptr<const internal::HiddenRecords> hidden_by_trial_;
   uint64_t override_id_ = 0;
   int revisions_to_invalidate_ = 0;
-  std::deque<Invalidation> invalidations_;  // Ordered by revision.
-  // The keys of trials that have ended at the newest revision.
-  std::vector<Invalidation> invalidate_again_;
-  int64_t trial_began_at_ = 0;
 };
 
 }  // namespace holdfast::agent

@@ -1,5 +1,5 @@
 // ServedChanges remembers enough about the past of one mirror to bring a watch from any recent
-// state to the one that reads return now (Agent W7). It is used only with "plain_clients".
+// state to the one that reads return now (Agent W7).
 //
 // A client that resumes a watch names only the last revision that it has seen, called its position
 // here. A record whose mod_revision is above that position shows by itself that the client lacks

@@ -255,8 +255,7 @@ void WatchHub::Stream::StopFollowing(Watch& watch) {
   const EventBuffer& buffer = watch.topic->buffer_;
   watch.follows = false;
   watch.floor = 0;
-  watch.invalidated |=
-      watch.has_had_difference || watch.start <= buffer.InvalidatedThrough(watch.span, watch.start);
+  watch.invalidated |= watch.has_had_difference;
   watch.behind = watch.behind && watch.next <= buffer.last();
 }
 

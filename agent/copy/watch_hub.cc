@@ -48,9 +48,9 @@ void Fragment(std::deque<WatchResponse>& queue) {
 
 }  // namespace
 
-WatchHub::Topic* WatchHub::AddTopic(bool checked, size_t buffer_bytes, bool trials_cancel_all) {
+WatchHub::Topic* WatchHub::AddTopic(bool checked, size_t buffer_bytes) {
   const std::lock_guard lock(mutex_);
-  return &topics_.emplace_back(checked, buffer_bytes, trials_cancel_all);
+  return &topics_.emplace_back(checked, buffer_bytes);
 }
 
 void WatchHub::OnLoaded(Topic* topic, const Position& head) {
@@ -106,14 +106,12 @@ void WatchHub::OnPublished(Topic* topic, const MirrorSnapshot& records,
         if (watch->follows && !has_lost_data) continue;
         watch->invalidated |=
             change.kind == EventBuffer::Change::kReset ||
-            (change.kind == EventBuffer::Change::kGap && watch->next <= buffer.last()) ||
-            (change.invalidates_trial_keys &&
-             buffer.InvalidatedThrough(watch->span, watch->start) >= buffer.last());
+            (change.kind == EventBuffer::Change::kGap && watch->next <= buffer.last());
         if (watch->invalidated) alert(watch);
       }
     }
   };
-  if (change.kind != EventBuffer::Change::kEvents || change.invalidates_trial_keys) {
+  if (change.kind != EventBuffer::Change::kEvents) {
     invalidate(topic->by_key_);
     invalidate(topic->by_span_);
   }
@@ -236,7 +234,7 @@ absl::Status WatchHub::Stream::Create(Topic* topic, int64_t id, const WatchCreat
   (span.is_single_key() ? topic->by_key_[span.begin] : topic->by_span_[span]).insert(watch.get());
   // A watch without a start revision begins after the mirror's revision (Agent W2).
   const int64_t now = topic->buffer_.last();
-  watch->start = watch->next = request.start_revision() == 0 ? now + 1 : request.start_revision();
+  watch->next = request.start_revision() == 0 ? now + 1 : request.start_revision();
   watch->follows = Follows(*topic, request);
   // The Node.js client resumes after the revision in this header, so it must not be too low. After
   // a crash, the mirror may be older than the watch's start. A watch that follows reads must not
@@ -246,8 +244,7 @@ absl::Status WatchHub::Stream::Create(Topic* topic, int64_t id, const WatchCreat
   if (watch->follows) {
     BeginFollowing(*watch, /*resumes=*/request.start_revision() != 0);
   } else {
-    watch->invalidated = watch->next <= topic->buffer_.InvalidatedThrough(span, watch->start);
-    if (!watch->invalidated && watch->next == topic->buffer_.first() - 1) QueueBaseEvents(*watch);
+    if (watch->next == topic->buffer_.first() - 1) QueueBaseEvents(*watch);
     watch->behind = watch->next <= now;
     if (watch->behind) MakeReady(*watch);
   }
@@ -405,8 +402,7 @@ void WatchHub::Stream::CancelAsCompacted(Watch& watch) {
   const EventBuffer& buffer = watch.topic->buffer_;
   WatchResponse& end = Queue(watch, buffer.last());
   end.set_canceled(true);
-  end.set_compact_revision(
-      std::max(buffer.first(), buffer.InvalidatedThrough(watch.span, watch.start) + 1));
+  end.set_compact_revision(buffer.first());
   end.set_cancel_reason(std::string(base::Message(server::ErrCompacted())));
   Remove(watch);
 }

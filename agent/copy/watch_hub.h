@@ -8,9 +8,9 @@
 // that is not `behind` implicitly has all events up to the end of the buffer, so an event costs
 // work only for the watches that it matches.
 //
-// With "plain_clients", a watch follows what reads return. Where the buffer lacks the events for a
-// change, the watch gets the difference instead of being cancelled (Agent W7).
-// watch_following.cc has that part.
+// The watch of a plain etcd client follows what reads return. Where the buffer lacks the events for
+// a change, the watch gets the difference instead of being cancelled (Agent W7). watch_following.cc
+// has that part.
 //
 // This class is thread-safe. Its mutex is never held while a stream is woken or a file is written.
 #pragma once
@@ -65,8 +65,7 @@ class WatchHub {
   // The event buffer and the watches of one prefix. A topic lives as long as the hub.
   class Topic {
    public:
-    Topic(bool checked, size_t buffer_bytes, bool trials_cancel_all)
-        : buffer_(checked, buffer_bytes, trials_cancel_all) {}
+    Topic(bool checked, size_t buffer_bytes) : buffer_(checked, buffer_bytes) {}
     std::atomic<uint64_t> report_revision = 0;  // Passed on in each BookmarkExtension.
 
    private:
@@ -90,8 +89,7 @@ class WatchHub {
   // Adds the topic for one mirror, and returns it for use in the other methods. The hub owns it.
   // `checked` is true if a validator, such as a check program, has to accept its updates.
   // `buffer_bytes` limits the size of its recent events.
-  Topic* AddTopic(bool checked, size_t buffer_bytes = kEventBufferBytes,
-                  bool trials_cancel_all = true);
+  Topic* AddTopic(bool checked, size_t buffer_bytes = kEventBufferBytes);
 
   // Reports that the mirror jumped to `head` without events.
   void OnLoaded(Topic* topic, const Position& head);
@@ -285,7 +283,6 @@ struct WatchHub::Watch {
   bool fragment = false;
   bool progress_notify = false;
 
-  int64_t start = 0;         // The first value of `next`.
   int64_t next = 0;          // The lowest revision that it still needs.
   bool behind = false;       // The buffer may have events for it, from `next` on.
   bool invalidated = false;  // It must be cancelled as compacted, whatever its revision.

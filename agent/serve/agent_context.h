@@ -8,7 +8,6 @@
 #include "agent/config/config.h"
 #include "agent/copy/agent_mirror.h"
 #include "agent/serve/endless_streams.h"
-#include "agent/serve/unknown_writes.h"
 #include "agent/store/member_client.h"
 #include "agent/store/time_keeper.h"
 #include "agent/store/token_authorizer.h"
@@ -55,7 +54,6 @@ struct AgentContext {
   TimeKeeper& time;
   // Limits the memory of large Workers KV requests and responses, across all listeners.
   std::shared_ptr<workers_kv::MemoryBudget> workers_kv_memory;
-  UnknownWrites& unknown_writes;
 };
 
 }  // namespace holdfast::agent

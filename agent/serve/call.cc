@@ -57,24 +57,11 @@ bool Call::BeginFinish(const Metadata& trailers) {
   return true;
 }
 
-void Call::NoteRequest(const grpc::ByteBuffer& request, UnknownWrites* unknown_writes) {
-  if (!is_of_plain_client_ || IsHarmlessMethod(path_)) return;
-  repeats_unknown_write_ = unknown_writes->IsRepeatedBy(path_, request);
-  unknown_writes_ = unknown_writes;
-  request_ = request;
-}
-
 void Call::Finish(const grpc::Status& status, const Metadata& trailers) {
   const std::lock_guard lock(mutex_);
   if (!BeginFinish(trailers)) return;
-  grpc::Status result = status;
-  if (is_of_plain_client_) {
-    result = StatusForPlainClient(
-        {.path = path_, .is_read_only = is_read_only_, .is_repeated = repeats_unknown_write_},
-        status);
-    if (unknown_writes_ != nullptr && IsHeldAgainstHost(result))
-      unknown_writes_->Add(path_, request_);
-  }
+  const grpc::Status result =
+      is_of_plain_client_ ? StatusForPlainClient(path_, is_read_only_, status) : status;
   if (on_written_ == nullptr) return Reactor::Finish(result);
   after_write_ = result;
 }

@@ -19,7 +19,6 @@
 #include "absl/status/status.h"
 #include "agent/config/config.h"
 #include "agent/serve/plain_status.h"
-#include "agent/serve/unknown_writes.h"
 #include "agent/store/envelope.h"
 #include "base/runtime.h"
 #include "wire/grpc/call_context.h"
@@ -35,7 +34,7 @@ class Call final : public server::BidiReactor<grpc::ByteBuffer, grpc::ByteBuffer
 
   const std::string& path() const { return path_; }
   const ListenerConfig& listener() const { return listener_; }
-  // True if "plain_clients" is set, and the caller is not one of Holdfast's own programs.
+  // True if the caller is an etcd client that knows nothing of Holdfast.
   bool is_of_plain_client() const { return is_of_plain_client_; }
   // Only the code that will finish the call may use the context, and only until it does so.
   server::CallContext& context() const { return context_; }
@@ -57,8 +56,6 @@ class Call final : public server::BidiReactor<grpc::ByteBuffer, grpc::ByteBuffer
   // Sends a message. `then` receives false if the client has disconnected.
   void Write(const grpc::ByteBuffer& message, absl::AnyInvocable<void(bool) &&> then);
 
-  // Lets Finish tell whether the call repeats one of `unknown_writes`, and add it to them.
-  void NoteRequest(const grpc::ByteBuffer& request, UnknownWrites* unknown_writes);
   // Declares that the request changes nothing, although its method could. Call it before Finish.
   void SetReadOnly() { is_read_only_ = true; }
   // Ends the call. If a write is in flight, this takes effect after it.
@@ -79,7 +76,7 @@ class Call final : public server::BidiReactor<grpc::ByteBuffer, grpc::ByteBuffer
       : context_(*context),
         path_(std::move(path)),
         listener_(*listener),
-        is_of_plain_client_(listener->plain_clients && IsOfPlainClient(*context)) {}
+        is_of_plain_client_(IsOfPlainClient(path_, *context)) {}
   // Returns false if the call was already finished.
   // REQUIRES: mutex_ is held.
   bool BeginFinish(const Metadata& trailers);
@@ -94,9 +91,6 @@ class Call final : public server::BidiReactor<grpc::ByteBuffer, grpc::ByteBuffer
   const ListenerConfig& listener_;
   const bool is_of_plain_client_;
   bool is_read_only_ = false;
-  bool repeats_unknown_write_ = false;
-  UnknownWrites* unknown_writes_ = nullptr;
-  grpc::ByteBuffer request_;    // Kept only together with `unknown_writes_`.
   std::shared_ptr<Call> self_;  // Keeps this object alive until OnDone.
   grpc::ByteBuffer incoming_;
   grpc::ByteBuffer outgoing_;

@@ -4,60 +4,73 @@
 
 #include "agent/serve/reads.h"
 #include "agent/store/member_call.h"
+#include "client/call/channel.h"
 #include "client/call/outcome.h"
 #include "protocol/reasons.h"
+#include "protocol/store_family.h"
+#include "wire/etcd/call_terms.h"
 
 namespace holdfast::agent {
 namespace {
 
-// A lease that was renewed without a response only lasts longer than its holder expects.
+// After three of these in a row, the npm package etcd3 sends its host nothing for five seconds.
+constexpr grpc::StatusCode kCodesHeldAgainstHost[] = {
+    grpc::StatusCode::CANCELLED,         grpc::StatusCode::UNKNOWN,
+    grpc::StatusCode::DEADLINE_EXCEEDED, grpc::StatusCode::RESOURCE_EXHAUSTED,
+    grpc::StatusCode::ABORTED,           grpc::StatusCode::INTERNAL,
+    grpc::StatusCode::UNAVAILABLE};
+
+// The methods whose outcome cannot be in doubt. A lease that was renewed without a response only
+// lasts longer than its holder expects.
 constexpr std::string_view kHarmlessPaths[] = {"/etcdserverpb.KV/Range",
                                                "/etcdserverpb.KV/RangeStream",
                                                "/etcdserverpb.Lease/LeaseKeepAlive",
                                                "/etcdserverpb.Lease/LeaseTimeToLive",
                                                "/etcdserverpb.Lease/LeaseLeases",
                                                "/etcdserverpb.Auth/AuthStatus",
+                                               "/etcdserverpb.Auth/RoleGet",
+                                               "/etcdserverpb.Auth/RoleList",
+                                               "/etcdserverpb.Auth/UserGet",
+                                               "/etcdserverpb.Auth/UserList",
                                                "/etcdserverpb.Cluster/MemberList",
+                                               "/etcdserverpb.Maintenance/Hash",
+                                               "/etcdserverpb.Maintenance/HashKV",
+                                               "/etcdserverpb.Maintenance/Snapshot",
                                                "/etcdserverpb.Maintenance/Status",
                                                "/v3electionpb.Election/Leader",
                                                "/v3electionpb.Election/Observe"};
 
+bool HasHadNoEffect(std::string_view path, const grpc::Status& status) {
+  if (std::ranges::count(kHarmlessPaths, path) > 0 ||
+      protocol::HasReason(status.error_message(), protocol::Reason::kNotSent)) {
+    return true;
+  }
+  const internal::Outcome outcome = internal::Classify(status, {.write = true});
+  return outcome == internal::Outcome::kNoLeader ? NoLeaderMeansNoEffect(path)
+                                                 : internal::CertainlyNoEffect(outcome);
+}
+
 }  // namespace
 
-bool IsOfPlainClient(const server::CallContext& context) {
-  // Every release of the library has this user agent, and not every one sends metadata of its own.
-  return !context.Metadata("user-agent").value_or("").starts_with("grpc-c++/") &&
+bool IsOfPlainClient(std::string_view path, const server::CallContext& context) {
+  return !path.starts_with("/holdfast.") &&
+         !context.Metadata("user-agent").value_or("").ends_with(internal::kUserAgent) &&
+         !context.Metadata(protocol::kOwnStoreKey).has_value() &&
+         !context.Metadata(server::kSessionKey).has_value() &&
          !context.Metadata(kWorkersKvKey).has_value();
 }
 
-bool IsHeldAgainstHost(const grpc::Status& status) {
-  return status.error_code() == grpc::StatusCode::UNAVAILABLE ||
-         status.error_code() == grpc::StatusCode::RESOURCE_EXHAUSTED;
-}
-
-bool IsHarmlessMethod(std::string_view path) {
-  return std::ranges::count(kHarmlessPaths, path) > 0;
-}
-
-grpc::Status StatusForPlainClient(const PlainCall& call, const grpc::Status& status) {
+grpc::Status StatusForPlainClient(std::string_view path, bool is_read_only,
+                                  const grpc::Status& status) {
   // Go's client logs in for each Watch stream, and gives its watches up after any other code.
-  if (!IsHeldAgainstHost(status) || call.path == "/etcdserverpb.Watch/Watch" ||
-      call.path == "/etcdserverpb.Auth/Authenticate") {
+  if (std::ranges::count(kCodesHeldAgainstHost, status.error_code()) == 0 ||
+      path == "/etcdserverpb.Watch/Watch" || path == "/etcdserverpb.Auth/Authenticate") {
     return status;
   }
-  const internal::Outcome outcome = internal::Classify(status, {.write = true});
-  const bool is_refused = outcome == internal::Outcome::kNoLeader
-                              ? NoLeaderMeansNoEffect(call.path)
-                              : internal::CertainlyNoEffect(outcome);
-  const bool has_no_effect =
-      call.is_read_only || IsHarmlessMethod(call.path) ||
-      protocol::HasReason(status.error_message(), protocol::Reason::kNotSent) || is_refused;
-  if (!has_no_effect) return status;
-  if (!call.is_repeated) return {grpc::StatusCode::FAILED_PRECONDITION, status.error_message()};
-  return {grpc::StatusCode::DATA_LOSS,
-          "holdfast: the outcome is unknown: an equal request may just have been applied, and this "
-          "one has failed: " +
-              status.error_message()};
+  // The message stays, because clients recognize etcd's errors by it.
+  return {is_read_only || HasHadNoEffect(path, status) ? grpc::StatusCode::FAILED_PRECONDITION
+                                                       : grpc::StatusCode::DATA_LOSS,
+          status.error_message()};
 }
 
 }  // namespace holdfast::agent

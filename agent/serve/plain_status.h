@@ -1,8 +1,8 @@
 // Chooses the status codes for etcd clients that know nothing of Holdfast (Agent R12).
 //
-// Such a client takes UNAVAILABLE and RESOURCE_EXHAUSTED to mean that the host is at fault, and may
-// stop sending it anything. But the agent is its only host, and still serves reads. These functions
-// are thread-safe.
+// Such a client takes several codes to mean that the host is at fault, and may stop sending it
+// anything. But the agent is its only host, and still serves reads. These functions are
+// thread-safe.
 #pragma once
 
 #include <string_view>
@@ -13,22 +13,15 @@
 
 namespace holdfast::agent {
 
-// Returns false for the calls of the client library, of holdfastctl and of the agent's own Workers
-// KV API, which rely on a member's codes.
-bool IsOfPlainClient(const server::CallContext& context);
+// Returns false for a caller that relies on a member's codes: the client library, holdfastctl, the
+// agent's own Workers KV API, and any other that uses Holdfast's methods or write sessions. `path`
+// is the method of the call.
+bool IsOfPlainClient(std::string_view path, const server::CallContext& context);
 
-// Returns true for the codes of an outage that clients hold against the host.
-bool IsHeldAgainstHost(const grpc::Status& status);
-// Returns true for a method whose outcome cannot be in doubt.
-bool IsHarmlessMethod(std::string_view path);
-
-struct PlainCall {
-  std::string_view path;      // Its method.
-  bool is_read_only = false;  // The request changes nothing, although its method could.
-  bool is_repeated = false;   // An equal request has just ended with an unknown outcome.
-};
-// Returns `status` with another code if a client would hold its own against the host, and the call
-// has certainly changed nothing. That code is FAILED_PRECONDITION, or DATA_LOSS for a repetition.
-grpc::Status StatusForPlainClient(const PlainCall& call, const grpc::Status& status);
+// Returns `status` with another code if a client would hold its own against the host. That code is
+// FAILED_PRECONDITION if the call has certainly changed nothing, and otherwise DATA_LOSS.
+// `is_read_only` says that the request changes nothing, although its method could.
+grpc::Status StatusForPlainClient(std::string_view path, bool is_read_only,
+                                  const grpc::Status& status);
 
 }  // namespace holdfast::agent

@@ -1,7 +1,6 @@
 // The watches of one stream that a member serves, and where each of them has to go on if that
-// member is lost (Agent W10). With "plain_clients", the agent resumes them itself. Ending the
-// stream would also stop its watches of mirrored keys, because clients create their watches one
-// after the other.
+// member is lost (Agent W10). The agent resumes them itself. Ending the stream would also stop its
+// watches of mirrored keys, because clients create their watches one after the other.
 //
 // This class does no I/O and is not thread-safe.
 #pragma once

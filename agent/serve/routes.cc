@@ -195,7 +195,6 @@ void Route(const AgentContext& agent, const std::shared_ptr<Call>& call) {
   if (const auto it = OneRequestMethods().find(path); it != OneRequestMethods().end()) {
     return Call::ReadRequest(call,
                              [&agent, call, serve = it->second](const grpc::ByteBuffer& bytes) {
-                               call->NoteRequest(bytes, &agent.unknown_writes);
                                serve(agent, call, bytes);
                              });
   }

@@ -38,6 +38,10 @@ constexpr absl::Duration kDifferenceDelay = absl::Milliseconds(500);
 constexpr size_t kQueuedForRequests = 64;
 constexpr size_t kQueuedForMember = 1;
 
+bool FailsClosed(const AgentMirror& mirror) {
+  return mirror.impl().policy().rule() == Policy::Rule::kFailClosed;
+}
+
 // One Watch stream. Requests are handled one at a time, because clients match each `created`
 // response to their oldest pending create request.
 class WatchCall : public OnStrand<WatchCall> {
@@ -47,8 +51,7 @@ class WatchCall : public OnStrand<WatchCall> {
         call_(std::move(call)),
         envelope_(call_->ToEnvelope(agent.runtime)),
         wants_leader_(server::WantsLeader(call_->context())),
-        is_plain_(call_->listener().plain_clients &&
-                  !Find(envelope_.metadata, internal::kClientIdKey)) {}
+        is_plain_(!Find(envelope_.metadata, internal::kClientIdKey)) {}
 
   void Start();
 
@@ -164,8 +167,9 @@ void WatchCall::Start() {
   endless_ = agent_.endless_streams.Add(WeakStep(&WatchCall::End));
   call_->SetCancelCallback(
       Step(&WatchCall::OnCallerCancelled));  // This keeps the object alive as long as the call.
+  const auto fails_closed = [](const auto& mirror) { return FailsClosed(*mirror); };
   if (wants_leader_ || call_->listener().by_token ||
-      std::ranges::any_of(agent_.config.prefix_configs, &PrefixConfig::max_age_cancels_watches))
+      (is_plain_ && std::ranges::any_of(agent_.mirrors.all(), fails_closed)))
     OnRechecked(absl::OkStatus());
   Pump();
 }
@@ -627,7 +631,7 @@ void WatchCall::Recheck() {
     return End(server::ToGrpc(server::ErrNoLeader()));
   }
   for (const AgentMirror* const mirror : mirrors_) {
-    if (!knows_age_ && mirror->settings().max_age_cancels_watches && mirror->impl().expired())
+    if (is_plain_ && !knows_age_ && FailsClosed(*mirror) && mirror->impl().expired())
       local_->CancelAll(mirror->topic(), "holdfast: the data is older than its max_age");
   }
   Pump();

@@ -81,8 +81,8 @@ grpc::Status ToServerStatus(const absl::Status& error) {
       return server::ToGrpc(server::ErrNoLeader());
     return NotSent(error.code(), base::Message(error)).status;
   }
-  // AlreadyExists means that the write took effect but its response was lost. To etcd clients, any
-  // code but UNAVAILABLE would mean that it had no effect.
+  // AlreadyExists means that the write took effect but its response was lost. That code would mean
+  // to the caller that it had no effect.
   return {absl::IsAlreadyExists(error) ? grpc::StatusCode::UNAVAILABLE : code,
           fmt::format("holdfast: {}", base::Message(error))};
 }

@@ -87,8 +87,7 @@ absl::StatusOr<std::unique_ptr<AgentReaders>> AgentReaders::Start(
     DrillRun& run, DrillStore& store, const DrillOracle::History* history) {
   auto agent = AgentProcess::Start({.program = run.options().agent.program,
                                     .endpoints = store.direct(),
-                                    .prefix = kConfigPrefix,
-                                    .plain_clients = true},
+                                    .prefix = kConfigPrefix},
                                    store.cluster(), run.cancelled());
   if (!agent.ok()) return agent.status();
   std::unique_ptr<AgentReaders> readers(new AgentReaders(run, store, history));

@@ -44,7 +44,6 @@ absl::StatusOr<std::unique_ptr<AgentProcess>> AgentProcess::Start(
   agent->log_file_ = files + ".log";
 
   nlohmann::json config = {{"endpoints", settings.endpoints}, {"disk_dir", files}};
-  if (settings.plain_clients) config["plain_clients"] = true;
   config["listen"][0]["address"] = agent->endpoint();
   config["prefixes"][0]["prefix"] = settings.prefix;
   if (!settings.files.empty())

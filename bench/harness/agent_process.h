@@ -30,7 +30,6 @@ class AgentProcess {
     // The "files" field of the first prefix in the agent's configuration, as JSON. It makes the
     // agent write the keys to files. If it is empty, the field is omitted.
     std::string files = {};
-    bool plain_clients = false;  // The agent's setting of this name.
   };
   // Starts the agent and waits until it has loaded its mirror. It uses a port and the directory of
   // `cluster`, which must outlive it. Returns Unavailable with the last line of its log if it exits

@@ -12,6 +12,7 @@
 #include "base/user_text.h"
 #include "bench/cluster/connect.h"
 #include "bench/cluster/endpoint.h"
+#include "client/config/service_dir.h"
 #include "client/ctl/passwords.h"
 #include "client/ctl/piped_secrets.h"
 #include "holdfast/options.h"
@@ -28,7 +29,8 @@ absl::Status ReadServiceDir(Options& o) {
   if (o.service_dir.empty()) return absl::OkStatus();
   ClientOptions client;
   if (!o.endpoints.empty()) client.endpoints = {o.endpoints};
-  if (absl::Status status = client.UseServiceDir(o.service_dir); !status.ok()) return status;
+  if (absl::Status status = internal::UseServiceLogin(o.service_dir, &client); !status.ok())
+    return status;
   o.endpoints = absl::StrJoin(client.endpoints, ",");
   o.ca_file = client.tls.ca_file;
   o.cert_file = client.tls.cert_file;

@@ -98,6 +98,7 @@ struct OpenChannels {
 
 grpc::ChannelArguments ChannelArgumentsFor(Dialing dialing, absl::Duration connect_timeout) {
   grpc::ChannelArguments args;
+  args.SetString(GRPC_ARG_SECONDARY_USER_AGENT_STRING, kUserAgent);
   args.SetInt(GRPC_ARG_ENABLE_RETRIES, 0);
   // No proxy from the environment is used, and no connection is shared with another client of this
   // process, whose back-off would then apply to both.

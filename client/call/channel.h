@@ -20,6 +20,9 @@
 
 namespace holdfast::internal {
 
+// Ends the metadata `user-agent` of every call, so that an agent gives it a member's status codes.
+inline constexpr char kUserAgent[] = "libholdfast";
+
 // What a channel does if it cannot connect.
 enum class Dialing : uint8_t {
   kByItself,     // It tries again by itself, soon at first, and then every three seconds.

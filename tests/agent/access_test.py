@@ -74,7 +74,7 @@ class Tokens(WithUsers):
         forgotten = b"\x28\x01"  # This is the last field of the record for a dropped token.
         eventually(lambda: forgotten in file.read_bytes()[-200:])
         self.kill_store()
-        with self.refused("UNAVAILABLE"):
+        with self.refused("FAILED_PRECONDITION"):
             self.caller(bob.token).local(SECRET)
 
     def test_an_empty_store_does_not_change_who_may_read_the_mirror(self) -> None:

@@ -33,6 +33,7 @@ ENVIRONMENT = {"PATH": f"{BUILD}/bin:{os.environ['PATH']}", "ETCDCTL_API": "3",
                **{name: value for name, value in os.environ.items() if name.endswith("SAN_OPTIONS")}}
 PR_SET_CHILD_SUBREAPER = 36
 NO_GUARDS = {"hold_if_deletes": 1, "hold_if_grows": 1e9}
+GUARDS = {"policy": "fail-static"}
 
 
 def prefix(name: str = "/config/", **fields) -> dict:
@@ -70,7 +71,7 @@ def refusal_of(attempt) -> Refusal | None:
 
 def reaches_a_member(client: Client) -> bool:
     refusal = refusal_of(lambda: client.ask("Status"))
-    return not refusal or refusal.code != "UNAVAILABLE"
+    return not refusal or refusal.code not in ("UNAVAILABLE", "FAILED_PRECONDITION")
 
 
 class Loops(contextlib.ExitStack):
@@ -122,7 +123,8 @@ class Agent:
     def __init__(self, test: "AgentTest", name: str, **settings) -> None:
         self.address, self._program = test.address(), AGENT
         self.file, self.disk = test.folder / f"{name}.json", test.folder / name
-        self.settings = {"name": name, "listen": [{"address": self.address}], "disk_dir": str(self.disk), **settings}
+        self.settings = {"name": name, "listen": [{"address": self.address, "readers": "anybody"}],
+                         "disk_dir": str(self.disk), **settings}
         self.log, self.pid, self.environment = "", None, dict(ENVIRONMENT)
         self._test, self._process, self._reader = test, None, None
         self._exiting = []  # The pids of replaced processes whose exit has not been awaited yet.
@@ -137,7 +139,7 @@ class Agent:
 
     def listen(self, **fields) -> str:
         """Adds a listener to the configuration file, and returns its address."""
-        self.settings["listen"].append(fields if "address" in fields else {"address": self._test.address(), **fields})
+        self.settings["listen"].append({"address": self._test.address(), "readers": "anybody", **fields})
         self.write()
         return self.settings["listen"][-1]["address"]
 
@@ -231,6 +233,10 @@ class Agent:
 
     def client(self, token: str = "", address: str = "") -> Client:
         return self._test.client(address or self.address, token)
+
+    def library(self) -> Client:
+        """Returns a client that the agent takes for the client library."""
+        return self._test.enterContext(contextlib.closing(Client(self.address, as_library=True)))
 
     def await_store(self) -> "Agent":
         """Waits until the cluster has confirmed every mirror and the agent forwards calls."""

@@ -116,8 +116,8 @@ class CutOffMember(AgentTest):
         eventually(lambda: self.store.get("/locks/").body.count == 2)
         with Loops(lambda: self.caller.get(KEY, metadata=HAS_LEADER), pace=0.05) as reads:
             self.cut_off()
-            for end in (keep_alive.next, forwarded.next, waiter):
-                with self.refused("UNAVAILABLE", CUT_OFF):
+            for end, code in (keep_alive.next, "FAILED_PRECONDITION"), (forwarded.next, "UNAVAILABLE"), (waiter, "DATA_LOSS"):
+                with self.refused(code, CUT_OFF):
                     end()
             revision = self.store.put_all({KEY: "2", OTHER: "2"})
             self.assertEqual(mirrored.events(revision), [(revision, KEY, "2")])
@@ -133,9 +133,10 @@ class CutOffMember(AgentTest):
             if member is not self.used:
                 member.kill()
         keep_alive = Stream(self.caller, "LeaseKeepAlive", HAS_LEADER)
-        for call in (watch.next, keep_alive.next, lambda: self.caller.put(OTHER, "2"),
-                     lambda: self.caller.ask("Lock", name=b"/locks/a", lease=self.lease)):
-            with self.refused("UNAVAILABLE", NO_LEADER):
+        for call, code in ((watch.next, "UNAVAILABLE"), (keep_alive.next, "FAILED_PRECONDITION"),
+                           (lambda: self.caller.put(OTHER, "2"), "FAILED_PRECONDITION"),
+                           (lambda: self.caller.ask("Lock", name=b"/locks/a", lease=self.lease), "DATA_LOSS")):
+            with self.refused(code, NO_LEADER):
                 call()
         self.subject.await_log(" W /config/ has not been current for 10s: ")
         for member in self.members:
@@ -155,7 +156,7 @@ class UncertainCalls(AgentTest):
                 ("Lock", {"name": b"/locks/a"}, NO_LEADER, 1, CUT_OFF)):
             for relay in relays:
                 relay.mocks[path_of(method)] = lambda call, _: call.context.abort(grpc.StatusCode.UNAVAILABLE, error)
-            with self.refused("UNAVAILABLE", text):
+            with self.refused("DATA_LOSS" if sent == 1 else "FAILED_PRECONDITION", text):
                 caller.ask(method, **fields)
             self.assertEqual(sum(call.path == path_of(method) for relay in relays for call in relay.calls), sent, method)
 

@@ -155,10 +155,16 @@ class Watches(Stream):
 
 
 class Client:
-    """A gRPC client with a connection of its own."""
+    """A gRPC client with a connection of its own.
 
-    def __init__(self, address: str, token: str = "") -> None:
-        self.token, self.channel = token, grpc.insecure_channel(address, CHANNEL)
+    With `as_library`, it has the metadata of the client library, so an agent gives it a member's
+    status codes and only the cluster's events.
+    """
+
+    def __init__(self, address: str, token: str = "", as_library: bool = False) -> None:
+        user_agent = [("grpc.secondary_user_agent", "libholdfast")] if as_library else []
+        self.token, self.channel = token, grpc.insecure_channel(address, CHANNEL + user_agent)
+        self._of_watches = [("holdfast-client-id", "test")] if as_library else []
 
     def close(self) -> None:
         self.channel.close()
@@ -226,7 +232,7 @@ class Client:
         return self.ask("LeaseGrant", TTL=3600).body.ID
 
     def watches(self, metadata=()) -> Watches:
-        return Watches(self, "Watch", metadata)
+        return Watches(self, "Watch", [*metadata, *self._of_watches])
 
     def watch(self, key: str, **fields) -> Watches:
         stream = self.watches()

@@ -2,12 +2,18 @@
 // its successor in a graceful reload.
 #include "agent/config/config.h"
 
+#include <cstdlib>
+#include <filesystem>
+#include <fstream>
+
 #include <gmock/gmock.h>
 #include <gtest/gtest.h>
 
 #include "agent/config/check_program.h"
+#include "agent/config/default_directory.h"
 #include "agent/start/handoff_state.h"
 #include "client/versions/version_store.h"
+#include "tests/scratch_dir.h"
 
 namespace holdfast::agent {
 namespace {
@@ -33,9 +39,10 @@ TEST(AgentFile, HasNoProbationAndListensWhereEtcdsClientsLook) {
   EXPECT_EQ(config->listeners.at(0).identity, Identity::kCaller);
 }
 
-TEST(AgentFile, OnlyThePrefixesOfWorkersKvHaveNoGuardsByDefault) {
+TEST(AgentFile, OnlyThePrefixesOfWorkersKvLackTheGuardsOfFailStatic) {
   const auto guards_of = [](const std::string& prefix, const std::string& fields = "") {
-    const auto config = Parsed(R"("prefixes": [{"prefix": ")" + prefix + '"' + fields + "}]");
+    const auto config = Parsed(R"("prefixes": [{"policy": "fail-static", "prefix": ")" + prefix +
+                               '"' + fields + "}]");
     const Policy& policy = config.value().client.prefixes.at(0).policy;
     return std::pair(policy.hold_if_deletes(), policy.hold_if_grows());
   };
@@ -72,6 +79,11 @@ TEST(AgentFile, AnErrorNamesItsLine) {
             "f:3: listen[0].readers must be"},
            {R"("listen": [{"address": "unix:s"}, {"address": "unix://s"}])",
             "f:3: listen[1].address is already used"},
+           {R"("plain_clients": false)", "f:3: plain_clients can only be true"},
+           {R"("prefixes": [{"prefix": "/a/", "trials_cancel_watches": true}])",
+            "f:3: prefixes[0].trials_cancel_watches can only be false"},
+           {R"("prefixes": [{"prefix": "/a/", "max_age_cancels_watches": false}])",
+            "f:3: prefixes[0].max_age_cancels_watches can only be true"},
            {"\"retry\": " + std::string(100'000, '['), "f:3: a setting is nested too deeply"}}) {
     EXPECT_THAT(ConfigErrorOf(fields), StartsWith(error));
   }
@@ -86,8 +98,94 @@ TEST(AgentFile, TheAgentsOwnAddressIsRejectedAsAnEndpoint) {
   EXPECT_TRUE(ParseConfig(R"({"endpoints": ["a:2379", "127.0.0.2:2379"]})", "f").ok());
 }
 
+TEST(AgentFile, ASettingMayNameWhatIsAlwaysSo) {
+  EXPECT_EQ(ConfigErrorOf(R"("plain_clients": true, "prefixes": [{"prefix": "/a/",
+      "policy": "fail-closed", "max_age": "1h", "max_age_cancels_watches": true,
+      "trials_cancel_watches": false}])"),
+            "");
+}
+
+TEST(AgentFile, AnAgentThatLogsInMustNameTheReadersOfEachPortWithData) {
+  const std::string accounts =
+      R"("prefixes": [{"prefix": "/accounts/", "policy": "fail-closed", "max_age": "1h"}])";
+  const auto error_of = [&](const std::string& login, const std::string& listener) {
+    return ConfigErrorOf(accounts + login + R"(, "listen": [{"address": "unix:s"},
+        {"address": "127.0.0.1:1")" +
+                         listener + "}]");
+  };
+  for (const std::string login :
+       {R"(, "credentials": {"token": "t"})", R"(, "tls": {"cert_file": "c", "key_file": "k"})"}) {
+    EXPECT_THAT(ConfigErrorOf(accounts + login),
+                testing::AllOf(StartsWith("f: listen is missing"), HasSubstr("readers")));
+    for (const char* listener : {"", R"(, "identity": "agent")"})
+      EXPECT_THAT(error_of(login, listener), StartsWith("f:4: listen[1].readers is missing"));
+    for (const char* listener : {R"(, "readers": "anybody")", R"(, "readers": "by-token")",
+                                 R"(, "serves": "health")", R"(, "serves": "logins")"})
+      EXPECT_EQ(error_of(login, listener), "") << listener;
+  }
+  EXPECT_EQ(error_of(R"(, "tls": {"ca_file": "ca"})", ""), "");
+}
+
+TEST(AgentFile, AServiceDirectoryIsComplete) {
+  const ScratchDir dir;
+  std::ofstream(dir.path() + "/endpoints") << "https://a:1\n";
+  std::ofstream(dir.path() + "/prefixes") << "read /a/\nread /kv/\naccounts /accounts/\n";
+  const auto parsed = [&dir](const std::string& fields) {
+    return ParseConfig(R"({"service_dir": ")" + dir.path() + "\", " + fields + "}", "f", 6000);
+  };
+  const auto config =
+      parsed(R"("disk_dir": "/d", "prefixes": [{"prefix": "/accounts/", "check": ["true"]}])");
+  ASSERT_TRUE(config.ok()) << config.status();
+  EXPECT_THAT(Describe(*config),
+              testing::AllOf(HasSubstr("listen unix:/d/agent.sock, mode 0600,"),
+                             testing::ContainsRegex("/accounts/: fail-closed after 24h[^\n]*check"),
+                             testing::ContainsRegex("/a/: latest[^\n]*max_bytes 1000,"),
+                             testing::ContainsRegex("/kv/: latest[^\n]*Workers KV")));
+  EXPECT_THAT(parsed(R"("disk_dir": "/)" + std::string(100, 'd') + '"').status().ToString(),
+              HasSubstr("too long"));
+}
+
+// Sets an environment variable while it exists.
+class ScopedVariable {
+ public:
+  ScopedVariable(const char* name, const std::string& value) : name_(name) {
+    if (const char* const before = std::getenv(name)) before_ = before;
+    setenv(name, value.c_str(), /*replace=*/1);
+  }
+  ~ScopedVariable() { before_ ? setenv(name_, before_->c_str(), /*replace=*/1) : unsetenv(name_); }
+  ScopedVariable(const ScopedVariable&) = delete;
+  ScopedVariable& operator=(const ScopedVariable&) = delete;
+
+ private:
+  const char* const name_;
+  std::optional<std::string> before_;
+};
+
+TEST(DefaultDirectory, IsInTheStateDirectoryUnlessAnotherIsNamedOrInUse) {
+  const ScratchDir dir;
+  const std::string state = dir.path();
+  const ScopedVariable no_cache("HOLDFAST_CACHE_DIR", "");
+  const ScopedVariable of_unit("STATE_DIRECTORY", state);
+  EXPECT_EQ(DefaultDirectory(state), state + "/copies");
+  {
+    const ScopedVariable of_instance("STATE_DIRECTORY", state + "-web");
+    EXPECT_EQ(DefaultDirectory(state), state + "-web/holdfast");
+    EXPECT_EQ(DefaultDirectory(state + "-web"), state + "-web/holdfast") << "it does not exist";
+  }
+  {
+    const ScopedVariable cache("HOLDFAST_CACHE_DIR", "/named");
+    EXPECT_EQ(DefaultDirectory(state), "/named");
+  }
+  for (const char* used : {"/holdfast", "/copies"}) {
+    std::filesystem::create_directory(state + used);
+    std::ofstream(state + used + "/agent.lock") << "1\n";
+    EXPECT_EQ(DefaultDirectory(state), state + used);
+  }
+}
+
 TEST(AgentFile, NoPasswordIsShown) {
-  const std::string login = R"("credentials": {"user": "u", "password": "sesame)";
+  const std::string login =
+      R"("listen": [{"address": "unix:s"}], "credentials": {"user": "u", "password": "sesame)";
   EXPECT_THAT(ConfigErrorOf(login + "\n"),
               testing::AllOf(HasSubstr("invalid JSON"), Not(HasSubstr("sesame"))));
   const auto config = Parsed(login + "\"}");

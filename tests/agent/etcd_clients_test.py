@@ -26,7 +26,7 @@ import sys
 import threading
 from pathlib import Path
 
-from agent.agents import BUILD, ENVIRONMENT, SOURCE, AgentTest, main, prefix
+from agent.agents import BUILD, ENVIRONMENT, SOURCE, AgentTest, main
 from harness.scratch import open_log
 from harness.waiting import WaitTimeout, eventually
 
@@ -104,7 +104,7 @@ class Scenario:
         self.start_store(3)
         self.store.put_all({LIMIT: "1", "/config/a": "a", "/config/b": "b", "/config/old": "old",
                             "/unmirrored": "there"})
-        agent = self.subject = self.agent(prefix(policy="latest"), plain_clients=True)
+        agent = self.subject = self.agent()
         service = self.service = Service(self, [*command, agent.address])
         self.await_config(limit="1", a="a", b="b", old="old")
         for words in ("wrote", "/status"), ("renewed", LONG), ("renewed", SHORT):
@@ -169,6 +169,19 @@ class Node(Scenario, AgentTest):
         if not module.exists():
             self.skipTest("Node's etcd3 is not there: ./dev setup")
         return ["node", PROGRAMS / "service.js", module]
+
+    def test_writes_that_are_in_flight_when_an_outage_begins_stop_no_read(self):
+        command, writes = self.command(), 8
+        self.start_store()
+        self.store.put(LIMIT, "1")
+        relay = self.relay()
+        agent = self.agent(through=relay)
+        relay.hold("Put")
+        service = Service(self, ["node", PROGRAMS / "writes_in_flight.js", command[-1], agent.address, str(writes)])
+        service.until(lambda: len(relay.requests("Put")) == writes, "all writes to be in flight")
+        relay.simulate_crash()
+        service.await_lines("read", "1", since=0)
+        self.assertEqual(service.lines[:writes + 1], [["GRPCDataLossError"]] * writes + [["read", "1"]])
 
 
 class Python(Scenario, AgentTest):

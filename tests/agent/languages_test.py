@@ -13,7 +13,7 @@ import shutil
 import subprocess
 from urllib.parse import unquote
 
-from agent.agents import SOURCE, main, prefix
+from agent.agents import BUILD, SOURCE, main, prefix
 from agent.calls import base64_of, fetch
 from harness.waiting import eventually
 from server.rollouts.staged import Staged, holdfast
@@ -22,8 +22,8 @@ PAGE = (SOURCE / "docs/use/languages.md").read_text()
 PASSWORD = "correct: horse"
 
 
-def block(language):
-    return re.search(f"(?s)```{language}\n(.*?)```", PAGE)[1]
+def block(language, index=0):
+    return re.findall(f"(?s)```{language}\n(.*?)```", PAGE)[index]
 
 
 def basic(name, password):
@@ -40,8 +40,7 @@ class WithAccounts(Staged):
         self.ctl("accounts", "signer")
         self.key = self.add_user("ann")
         settings = json.loads(block("json"))
-        self.subject = self.new_agent(*settings["prefixes"],
-                                      plain_clients=settings["plain_clients"])
+        self.subject = self.new_agent(*settings["prefixes"])
         self.logins = self.subject.listen(serves="logins")
         self.subject.start().await_store()
 
@@ -53,8 +52,8 @@ class WithAccounts(Staged):
     def check(self, credential, query="", **headers):
         return fetch(self.logins, "/login/check" + query, Authorization=credential, **headers)
 
-    def example(self, language):
-        return block(language).replace("127.0.0.1:2479", self.subject.address).replace(
+    def example(self, language, index=0):
+        return block(language, index).replace("127.0.0.1:2479", self.subject.address).replace(
             "127.0.0.1:2480", self.logins)
 
 
@@ -97,10 +96,14 @@ class Logins(WithAccounts):
                           for one in [basic("ann", "outdated")] * 11 + [right]], [401] * 11 + [200])
         self.assertNotRegex(self.subject.log, "guess|horse|absent")
 
-    def test_old_accounts_admit_no_user(self):
+    def limit_the_age(self):
         self.subject.settings["prefixes"][1]["max_age"] = "3s"
         self.subject.write()
         self.subject.reload()
+        self.subject.await_predecessors()
+
+    def test_old_accounts_admit_no_user(self):
+        self.limit_the_age()
         self.kill_store()
         eventually(lambda: self.check("Bearer " + self.key).status == 503)
 
@@ -126,38 +129,51 @@ class Logins(WithAccounts):
     def test_node(self):
         self.run_example("js", "service.mjs", "node", "service.mjs")
 
+    def test_nodes_etcd3_is_told_of_the_age_limit_and_follows_again_after_the_outage(self):
+        if not (BUILD / "tools/node/node_modules/etcd3").exists():
+            self.skipTest("Node's etcd3 is not there: ./dev setup")
+        (self.folder / "node_modules").symlink_to(BUILD / "tools/node/node_modules")
+        (self.folder / "follow.mjs").write_text(self.example("js", 1))
+        self.limit_the_age()
+        lines = self.run_program(("node", "follow.mjs"), {}).stdout
+
+        def await_users(*names):
+            expected = " ".join(f"/accounts/users/{name}" for name in names) or "unknown"
+            self.assertIn(expected + "\n", iter(lines.readline, ""))
+
+        await_users("ann")
+        self.kill_store()
+        await_users()
+        self.restart_store()
+        await_users("ann")
+        self.add_user("bob")
+        await_users("ann", "bob")
+        self.subject.kill()
+        await_users()
+        self.subject.start()
+        self.add_user("cat")
+        await_users("ann", "bob", "cat")
+
     def test_java(self):
         self.run_example("java", "Service.java", "java", "Service", build=("javac",))
 
 
 class Watches(Staged):
-    def test_a_watch_survives_trials_and_gets_only_the_commit(self):
+    def test_a_librarys_watch_survives_trials_and_gets_only_the_commit(self):
         self.stage("--step-time=1h")
-        agent = self.agent(prefix(policy="latest"))
-        client = self.client(agent.address)
+        client = self.agent().library()
         watch = client.watch("/config/")
         self.propose("dropped")
         eventually(lambda: client.get("/config/a").value == "dropped")
-        late = client.watch("/config/")
+        during_dropped = client.watch("/config/")
         self.ctl("rollout", "halt", "/config/")
-        self.assertGreater(late.canceled().compact_revision, 0)
         self.propose("new")
         eventually(lambda: client.get("/config/a").value == "new")
         late = client.watch("/config/")
         self.ctl("rollout", "push", "/config/", "--why=test")
         revision = int(self.rollout()["committed_revision"])
-        for one in (watch, late):
+        for one in (watch, during_dropped, late):
             self.assertEqual(one.events(revision), [(revision, "/config/a", "new")])
-
-    def test_a_watcher_learns_of_the_age_limit(self):
-        self.start_store()
-        agent = self.agent(prefix(policy="fail-closed", max_age="3s", max_age_cancels_watches=True))
-        client = self.client(agent.address)
-        watch = client.watch("/config/")
-        self.kill_store()
-        self.assertIn("older than its max_age", watch.canceled().cancel_reason)
-        with self.refused("FAILED_PRECONDITION"):
-            client.get("/config/a")
 
     def test_etcdctl_finds_a_secured_agent_healthy(self):
         self.start_store()

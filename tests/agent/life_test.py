@@ -17,7 +17,7 @@ import stat
 import threading
 from pathlib import Path
 
-from agent.agents import (AGENT, NO_GUARDS, SOURCE, AgentTest, Loops, await_result, holdfastctl,
+from agent.agents import (AGENT, GUARDS, NO_GUARDS, SOURCE, AgentTest, Loops, await_result, holdfastctl,
                           main, output, prefix, run)
 from agent.calls import Client, Refusal, fetch, get_op, put_op, span
 from agent.watch_model import History
@@ -79,7 +79,7 @@ class Checks(WithStore):
         check = self.rejecting_check()
         agent = self.agent(prefix(check=check), prefix("/strict/", check=check, linearizable="strict"))
         client = agent.client()
-        watch = client.watch("/config/")
+        watch = agent.library().watch("/config/")
         bad = self.store.put_all({KEY: "bad", "/config/with-it": "1", "/strict/k": "bad"})
         for name in ("/config/", "/strict/"):
             agent.await_log(f"rejected.*no bad values in {name}")
@@ -89,7 +89,7 @@ class Checks(WithStore):
             self.assertLess(response.revision, bad)
         response = client.ask("Txn", success=[get_op(KEY)])
         self.assertEqual((response.body.responses[0].response_range.kvs[0].value, response.consistency), (b"good", "held"))
-        with self.refused("UNAVAILABLE"):
+        with self.refused("FAILED_PRECONDITION"):
             client.get("/strict/k")
         self.assertIn("no bad values in /config/", output(AGENT, "--config", agent.file, "--dump"))
         listed = await_result(lambda: re.search(rf"agent-1 \(\d+ callers\).*/config/.* {bad} \((.*)\)", self.clients()))
@@ -109,7 +109,7 @@ class Checks(WithStore):
         client = agent.client()
         client.put("/config/large", "x" * 5000)
         for _ in range(2):
-            with self.refused("UNAVAILABLE", "holdfast: these keys were written through"):
+            with self.refused("FAILED_PRECONDITION", "holdfast: these keys were written through"):
                 client.get("/config/large")
             self.assertEqual(client.get(KEY).value, "good")
             self.assertEqual(client.local("/config/").values, {KEY: "good"})
@@ -142,7 +142,7 @@ class Checks(WithStore):
         agent.await_log("rejected")
         await_result(lambda: client.get("/other"))
         for read in (client.get, client.local):
-            with self.refused("UNAVAILABLE"):
+            with self.refused("FAILED_PRECONDITION"):
                 read(KEY)
         self.assertEqual(fetch(agent.address, "/readyz").status, 503)
         self.store.put(KEY, "mended")
@@ -189,13 +189,13 @@ class Checks(WithStore):
         self.assertEqual(agent.start().client().get(KEY).value, "good")
         agent.stop()
         self.script("check", "exit 1")
-        with self.refused("UNAVAILABLE"):
+        with self.refused("FAILED_PRECONDITION"):
             agent.start().client().get(KEY)
 
     def test_a_guard_rejects_an_update_until_its_limit_is_raised(self) -> None:
         values = {f"/config/many/{number}": "1" for number in range(20)}
         self.store.put_all(values)
-        agent = self.agent()
+        agent = self.agent(prefix(**GUARDS))
         client = agent.client()
         self.store.delete("/config/many/")
         eventually(lambda: client.local(KEY).consistency == "held")
@@ -208,9 +208,9 @@ class Checks(WithStore):
 
     def test_accept_lets_an_update_past_the_guards_of_an_agent_and_of_chained_mirrors(self) -> None:
         self.store.put_all({f"/config/many/{number}": "1" for number in range(20)})
-        agent, ignoring = self.agent(), self.agent(prefix(ignore_accept=True))
+        agent, ignoring = self.agent(prefix(**GUARDS)), self.agent(prefix(**GUARDS, ignore_accept=True))
         # This agent's mirror is the one that the client library uses.
-        chained = self.agent(endpoints=[agent.address])
+        chained = self.agent(prefix(**GUARDS), endpoints=[agent.address])
         self.store.delete("/config/many/")
         agent.await_log("`holdfastctl accept /config/`")
         ignoring.await_log("is rejected")
@@ -223,8 +223,8 @@ class Checks(WithStore):
         kept = {f"/config/many/{number}": "1" for number in range(20)}
         gone = {f"/config/old/{number}": "1" for number in range(20)}
         self.store.put_all(kept | gone)
-        agent = self.agent(prefix(**NO_GUARDS))
-        chained = self.agent(endpoints=[agent.address])
+        agent = self.agent()
+        chained = self.agent(prefix(**GUARDS), endpoints=[agent.address])
 
         def delete_while_it_is_away(*keys: str) -> None:
             chained.stop()
@@ -245,7 +245,7 @@ class ConfigFile(AgentTest):
     def text(self, more: str = "") -> str:
         return ('{ // what a comment says is "nothing": {\n'
                 f'  "endpoints": ["{self.unused_address}"],\n'
-                f'  "listen": [{{"address": "{self.address()}"}}], /* nor this */\n'
+                f'  "listen": [{{"address": "{self.address()}", "readers": "anybody"}}], /* nor this */\n'
                 f'  "disk_dir": "{self.folder}/copies",\n'
                 f'  {more}\n'
                 '  "prefixes": [{"prefix": "/config//*/"}] }\n')
@@ -298,6 +298,11 @@ class ConfigFile(AgentTest):
                 self.assertIn(words, self.config_error(content, "--check-config"))
         self.assertEqual(run(AGENT, "--config", self.folder / "none.json").returncode, BAD_CONFIG)
         self.assertEqual(run(AGENT, "--config", self.file, "--no-such-flag").returncode, BAD_CONFIG)
+
+    def test_an_agent_that_logs_in_opens_no_port_without_readers(self) -> None:
+        content = self.text('"credentials": {"token": "secret"},').replace(', "readers": "anybody"', "")
+        for flags in (), ("--check-config",):
+            self.assertIn("listen[0].readers is missing", self.config_error(content, *flags))
 
     def test_a_file_from_windows(self) -> None:
         self.file.write_bytes(codecs.BOM_UTF8 + self.text().replace("\n", "\r\n").encode())
@@ -523,7 +528,7 @@ class GracefulReload(WithStore):
 
     def test_while_an_update_is_held_back_after_a_reverted_one(self) -> None:
         many = {f"/config/many/{number}": "1" for number in range(20)}
-        for settings, bad in (({"check": self.rejecting_check()}, "bad"), ({}, "x" * 9000), ({"max_bytes": 3000}, "x" * 9000)):
+        for settings, bad in (({"check": self.rejecting_check()}, "bad"), (GUARDS, "x" * 9000), ({"max_bytes": 3000}, "x" * 9000)):
             self.store.put_all({**many, KEY: "good"})
             agent = self.agent(prefix(**settings))
 
@@ -607,7 +612,7 @@ class Locks(WithStore):
                     holder.release()
                     self.assertEqual(oldest, lease)
                 except Refusal as refusal:
-                    self.assertEqual(refusal.code, "UNAVAILABLE", refusal)
+                    self.assertIn(refusal.code, ("FAILED_PRECONDITION", "DATA_LOSS"), refusal)
                 # This stands in for the expiry of a disconnected client's lease.
                 self.store.ask("LeaseRevoke", ID=lease)
                 lease = self.store.lease()
@@ -642,7 +647,7 @@ class Locks(WithStore):
                         lambda: client.get("/locks/a/", max_create_revision=1000),
                         lambda: client.ask("Txn", success=[put_op("/locks/a/1", "")], failure=[get_op("/locks/a/")],
                                            compare=[{**span("/locks/a/"), "result": "GREATER", "version": 0}])):
-            with self.refused("UNAVAILABLE"):
+            with self.refused("FAILED_PRECONDITION"):
                 attempt()
 
 

@@ -1,12 +1,14 @@
 #!/usr/bin/python3
-"""Tests the setting "plain_clients" with a real agent: rules R12 and W7 to W10 of docs/internals/agent.md.
+"""Tests what plain etcd clients get from a real agent: rules R12 and W7 to W10 of docs/internals/agent.md.
 
 plain_clients_test.py BUILD_DIR SOURCE_DIR [TEST...]     (built: holdfast-agent, holdfastd, holdfastctl)
 """
 
+import contextlib
+
 import grpc
-from agent.agents import AgentTest, holdfastctl, main, prefix, refusal_of, run
-from agent.calls import NOT_SENT, fetch, path_of, put_op, span, told
+from agent.agents import AgentTest, await_result, holdfastctl, main, prefix, refusal_of, run
+from agent.calls import CHANNEL, NOT_SENT, fetch, path_of, put_op, span, told
 from harness.waiting import eventually
 
 KEY = "/config/k"
@@ -43,7 +45,7 @@ class Plain(AgentTest):
         self.store.put(KEY, "first")
 
     def plain_agent(self, through=None, **fields):
-        return self.agent(prefix(**{"policy": "latest", **fields}), through=through, plain_clients=True)
+        return self.agent(prefix(**fields), through=through)
 
 
 class Watches(Plain):
@@ -117,11 +119,20 @@ class Watches(Plain):
         self.restart_store()
         follower.until({KEY: "first"})
 
-    def test_a_fail_closed_prefix_still_ends_its_watches(self) -> None:
-        agent = self.plain_agent(policy="fail-closed", max_age="3s", max_age_cancels_watches=True)
-        watch = agent.client().watch("/config/")
+    def test_the_age_limit_ends_every_watch_but_a_librarys(self) -> None:
+        agent = self.agent(prefix(policy="fail-closed", max_age="3s"), prefix("/flags/"))
+        client = agent.client()
+        of_library, other, watch = agent.library().watch(KEY), client.watch("/flags/"), client.watch(KEY)
         self.kill_store()
-        self.assertIn("max_age", watch.canceled().cancel_reason)
+        self.assertIn("older than its max_age", watch.canceled().cancel_reason)
+        with self.refused("FAILED_PRECONDITION"):
+            client.get(KEY)
+        self.assertIn("older than its max_age", client.watch(KEY).canceled().cancel_reason)
+        self.restart_store()
+        watch = client.watch(KEY, start_revision=await_result(lambda: client.local(KEY)).revision + 1)
+        revision = self.store.put_all({KEY: "second", "/flags/k": "second"})
+        for one, key in (watch, KEY), (of_library, KEY), (other, "/flags/k"):
+            self.assertEqual(one.events(revision), [(revision, key, "second")])
 
     def test_the_revision_of_an_override_confirms_nothing(self) -> None:
         agent = self.plain_agent()
@@ -176,15 +187,6 @@ class Watches(Plain):
         follower.until({KEY: "first"})
         agent.reload()
 
-    def test_without_the_setting_its_file_is_removed(self) -> None:
-        agent = self.plain_agent()
-        self.assertEqual(len(list(agent.disk.glob("*.served"))), 1)
-        agent.settings["plain_clients"] = False
-        agent.write()
-        agent.reload()
-        agent.await_predecessors()
-        self.assertEqual(list(agent.disk.glob("*.served")), [])
-
 
 class Codes(Plain):
     def test_a_call_without_effect_is_not_held_against_the_host(self) -> None:
@@ -208,23 +210,40 @@ class Codes(Plain):
         write = client.begin("Put", **span(KEY), value=b"second")
         eventually(gate.reached.is_set)
         relay.simulate_crash()
-        self.assertEqual(refusal_of(write).code, "UNAVAILABLE")
+        self.assertEqual(refusal_of(write).code, "DATA_LOSS")
         self.assertEqual(self.store.get(KEY).value, "second")
 
-    def test_the_repetition_of_an_unknown_write_is_not_called_a_failure(self) -> None:
+    def test_no_code_of_a_member_is_held_against_the_host(self) -> None:
         relay = self.relay()
-        client = self.plain_agent(through=relay).client()
-        texts = iter(["etcdserver: request timed out", *["etcdserver: no leader"] * 2])
-        relay.mocks[path_of("Put")] = lambda call, _: call.context.abort(grpc.StatusCode.UNAVAILABLE, next(texts))
-        codes = [refusal_of(lambda: client.put(KEY, value)).code for value in ("a", "a", "b")]
-        self.assertEqual(codes, ["UNAVAILABLE", "DATA_LOSS", "FAILED_PRECONDITION"])
+        agent = self.plain_agent(through=relay)
+        client, library = agent.client(), agent.library()
+        for code in "CANCELLED UNKNOWN DEADLINE_EXCEEDED RESOURCE_EXHAUSTED ABORTED INTERNAL UNAVAILABLE".split():
+            for method, expected in ("Put", "DATA_LOSS"), ("LeaseTimeToLive", "FAILED_PRECONDITION"):
+                relay.mocks[path_of(method)] = lambda call, _: call.context.abort(grpc.StatusCode[code], "why")
+                for caller, gets in (client, expected), (library, code):
+                    with self.subTest(code=code, method=method), self.refused(gets, "why"):
+                        caller.ask(method)
+
+    def test_a_caller_is_known_by_its_metadata_and_not_by_its_language(self) -> None:
+        agent = self.plain_agent()
+        own_store = [("holdfast-own-store", self.store.get(KEY).trailers["holdfast-incarnation"])]
+        client = agent.client()
+        client.close()
+        client.channel = self.enterContext(contextlib.closing(
+            grpc.insecure_channel(agent.address, [("grpc.primary_user_agent", "grpc-c++/1.51.1"), *CHANNEL])))
+        self.kill_store()
+        self.await_no_member(client)
+        with self.refused("FAILED_PRECONDITION", NOT_SENT):
+            client.put(KEY, "x")
+        with self.refused("UNAVAILABLE", NOT_SENT):
+            client.put(KEY, "x", metadata=own_store)
 
     def test_a_lock_that_has_lost_its_leader_is_not_called_a_failure(self) -> None:
         relay = self.relay()
         client = self.plain_agent(through=relay).client()
         relay.mocks[path_of("Lock")] = lambda call, _: call.context.abort(grpc.StatusCode.UNAVAILABLE,
                                                                           "etcdserver: no leader")
-        with self.refused("UNAVAILABLE", "etcdserver: no leader"):
+        with self.refused("DATA_LOSS", "etcdserver: no leader"):
             client.ask("Lock", name=b"a")
 
     def test_a_login_keeps_the_code_after_which_go_tries_again(self) -> None:

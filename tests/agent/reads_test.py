@@ -450,7 +450,7 @@ class Forwarding(BehindARelay):
         used = [gate.reached.is_set() for gate in gates].index(True)
         gates[1 - used].open()
         relays[used].simulate_crash()
-        with self.refused("UNAVAILABLE") as caught:
+        with self.refused("DATA_LOSS") as caught:
             put()
         self.assertNotIn("not sent", caught.exception.text)
         await_result(lambda: client.put("/next", "1"))
@@ -649,11 +649,11 @@ class Outage(AgentTest):
         self.assertEqual([client.get("/config/k").value, client.local("/strict/k").value,
                           client.get("/services/leased").value], ["stored", "stored", "alive"])
         for read in (lambda: client.get("/strict/k"), lambda: client.get("/config/k", metadata=HAS_LEADER)):
-            with self.refused("UNAVAILABLE", NO_LEADER):
+            with self.refused("FAILED_PRECONDITION", NO_LEADER):
                 read()
         for call in (lambda: client.local("/locks/k"), lambda: client.local("/other/k"), client.lease,
                      lambda: client.put(KEY, "1"), lambda: client.local("/services/", sort_target="CREATE")):
-            with self.refused("UNAVAILABLE", NOT_SENT):
+            with self.refused("FAILED_PRECONDITION", NOT_SENT):
                 call()
 
         self.restart_store()
@@ -669,7 +669,7 @@ class Outage(AgentTest):
         self.members[1].kill()
         response = client.get(KEY)
         self.assertEqual((response.value, response.consistency), ("1", "stale"))
-        with self.refused("UNAVAILABLE", NO_LEADER):
+        with self.refused("FAILED_PRECONDITION", NO_LEADER):
             client.get("/strict/k")
         self.assertEqual(client.local("/other").value, "3")
         self.members[1].start()
@@ -683,7 +683,7 @@ class Outage(AgentTest):
         agent = self.new_agent(prefix(), prefix("/flags/", defaults={"/flags/k": "default"}), through=line).start()
         client = agent.client()
         for read in (client.get, client.local):
-            with self.refused("UNAVAILABLE", "holdfast: no data for /config/ yet"):
+            with self.refused("FAILED_PRECONDITION", "holdfast: no data for /config/ yet"):
                 read(KEY)
         response = client.get("/flags/k")
         self.assertEqual((response.value, response.source, response.age_unknown), ("default", "default", True))

@@ -77,7 +77,7 @@ class CallerIdentity(WithUsers):
                     self.assertIn(caught.exception.code, (expected.code, "UNAUTHENTICATED"))
         self.assertRaises(Refusal, client.parts, "Load", prefix=b"/other/")
         self.assertIn("etcdserver: ", self.watch_refusal(client, "/other/k"))
-        stream = client.watches()
+        stream = agent.library().watches()
         stream.ask(KEY, start_revision=1)  # This revision is older than the event buffer.
         self.assertIn("etcdserver: ", stream.canceled().cancel_reason)
         self.assertIn(fetch(agent.address, "/v3/kv/put", {"key": base64_of(KEY)}).status, (400, 401))
@@ -191,7 +191,7 @@ class AgentIdentity(WithUsers):
         # This many writes exceed any retry budget.
         writes = [client.begin("Put", **span(f"/other/{number}")) for number in range(40)]
         self.assertEqual(len({response().revision for response in writes}), len(writes))
-        with self.refused("UNAVAILABLE", NO_LEADER):
+        with self.refused("FAILED_PRECONDITION", NO_LEADER):
             client.put("/other/impatient", "1", metadata=HAS_LEADER)
 
     def test_without_a_quorum_writes_are_refused_in_the_end(self) -> None:
@@ -253,7 +253,7 @@ class ByToken(WithUsers):
         self.proxy.cut()
         for _ in range(2):
             self.assert_reads_only_config(alice)
-            with self.refused("UNAVAILABLE"):
+            with self.refused("FAILED_PRECONDITION"):
                 late.local(SECRET)
             self.subject.reload()
             self.subject.await_predecessors()
@@ -331,7 +331,7 @@ class ByToken(WithUsers):
         def too_old(client) -> bool:
             age = time.monotonic() - cut
             refusal = refusal_of(lambda: client.local(KEY))
-            self.assertTrue(refusal.code == "UNAVAILABLE" if refusal else age <= limit, (refusal, age))
+            self.assertTrue(refusal.code == "FAILED_PRECONDITION" if refusal else age <= limit, (refusal, age))
             return bool(refusal)
 
         eventually(lambda: too_old(alice) & too_old(bob))

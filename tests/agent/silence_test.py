@@ -41,19 +41,21 @@ class SilentMember(AgentTest):
 
     def test_a_forwarded_write_fails_as_a_lost_connection_and_is_not_sent_again(self) -> None:
         self.stop_the_member_in_use()
-        with self.refused("UNAVAILABLE", "holdfast: the member stopped responding"):
+        with self.refused("DATA_LOSS", "holdfast: the member stopped responding"):
             self.caller.ask("Put", key=b"/once", patience=SOONER_THAN_TIMEOUTS)
         self.assertEqual(self.store.get("/once").values, {})
         self.caller.put("/elsewhere", "2")
 
-    def test_the_mirror_moves_and_a_forwarded_watch_is_ended(self) -> None:
+    def test_the_mirror_moves_and_a_forwarded_watch_resumes_or_is_ended(self) -> None:
         mirrored, forwarded = self.caller.watch("/config/k"), self.caller.watch("/elsewhere")
+        of_library = self.subject.library().watch("/elsewhere")
         self.stop_the_member_in_use()
-        revision = self.store.put("/config/k", "2")
+        revision = self.store.put_all({"/config/k": "2", "/elsewhere": "2"})
         self.assertEqual(mirrored.events(revision), [(revision, "/config/k", "2")])
+        self.assertEqual(forwarded.events(revision), [(revision, "/elsewhere", "2")])
         self.assertIn("does not respond to probes", fetch(self.subject.address, "/dump").text)
         with self.refused("UNAVAILABLE", "holdfast: the member stopped responding"):
-            forwarded.next()
+            of_library.next()
 
 
 if __name__ == "__main__":

@@ -1,7 +1,8 @@
 #!/usr/bin/python3
 """Tests that watches at the agent report only true events and progress.
 
-The rules are W1 to W6 of docs/internals/agent.md.
+The rules are W1 to W6 of docs/internals/agent.md. Only a library's watch ends at a gap, and
+plain_clients_test.py has what other clients get instead.
 
 watch_test.py BUILD_DIR SOURCE_DIR [--rounds=N] [TEST...]     (built: holdfast-agent, holdfastd, holdfastctl)
 
@@ -16,8 +17,7 @@ import subprocess
 import sys
 import time
 
-from agent.agents import (ENVIRONMENT, NO_GUARDS, AgentTest, Loops, await_result, holdfastctl, main,
-                          prefix)
+from agent.agents import ENVIRONMENT, GUARDS, AgentTest, Loops, await_result, holdfastctl, main, prefix
 from agent.calls import HAS_LEADER, NO_LEADER, fetch, put_op, span, told
 from agent.watch_model import BriefWatcher, History, ListWatcher
 from harness.waiting import eventually
@@ -54,7 +54,7 @@ class Watching(AgentTest):
 
 class EventBuffer(Watching):
     def test_events_equal_those_of_a_member(self) -> None:
-        client = self.agent(prefix(**NO_GUARDS)).client()
+        client = self.agent().client()
         kinds = [("/config/", {}), ("/config/", {"prev_kv": True}), (KEY, {"prev_kv": True}), ("/config/a/", {}),
                  ("/config/", {"filters": ["NOPUT"], "prev_kv": True}), ("/config/", {"filters": ["NODELETE"]})]
         live = [client.watch(key, **fields) for key, fields in kinds]
@@ -92,7 +92,7 @@ class EventBuffer(Watching):
         eventually(lambda: self.watchers() == 1)
 
     def test_a_watch_begins_after_the_revision_of_its_created_response(self) -> None:
-        client, history = self.agent(prefix(**NO_GUARDS)).client(), History(self.store, self.random)
+        client, history = self.agent().client(), History(self.store, self.random)
         watches = []
         with Loops(history.write_something) as writer:
             for _ in range(20):
@@ -123,7 +123,7 @@ class EventBuffer(Watching):
     def test_a_start_before_the_buffer(self) -> None:
         second = self.store.put(KEY, "second")
         line = self.line()
-        client = self.agent(through=line).client()
+        client = self.agent(through=line).library()
         forwarded = client.watch(KEY, start_revision=self.first)
         third = self.await_revision(client, self.store.put(KEY, "third"))
         self.assertEqual(forwarded.events(third),
@@ -160,7 +160,7 @@ class EventBuffer(Watching):
 
     def test_a_start_before_the_buffer_bypasses_no_guard(self) -> None:
         last = self.store.put_all({f"/config/many/{number:02}": "1" for number in range(20)})
-        client = self.agent().client()
+        client = self.agent(prefix(**GUARDS)).client()
         watch = client.watch("/config/", start_revision=self.first)
         self.assertEqual(len(watch.events(last)), 21)
         self.store.delete("/config/many/")
@@ -191,27 +191,27 @@ class EventBuffer(Watching):
     def test_the_buffer_survives_a_compaction_and_a_stop_but_not_a_kill(self) -> None:
         agent = self.agent()
         events = [(self.store.put(KEY, value), KEY, value) for value in "abc"]
-        self.await_revision(agent.client(), last := events[-1][0])
+        self.await_revision(agent.library(), last := events[-1][0])
         self.store.ask("Compact", revision=last)
-        self.assertEqual(agent.client().watch(KEY, start_revision=events[0][0]).events(last), events)
+        self.assertEqual(agent.library().watch(KEY, start_revision=events[0][0]).events(last), events)
         self.kill_store()
         agent.stop()
-        self.assertEqual(agent.start().client().watch(KEY, start_revision=events[0][0]).events(last), events)
+        self.assertEqual(agent.start().library().watch(KEY, start_revision=events[0][0]).events(last), events)
         self.assertFalse((agent.disk / "agent.events").exists())
         agent.kill()
-        stream = agent.start().client().watches()
+        stream = agent.start().library().watches()
         stream.ask(KEY, start_revision=events[0][0])
         self.assertEqual(stream.canceled().compact_revision, last + 1)
 
     def test_a_corrupt_events_file_loses_only_the_buffer(self) -> None:
         agent = self.agent()
-        revision = self.await_revision(agent.client(), self.store.put(KEY, "in the ring"))
+        revision = self.await_revision(agent.library(), self.store.put(KEY, "in the ring"))
         self.kill_store()
         agent.stop()
         file = agent.disk / "agent.events"
         self.assertIn(b"in the ring", file.read_bytes())
         file.write_bytes(file.read_bytes().replace(b"in the ring", b"in the rung"))
-        client = agent.start().client()
+        client = agent.start().library()
         stream = client.watches()
         stream.ask(KEY, start_revision=revision)
         self.assertEqual(stream.canceled().compact_revision, revision + 1)
@@ -221,7 +221,7 @@ class EventBuffer(Watching):
         values = {f"/config/large/{number}": str(number) * 1_000_000 for number in range(5)}
         for key, value in values.items():
             self.store.put(key, value)
-        client = self.agent(prefix(**NO_GUARDS)).client()
+        client = self.agent().client()
         whole, cut = (client.watch("/config/", prev_kv=True, fragment=fragment) for fragment in (False, True))
         self.store.delete("/config/large/")
         events, fragments = whole.next().events, [cut.next()]
@@ -289,7 +289,7 @@ class Streams(Watching):
 class Gaps(Watching):
     def test_a_load_is_a_gap_unless_it_resumes(self) -> None:
         line = self.line()
-        client = self.agent(through=line).client()
+        client = self.agent(through=line).library()
         watch = client.watch("/config/")
         line.cut()
         events = [(self.store.put(KEY, value), KEY, value) for value in "ab"]
@@ -309,7 +309,7 @@ class Gaps(Watching):
         holdfastctl("--endpoints", member.client, "snapshot", "save", backup)
         for value in "abc":
             self.store.put(KEY, value)
-        client = self.agent().client()
+        client = self.agent().library()
         watch = client.watch("/config/")
         self.kill_store()
         member.data = self.folder / "restored"
@@ -321,7 +321,7 @@ class Gaps(Watching):
         self.assert_must_list_again(client, watch, {KEY: "first"})
 
     def test_falling_behind_the_buffer(self) -> None:
-        client = self.agent(prefix(**NO_GUARDS)).client()
+        client = self.agent().library()
         revisions = [self.store.put(KEY, chr(ord("a") + number) * 1_000_000) for number in range(20)]
         self.await_revision(client, revisions[-1])
         self.kill_store()
@@ -335,7 +335,7 @@ class Gaps(Watching):
 
     def test_an_override(self) -> None:
         agent = self.agent()
-        client = agent.client()
+        client = agent.library()
         for change, value in ((lambda: agent.override("--put", f"{KEY}=mine", "--note", "a"), "mine"),
                               (lambda: agent.override("--put", f"{KEY}=changed", "--note", "b"), "changed"),
                               (lambda: self.store.put(KEY, "beneath"), "changed"),
@@ -354,8 +354,8 @@ class Gaps(Watching):
     def test_an_update_that_a_guard_rejects_is_not_delivered_until_it_is_fixed(self) -> None:
         values = {f"/config/many/{number:02}": "1" for number in range(20)}
         self.store.put_all(values)
-        agent = self.agent()
-        client = agent.client()
+        agent = self.agent(prefix(**GUARDS))
+        client = agent.library()
         watch = client.watch("/config/")
         self.store.delete("/config/many/")
         eventually(lambda: client.local(KEY).consistency == "held")
@@ -458,7 +458,7 @@ class Progress(Watching):
 
 class Outage(Watching):
     def test_watches_stay_unless_they_asked_for_a_leader(self) -> None:
-        client = self.agent().client()
+        client = self.agent().library()
         before, needs_leader = client.watch(KEY), client.watches(HAS_LEADER)
         needs_leader.create(KEY)
         self.kill_store()
@@ -489,14 +489,14 @@ class Model(AgentTest):
         self.start_store()
         self.history, self.proxy = History(self.store, random.Random(self.random.random())), self.line()
         self.history.write({"/config/a/0": "first"})
-        self.subject = self.agent(prefix(**NO_GUARDS), through=self.proxy, progress_notify_interval="100ms")
-        list_watchers = [ListWatcher(self.subject.client(), folder, random.Random(self.random.random()))
+        self.subject = self.agent(through=self.proxy, progress_notify_interval="100ms")
+        list_watchers = [ListWatcher(self.subject.library(), folder, random.Random(self.random.random()))
                          for folder in ("/config/", "/config/", "/config/a/", "/config/b/")]
         harmless = [self.compaction, self.outage, self.reload, self.restart, self.reload_in_an_outage,
                     self.restart_in_an_outage]
         kinds = harmless + [self.compaction_in_an_outage, self.kill, self.kill_in_an_outage]
         rounds = self.random.choices(kinds, k=ROUNDS) or self.random.sample(kinds, len(kinds))
-        brief_watchers = [BriefWatcher(self.subject.client(), self.history, random.Random(self.random.random()))
+        brief_watchers = [BriefWatcher(self.subject.library(), self.history, random.Random(self.random.random()))
                           for _ in range(2)]
         with Loops(*(one.step for one in list_watchers + brief_watchers), pace=0.01) as watching:
             self.catch_up(watching, list_watchers)

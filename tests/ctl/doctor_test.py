@@ -505,11 +505,55 @@ os.wait()""")
         output = bench.communicate(timeout=PATIENCE)
         self.assertEqual(bench.returncode, 0, output)
 
+    def recorded(self):
+        return (self.folder / "p/clients/shop/prefixes").read_text().splitlines()[1:]
+
+    def test_the_recorded_prefixes_follow_the_permissions(self):
+        self.add_service("shop --read /c/ --read /accounts/ --write /locks/ --write /own/ --write /accounts-signing/")
+        self.assertEqual(self.recorded(), ["read /accounts/", "read /c/"])
+        (self.folder / "p/clients/shop/prefixes").unlink()  # As in a directory of 1.0.0.
+        self.assertIn("copy it to the service again", self.add_service("shop --accounts /accounts/ --read /own/"))
+        expected = ["read /accounts-signing/", "read /c/", "read /own/", "accounts /accounts/"]
+        self.assertEqual(self.recorded(), expected)
+        self.assertFalse(json.loads(self.add_service("shop --read /accounts/ -w json"))["changed"])
+        self.ctl("certs client p shop")
+        self.assertEqual(self.recorded(), expected)
+        for prefix in "/c/", "/accounts/":
+            self.ctl(f"{self.login} role revoke-permission shop {prefix} --prefix")
+        self.assertTrue(json.loads(self.add_service("shop --write /locks/ -w json"))["changed"])
+        self.assertEqual(self.recorded(), ["read /accounts-signing/", "read /own/"])
+        self.deliver("shop")
+        self.write("shop/prefixes", b"damaged")
+        self.ctl("--service-dir shop put /own/a 1")
+
+    def test_a_library_and_an_agent_need_no_other_setting(self):
+        self.add_service("shop --read /c/ --accounts /accounts/")
+        self.deliver("shop")
+        self.ctl(f"{self.login} put /accounts/notes 1")
+        self.write("service.py", b"""import holdfast, os
+client = holdfast.Client(service_dir="shop")
+if os.fork() == 0:
+    print(client.mirror("/c/").get("/c/a").value, client.mirror("/accounts/").get("/accounts/notes").value, flush=True)
+    os._exit(0)
+os.wait()""")
+        output = self.spawn(f"{sys.executable} -B service.py", LIBRARY | {"HOLDFAST_CACHE_DIR": "library"}, stderr=None)
+        read_until(output.stdout.fileno(), "b'1' b'1'\n")
+        self.write("agent.json", b'{"service_dir": "shop"}')
+        agent = self.spawn("holdfast-agent --config agent.json", {"HOLDFAST_CACHE_DIR": "agent"})
+        self.addCleanup(lambda: (agent.terminate(), agent.wait()))
+        read_until(agent.stderr.fileno(), "ready to serve on unix:agent/agent.sock")
+        self.assertEqual((self.folder / "agent/agent.sock").stat().st_mode & 0o777, 0o600)
+        at_agent = f"--endpoints unix://{self.folder}/agent/agent.sock"
+        eventually(lambda: [(one["service"], one["prefix"]) for one in self.diagnosis()["outlook"]]
+                   == [("shop", "/accounts/"), ("shop", "/c/")], interval=1)
+        self.assertEqual(self.ctl(f"{at_agent} get /c/a"), "/c/a\n1\n")
+
     def test_bad_input_changes_nothing(self):
         self.ctl(f"{self.login} role add admin")
         self.ctl(f"{self.login} role grant-permission admin readwrite / --prefix")
         self.assertIn("already has permissions", self.add_service("admin --read /c/", REFUSED))
-        for words in ("shop", "root --read /c/", "../x --read /c/", "shop --read ''", "shop --read= /c/", "shop --read --write /c/"):
+        for words in ("shop", "root --read /c/", "../x --read /c/", "shop --read ''", "shop --read= /c/", "shop --read --write /c/",
+                      "shop --accounts= /c/", "shop --accounts /accounts", "shop --read /s/ --accounts /s/accounts/"):
             self.add_service(words, USAGE)
         self.assertEqual(self.ctl(f"{self.login} user list"), "root\n")
         self.assertEqual([path.name for path in (self.folder / "p/clients").iterdir()], ["root"])

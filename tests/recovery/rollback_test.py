@@ -46,7 +46,7 @@ class Agents(RolledBack):
         agent = self.agent(prefix(**NO_GUARDS))
         last = self.write_what_is_lost()
         eventually(lambda: len(agent.client().local("/config/").values) == 1 + LOST_WRITES)
-        watch = agent.client().watch("/config/", start_revision=last + 1)
+        watch = agent.library().watch("/config/", start_revision=last + 1)
         # The agent must reconnect only after the new writes.
         agent._process.send_signal(signal.SIGSTOP)
         self.put_disks_back(self.images)

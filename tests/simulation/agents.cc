@@ -23,18 +23,15 @@ std::string AgentFile(const World& world) {
       fmt::format(R"(, {{"address": "127.0.0.1:{}", "readers": "by-token"}})", kAgentTokenPort);
   const char* const guards =
       world.agent.guards_off ? "" : R"(, "hold_if_deletes": 0.3, "hold_if_grows": 2)";
-  const bool is_plain = world.settings.plain_clients;
-  const std::string followed =
-      fmt::format(R"(, {{"prefix": "{}", "policy": "latest"}})", kFollowed);
   return fmt::format(
-      R"({{"endpoints": ["{}"], "disk_dir": "{}/cache", "name": "agent", {} "plain_clients": {},
-          "listen": [{{"address": "127.0.0.1:{}"}}{}],
+      R"({{"endpoints": ["{}"], "disk_dir": "{}/cache", "name": "agent", {}
+          "listen": [{{"address": "127.0.0.1:{}", "readers": "anybody"}}{}],
           "prefixes": [{{"prefix": "{}", "hold_if_deletes": 1, "hold_if_grows": 1e9}},
-                       {{"prefix": "{}", "policy": "latest"{}}}, {{"prefix": "/kv/"{}}},
-                       {{"prefix": "{}", "workers_kv": true{}}}{}]}})",
+                       {{"prefix": "{}"{}}}, {{"prefix": "/kv/"{}}},
+                       {{"prefix": "{}", "workers_kv": true{}}}, {{"prefix": "{}"}}]}})",
       fmt::join(world.cluster.Endpoints(), R"(", ")"), world.agent.host->name,
-      world.settings.auth ? login : "", is_plain, kAgentPort, world.settings.auth ? by_token : "",
-      kData, kConfig, guards, guards, kSessions, guards, is_plain ? followed : "");
+      world.settings.auth ? login : "", kAgentPort, world.settings.auth ? by_token : "", kData,
+      kConfig, guards, guards, kSessions, guards, kFollowed);
 }
 
 // Does what holdfast-agent's main() does, without signals and reloads.

@@ -1,5 +1,4 @@
-// Plain etcd clients of an agent with "plain_clients", which read once and then only apply the
-// events of a watch (G3).
+// Plain etcd clients of an agent, which read once and then only apply the events of a watch (G3).
 #include <fmt/ranges.h>
 
 #include <algorithm>

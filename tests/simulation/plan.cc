@@ -270,7 +270,6 @@ class Planner {
   }
 
   void AddFollowers() {
-    settings_.plain_clients = true;
     for (const char* range : {dice_.Pick({"/followed/", "/followed/", "/followed/k0"}), "/config/",
                               dice_.Pick({"/data/", "/sessions/"})}) {
       AddAt(dice_.Seconds(0, 10), "StartFollower", {{"range", range}});
@@ -334,7 +333,6 @@ const std::map<std::string_view, bool Settings::*>& SettingFlags() {
       {"keeps_format", &Settings::keeps_format},
       {"large_prefixes", &Settings::large_prefixes},
       {"limits_guest", &Settings::limits_guest},
-      {"plain_clients", &Settings::plain_clients},
       {"small_limits", &Settings::small_limits},
       {"small_log", &Settings::small_log},
       {"small_quota", &Settings::small_quota},

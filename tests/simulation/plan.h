@@ -53,9 +53,8 @@ struct Settings {
   bool delays_threads = false;  // Whether threads are sometimes scheduled late.
   bool cuts_power = false;      // Whether the members' machines may lose unsynced writes.
   bool auth = false;
-  bool accounts = false;       // Whether the store has the accounts that login services check.
-  bool plain_clients = false;  // Whether the agent has the setting of that name.
-  bool fleet = false;          // Whether the store has the configuration of the fleet (fleet.h).
+  bool accounts = false;  // Whether the store has the accounts that login services check.
+  bool fleet = false;     // Whether the store has the configuration of the fleet (fleet.h).
   // Whether the configuration and the credentials are so large that disk caches append changes.
   bool large_prefixes = false;
   // Whether the members' threads may also switch before they take a free lock.

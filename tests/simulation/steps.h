@@ -120,7 +120,7 @@ void ChangeCredential(World& world, Dice dice);
 void StartAgent(World& world, Dice dice);
 void RestartAgent(World& world, Dice dice);
 
-// followers.cc: clients of an agent with "plain_clients" that apply the events of one watch.
+// followers.cc: clients of an agent that apply the events of one watch.
 void StartFollower(World& world, Dice dice, const StepOptions& options);
 void ChangeFollowedKeys(World& world, Dice dice);
 void OverrideAtAgent(World& world, Dice dice);

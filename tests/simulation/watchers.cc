@@ -64,7 +64,7 @@ int64_t WatchOnce(World& world, const Endpoint& endpoint, const std::string& ran
   request.set_start_revision(after == 0 ? 0 : after + 1);
   request.set_prev_kv(true);
   // As from the library, this asks an agent for exactly the cluster's events.
-  request.set_holdfast_decisions(endpoint.is_agent && world.settings.plain_clients);
+  request.set_holdfast_decisions(endpoint.is_agent);
   const Moment began = Now();
   const auto watch = endpoint.client->Watch(request, dice.Seconds(5, 40));
   ObservedWatch& watching =

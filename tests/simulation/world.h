@@ -40,7 +40,7 @@ inline constexpr char kAppConfig[] = "/config/app/";
 inline constexpr char kFreeConfig[] = "/config/free/";
 inline constexpr char kCredentials[] = "/auth/";
 inline constexpr char kSessions[] = "/sessions/";  // For the agent's Workers KV API.
-// An agent with "plain_clients" mirrors this prefix too, and may have an override for it.
+// The agent mirrors this prefix too, and may have an override for it.
 inline constexpr char kFollowed[] = "/followed/";
 // The number of credentials under kCredentials, which are named k0, k1 and so on.
 inline constexpr uint64_t kCredentialKeys = 3;

@@ -134,6 +134,10 @@ class Agents(Staged):
         self.assertEqual((event.prev_kv.value, event.kv.value), (b"old", b"new"))
         await_result(lambda: client.get("/config/a").consistency == "linearizable")
 
+    def await_value(self, watch, value):
+        while value not in [event.kv.value for event in (response := watch.next()).events]:
+            self.assertFalse(response.canceled, response)
+
     def test_no_watcher_keeps_the_value_of_a_halted_trial(self):
         self.stage("--step-time=1h")
         agent = self.agent()
@@ -144,12 +148,10 @@ class Agents(Staged):
         marked = fetch(agent.address, "/v3/holdfast/rollout/mark-bad",
                        {"prefix": base64_of("/config/"), "why": "errors rose"})
         self.assertEqual(marked.json["rollout"], str(self.rollout()["id"]))
-        self.assertGreater(watch.canceled().compact_revision, 0)
+        self.await_value(watch, b"old")
         self.assertIn("marked it bad: errors rose", self.await_state("halted")["outcome"])
         self.assertEqual(client.get("/config/a").value, "old")
-        late = client.watches()
-        late.ask("/config/", start_revision=read.revision + 1)
-        self.assertGreater(late.canceled().compact_revision, 0)
+        self.await_value(client.watch("/config/", start_revision=read.revision + 1), b"old")
 
     def test_a_trial_leaves_the_watches_of_other_keys_alone(self):
         self.stage("--step-time=1h")

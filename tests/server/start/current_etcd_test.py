@@ -105,7 +105,7 @@ class RangeStream(AgentTest):
         self.member.kill()
         self.assertEqual((lists.pop("member")(), other()), ("UNAVAILABLE", "OK"))
         for finish in lists.values():
-            self.assertIn(finish(), ("OK", "UNAVAILABLE"))  # An agent may already have all parts.
+            self.assertIn(finish(), ("OK", "FAILED_PRECONDITION"))  # An agent may already have all parts.
 
 
 if __name__ == "__main__":
