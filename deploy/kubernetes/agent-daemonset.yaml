@@ -19,9 +19,7 @@ data:
         {"address": "unix:/run/holdfast-agent/agent.sock", "mode": "0660"},
         {"address": "0.0.0.0:2481", "serves": "health"}
       ],
-      "plain_clients": true,
-      "disk_dir": "/var/lib/holdfast-agent/copies",
-      "prefixes": [{"prefix": "/config/", "policy": "latest"}]
+      "prefixes": [{"prefix": "/config/"}]
     }
 ---
 # GKE admits pods of the DaemonSet's priority class only in a namespace that has a quota for it.

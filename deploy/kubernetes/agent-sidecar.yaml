@@ -14,12 +14,10 @@ data:
       "endpoints": ["holdfast-0.holdfast-peers:2379", "holdfast-1.holdfast-peers:2379", "holdfast-2.holdfast-peers:2379"],
       "listen": [
         // The pod is a single service, so it uses the agent's permissions and needs no login.
-        {"address": "127.0.0.1:2379", "identity": "agent"},
+        {"address": "127.0.0.1:2379", "identity": "agent", "readers": "anybody"},
         {"address": "0.0.0.0:2481", "serves": "health"}
       ],
-      "plain_clients": true,
-      "disk_dir": "/var/lib/holdfast-agent/copies",
-      "prefixes": [{"prefix": "/config/", "policy": "latest"}]
+      "prefixes": [{"prefix": "/config/"}]
     }
 ---
 apiVersion: apps/v1

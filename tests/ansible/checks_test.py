@@ -115,6 +115,11 @@ class Agents(unittest.TestCase):
         self.assertRaisesRegex(Problem, "needs prefixes", listener, {"read": ["/"]}, holdfast_agent_writes=True)
         self.assertRaisesRegex(Problem, "your own `listen`", listener, writer, holdfast_agent_writes=True, holdfast_agent_settings={"listen": []})
 
+    def test_the_prefixes_are_those_that_the_inventory_lets_it_read(self):
+        service = {"read": ["/config/", "/accounts/"], "write": ["/jobs/"], "accounts": ["/accounts/"]}
+        self.assertEqual(agent_settings("a", {"holdfast_service": "job"}, {"job": service})["prefixes"],
+                         [{"prefix": "/config/"}, {"prefix": "/accounts/", "policy": "fail-closed", "max_age": "24h"}])
+
 
 class Preparation(unittest.TestCase):
     def setUp(self):

@@ -253,7 +253,7 @@ class Life(Operator):
 
     def test_7_an_agent_survives_bad_settings_and_a_reboot(self):
         a = self.members[0]
-        self.play("""-e '{holdfast_agent_settings: {listen: [{address: "127.0.0.1:2479"}]}}'""",
+        self.play("""-e '{holdfast_agent_settings: {listen: [{address: "127.0.0.1:2479", readers: anybody}]}}'""",
                   fails_with="reload failed")
         before = self.starts(a)
         a.attempt("sudo systemctl reboot")

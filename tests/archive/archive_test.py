@@ -90,7 +90,7 @@ class Unpacked(unittest.TestCase):
     def configure_agent(self, *ports, **fields):
         (self.root / "agent.json").write_text(json.dumps({
             "endpoints": self.endpoints, "tls": self.tls, "disk_dir": "/cache",
-            "listen": [{"address": f"127.0.0.1:{port}"} for port in ports],
+            "listen": [{"address": f"127.0.0.1:{port}", "readers": "anybody"} for port in ports],
             "prefixes": [{"prefix": "/config/", "policy": "latest", **fields}]}))
 
     def start_agent(self):

@@ -2,7 +2,7 @@
 """Tests the agent's systemd units and Kubernetes manifests in deploy/ against a real agent.
 
 The agent is started with the command line and the settings file of the unit or the manifest. Only
-the addresses and the directories are replaced.
+the addresses and the directories are replaced, and a variable names the disk cache.
 
 agent_deploy_test.py BUILD_DIR SOURCE_DIR [TEST...]     (built: holdfastd, holdfast-agent)
 """
@@ -31,6 +31,7 @@ AGENT = os.path.join(BUILD, "bin", "holdfast-agent")
 SERVICE = service_manager.unit(f"{SOURCE}/deploy/systemd/holdfast-agent.service")
 SOCKET = service_manager.unit(f"{SOURCE}/deploy/systemd/holdfast-agent.socket")
 FILE = "/etc/holdfast/agent.json"
+DISK_DIR = "/var/lib/holdfast-agent/copies"  # The default for the user of its parent.
 STOP_SECONDS = 13  # The maximum seconds that an agent needs to exit after SIGTERM (Agent H3).
 KEY = "/config/limits"
 
@@ -53,6 +54,7 @@ class WithAMember(Cluster):
         self.root = folder.name
         for path in ("/etc/holdfast", "/run/holdfast-agent", "/var/lib/holdfast-agent"):
             os.makedirs(self.root + path)
+        self.environment = {"HOLDFAST_CACHE_DIR": self.root + DISK_DIR}
         [self.member] = self.new_cluster("a")
         self.endpoint = self.member.client
         self.agent = Service(f"{self.root}/agent.notify", f"{self.root}/agent.log")
@@ -97,7 +99,7 @@ class Systemd(WithAMember):
 
     def start(self) -> None:
         [line] = SERVICE["ExecStart"]
-        self.agent.start(self.words(line), {}, *self.sockets)
+        self.agent.start(self.words(line), self.environment, *self.sockets)
         self.assertEqual(self.agent.wait_for("READY").sender, self.agent.main)
 
     def start_with_a_mirror(self) -> None:
@@ -136,7 +138,8 @@ class Systemd(WithAMember):
         self.member.stop()
         self.assertEqual(self.agent.stop(), 0)
         self.sockets.pop().close()
-        words = ["systemd-socket-activate", "--listen", self.served.removeprefix("unix:"), *self.words(SERVICE["ExecStart"][0])]
+        words = ["systemd-socket-activate", "--listen", self.served.removeprefix("unix:"),
+                 *(f"--setenv={name}={value}" for name, value in self.environment.items()), *self.words(SERVICE["ExecStart"][0])]
         with subprocess.Popen(words, env={"PATH": os.environ["PATH"]}, stderr=subprocess.PIPE, text=True) as activator:
             try:
                 assert activator.stderr is not None
@@ -150,7 +153,7 @@ class Systemd(WithAMember):
         """Reloads twice during an outage, with a loopback socket in addition to the Unix socket."""
         tcp = self.address()
         self.sockets.append(self.enterContext(socket.create_server(address_of(tcp))))
-        self.write_settings(self.settings.replace('//{"address": "127.0.0.1:2479"}', f'{{"address": "{tcp}"}}'))
+        self.write_settings(self.settings.replace('//{"address": "127.0.0.1:2479"', f'{{"address": "{tcp}"'))
         self.start_with_a_mirror()
         self.member.stop()
         for _ in range(2):
@@ -165,17 +168,17 @@ class Systemd(WithAMember):
     def test_a_reload_opens_a_listener_that_has_no_socket_unit(self) -> None:
         self.start_with_a_mirror()
         tcp = self.address()
-        self.write_settings(self.settings.replace('//{"address": "127.0.0.1:2479"}', f'{{"address": "{tcp}"}}'))
+        self.write_settings(self.settings.replace('//{"address": "127.0.0.1:2479"', f'{{"address": "{tcp}"'))
         self.reload_and_check()
         self.assertEqual(read(tcp, KEY).value(), "200")
 
     def test_a_reload_that_fails_changes_nothing(self) -> None:
         self.start_with_a_mirror()
         first = self.agent.main
-        self.write_settings(self.settings.replace('"policy"', '"polcy"'))
+        self.write_settings(self.settings.replace('"prefix"', '"prefx"'))
         self.assertFalse(self.reload())
         # This file is valid, but the new process never becomes ready with it (Agent H2).
-        self.write_settings(self.settings.replace('"latest"', '"latest", "check": ["/bin/false"]'))
+        self.write_settings(self.settings.replace('"/config/"', '"/config/", "check": ["/bin/false"]'))
         self.assertFalse(self.reload())
         self.agent.wait_for("RELOADING")
         ready = self.agent.wait_for("READY")
@@ -188,7 +191,7 @@ class Systemd(WithAMember):
         """With NotifyAccess=all, systemd would attribute a check's sd_notify to the service."""
         seen = f"{self.root}/seen"
         check = json.dumps(["/bin/sh", "-c", f"cat >/dev/null; (env; ls -l /proc/$$/fd) >>{seen}"])
-        self.write_settings(self.settings.replace('"latest"', f'"latest", "check": {check}'))
+        self.write_settings(self.settings.replace('"/config/"', f'"/config/", "check": {check}'))
         self.start_with_a_mirror()
         self.reload_and_check()
         with open(seen, encoding="utf-8") as file:
@@ -199,7 +202,7 @@ class Systemd(WithAMember):
 
     def test_a_socket_that_the_file_does_not_name_fails_the_start(self) -> None:
         stray = self.enterContext(service_manager.listen_at(f"{self.root}/stray.sock"))
-        self.agent.start(self.words(SERVICE["ExecStart"][0]), {}, *self.sockets, stray)
+        self.agent.start(self.words(SERVICE["ExecStart"][0]), self.environment, *self.sockets, stray)
         self.assertNotEqual(self.agent.exit_code(self.agent.main), 0)
         self.assertIn("stray.sock", self.agent.log())
 
@@ -217,7 +220,7 @@ class Systemd(WithAMember):
             self.assertNotEqual(SERVICE[name], member[name])
         settings = parsed(self.settings)
         self.assertEqual(settings["listen"], [{"address": f"unix:{path}"} for path in SOCKET["ListenStream"]])
-        self.assertTrue(settings["disk_dir"].startswith(f"/var/lib/{SERVICE['StateDirectory'][0]}/"))
+        self.assertEqual(os.path.dirname(DISK_DIR), f"/var/lib/{SERVICE['StateDirectory'][0]}")
 
     def test_the_unit_allows_what_the_agent_needs(self) -> None:
         self.assertEqual((SERVICE["Type"], SERVICE["NotifyAccess"]), (["notify"], ["all"]))
@@ -270,7 +273,7 @@ class Kubernetes(WithAMember):
         self.served = self.addresses[pod.listeners[0]["address"]]
 
     def start(self) -> None:
-        self.agent.start([self.localize(word) for word in [*self.pod.agent["command"], *self.pod.agent["args"]]], {})
+        self.agent.start([self.localize(word) for word in [*self.pod.agent["command"], *self.pod.agent["args"]]], self.environment)
         self.agent.wait_for("READY")
 
     def target(self, name: str) -> tuple[str, str]:
@@ -341,7 +344,7 @@ class Kubernetes(WithAMember):
                 self.assertEqual((context["runAsUser"], context["runAsGroup"]), (int(uid), int(gid)))
                 self.assertGreater(pod.spec["terminationGracePeriodSeconds"], STOP_SECONDS)
                 self.assertEqual(pod.volume_of(FILE)["configMap"]["name"], pod.map["metadata"]["name"])
-                self.assertIn("emptyDir" if pod is SIDECAR else "hostPath", pod.volume_of(settings["disk_dir"]))
+                self.assertIn("emptyDir" if pod is SIDECAR else "hostPath", pod.volume_of(DISK_DIR))
         self.assertIn("hostPath", DAEMON_SET.volume_of(DAEMON_SET.listeners[0]["address"].removeprefix("unix:")))
         self.assertEqual(DAEMON_SET.owner["spec"]["updateStrategy"]["rollingUpdate"]["maxSurge"], 0)
         [first] = DAEMON_SET.spec["initContainers"]

@@ -36,7 +36,7 @@ class Units(unittest.TestCase):
     def configure(self, listen=("unix:/run/holdfast-agent/agent.sock",), name: str = "agent", **fields) -> None:
         (self.machine.root / f"etc/holdfast/{name}.json").write_text(json.dumps({
             "endpoints": ["127.0.0.1:2379"], "listen": [{"address": address} for address in listen],
-            "disk_dir": f"/var/lib/holdfast-{name}/copies", "prefixes": [{"prefix": "/config/", **fields}]}))
+            "prefixes": [{"prefix": "/config/", **fields}]}))
 
     def assert_serves(self, address: str = SOCKET) -> None:
         self.assertEqual(self.sh(f"holdfastctl --timeout {PATIENCE}s --endpoints {address} get /config/db/password "
@@ -96,7 +96,7 @@ class Units(unittest.TestCase):
         self.assertEqual(self.sh(f"systemctl restart {AGENT}; {AS_READER} cat /srv/app/db/password"), "one")
 
     def test_an_instance_has_started_once_its_files_exist_and_an_upgrade_reloads_it(self) -> None:
-        unit, lock = f"{AGENT}@web", "cat /var/lib/holdfast-agent-web/copies/agent.lock"
+        unit, lock = f"{AGENT}@web", "cat /var/lib/holdfast-agent-web/holdfast/agent.lock"
         self.configure(["127.0.0.1:2479"], "agent-web", files={"directory": "/srv/web"})
         self.sh(f"systemctl stop holdfastd; systemctl start --no-block {unit}")
         eventually(lambda: "no files for /config/" in self.show("StatusText", unit))

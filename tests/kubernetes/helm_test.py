@@ -153,11 +153,10 @@ class Values(unittest.TestCase):
         self.assertEqual([("ResourceQuota", "kv-agent") in self.objects({"agent": {"daemonSetNamespace": "agents"} | more}, "--set=tls.generate=false")
                           for more in ({}, {"priorityClassName": "high"}, {"priorityQuota": False})], [True, False, False])
 
-    def test_an_agent_of_0_15_gets_no_setting_that_it_rejects(self) -> None:
-        for tag, agent, is_set in (("0.15.0", {}, False), ("0.15.99", {}, True), ("1.0.0", {}, True),
-                                   ("0.15.0", {"plainClients": True}, True), ("mine", {"plainClients": False}, False)):
-            settings = self.objects({"image": {"tag": tag}, "agent": agent})["ConfigMap", "kv-sidecar"]["data"]["agent.json"]
-            self.assertEqual("plain_clients" in settings, is_set, (tag, agent))
+    def test_the_sidecar_names_its_readers_and_no_default(self) -> None:
+        settings = json.loads(self.objects({})["ConfigMap", "kv-sidecar"]["data"]["agent.json"])
+        self.assertEqual(set(settings), {"endpoints", "tls", "listen", "prefixes"})
+        self.assertEqual((settings["listen"][0]["readers"], settings["prefixes"]), ("anybody", [{"prefix": "/config/"}]))
 
     def test_two_subcharts_share_no_name_and_no_label(self) -> None:
         parent, aliases = scratch_folder(self), ("one", "two", "six")

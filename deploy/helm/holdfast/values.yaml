@@ -84,10 +84,7 @@ backup:
 agent:
   # As in agent.json. The user `agent` may read exactly these prefixes.
   prefixes:
-    - {prefix: /config/, policy: latest}
-  # As "plain_clients" in agent.json. By default it is on, except with the tags 0.14.0 and 0.15.0,
-  # whose agents reject it.
-  plainClients: null
+    - {prefix: /config/}
   # The mirrors may use up to half of the memory limit.
   resources:
     requests: {cpu: 50m, memory: 128Mi}

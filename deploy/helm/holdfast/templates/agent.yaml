@@ -1,18 +1,11 @@
 {{- /* Takes the root and the listener for services. */}}
 {{- define "holdfast.agentSettings" -}}
-{{ $values := (first .).Values -}}
-{{ $plain := $values.agent.plainClients -}}
-{{ if not (kindIs "bool" $plain) -}}
-{{ $tag := $values.image.tag | default (first .).Chart.AppVersion -}}
-{{ $plain = not (regexMatch `^v?0\.1[45]\.0\b` $tag) -}}
-{{ end -}}
 {{ dict "endpoints" (include "holdfast.endpoints" (first .) | splitList ",")
         "tls" (dict "ca_file" "/etc/holdfast/tls/ca.crt" "cert_file" "/etc/holdfast/tls/tls.crt"
                     "key_file" "/etc/holdfast/tls/tls.key")
         "listen" (list (last .) (dict "address" "0.0.0.0:2481" "serves" "health"))
-        "disk_dir" "/var/lib/holdfast-agent/copies"
-        "prefixes" $values.agent.prefixes
-   | merge (ternary (dict "plain_clients" true) dict $plain) | toPrettyJson }}
+        "prefixes" (first .).Values.agent.prefixes
+   | toPrettyJson }}
 {{- end }}
 
 {{- define "holdfast.agent" -}}
@@ -38,7 +31,7 @@ metadata:
   {{- include "holdfast.metadata" (list . "-sidecar") | nindent 2 }}
 data:
   agent.json: |
-    {{- list . (dict "address" "127.0.0.1:2379" "identity" "agent")
+    {{- list . (dict "address" "127.0.0.1:2379" "identity" "agent" "readers" "anybody")
         | include "holdfast.agentSettings" | nindent 4 }}
   # Adds an agent to the pods of a workload, with `kubectl patch` or kustomize.
   patch: |

@@ -2,7 +2,7 @@
 {{- define "holdfast.check" }}
 {{- $name := include "holdfast.name" . }}
 {{- $member := get (include "holdfast.memberSettings" . | fromYaml) (print $name "-0.toml") }}
-{{- $agent := list . (dict "address" "127.0.0.1:2379" "identity" "agent")
+{{- $agent := list . (dict "address" "127.0.0.1:2379" "identity" "agent" "readers" "anybody")
               | include "holdfast.agentSettings" | fromJson }}
 {{- /* The agent would open its certificates, which do not exist before the first install. */}}
 {{- $agent = set (omit $agent "tls") "endpoints" (list "127.0.0.1:1") }}

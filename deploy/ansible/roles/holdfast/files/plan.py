@@ -13,6 +13,7 @@ HOST = re.compile(r"[A-Za-z0-9:][A-Za-z0-9.:_-]*")
 OF_A_HOST = {"address": str, "names": list, "settings": dict, "replaces": str, "archive": str,
              "service": str, "agent_settings": dict, "agent_writes": bool}
 LIMIT = re.compile(r"max-(bytes|keys|value-bytes|rate|byte-rate|delete|growth)")
+ACCOUNTS_POLICY = {"policy": "fail-closed", "max_age": "24h"}  # As from `service add --accounts`.
 NOT_SETTABLE = re.compile(r"name|initial-(cluster|advertise).*|force-new-cluster")
 
 
@@ -55,9 +56,9 @@ def cluster_plan(common: Json) -> Json:
     require(isinstance(plan["services"], dict), "holdfast_services must be a dict, by name.")
     for name, service in plan["services"].items():
         require(NAME.fullmatch(name) and name != "root", f"A service cannot be named {name!r}.")
-        require(isinstance(service, dict) and set(service) <= {"read", "write"}
+        require(isinstance(service, dict) and set(service) <= {"read", "write", "accounts"}
                 and all(map(are_texts, service.values())) and any(service.values()),
-                f"The service {name} takes lists of prefixes in `read` and `write`.")
+                f"The service {name} takes lists of prefixes in `read`, `write` and `accounts`.")
     plan["limits"] = limits_plan(plan.get("limits", {}))
     return plan
 
@@ -100,12 +101,13 @@ def agent_settings(host: str, variables: Json, services: Json) -> Json:
                 f"{host}: with your own `listen`, give a listener `identity: agent` instead of "
                 "setting holdfast_agent_writes.")
         listener["identity"] = "agent"
+    # The agent does not get the directory's file `prefixes`, which follows the service's
+    # permissions. It would go on serving a prefix that was removed from the inventory.
+    policies: dict[str, Json] = {prefix: {} for prefix in services[name].get("read", [])}
+    policies |= dict.fromkeys(services[name].get("accounts", []), ACCOUNTS_POLICY)
     return {"service_dir": "/etc/holdfast/agent",
             "listen": [listener],
-            "plain_clients": True,
-            "disk_dir": "/var/lib/holdfast-agent/copies",
-            "prefixes": [{"prefix": prefix, "policy": "latest"}
-                         for prefix in services[name].get("read", [])],
+            "prefixes": [{"prefix": prefix, **policy} for prefix, policy in policies.items()],
             **variables.get("holdfast_agent_settings", {})}
 
 
