@@ -6,7 +6,8 @@ add_library(holdfast_agent_flags STATIC command_line.cc)
 target_link_libraries(holdfast_agent_flags PUBLIC holdfast_base CLI11::CLI11)
 
 add_library(holdfast_agent STATIC
-  config/check_program.cc config/commented_json.cc config/config.cc config/default_directory.cc config/files_config.cc
+  config/check_program.cc config/commented_json.cc config/config.cc
+  config/default_directory.cc config/files_config.cc
   files/file_directory.cc files/file_keeper.cc
   start/directory.cc start/handoff_state.cc start/graceful_reload.cc start/inheritance.cc
   copy/catch_up.cc copy/pending_writes.cc copy/agent_mirror.cc copy/local_read.cc

@@ -519,13 +519,6 @@ class Client::Impl {
 
 absl::StatusOr<std::unique_ptr<Client>> Client::Open(Options options) {
   if (const absl::Status status = options.Validate(); !status.ok()) return status;
-  const auto needs_default_dir = [](const PrefixOptions& one) {
-    return !one.policy.memory_only() && !one.policy.disk_dir().has_value();
-  };
-  if (options.disk_dir.empty() && std::ranges::any_of(options.prefixes, needs_default_dir) &&
-      internal::DefaultCacheDir().empty()) {
-    return internal::NoCacheDirError();
-  }
   if (const absl::Status status = internal::GrpcUse::Check(); !status.ok()) return status;
   std::unique_ptr<Client> client(new Client(std::make_unique<Impl>(options)));
   // With prefixes there may be something to serve until the files are mended.

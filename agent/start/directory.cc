@@ -34,12 +34,7 @@ bool IsFile(const base::OwnedFd& fd, const std::string& path) {
 
 absl::StatusOr<Directory> Directory::Acquire(const std::string& path, base::OwnedFd inherited) {
   Directory directory(path);
-  if (path.empty()) {
-    LOG_WARN(
-        "neither \"disk_dir\" nor $HOME is set: after a restart during an outage, the agent will "
-        "have no data");
-    return directory;
-  }
+  if (path.empty()) return directory;  // No prefix needs it.
   const std::string file = path + kLockFile;
   if (IsFile(inherited, file)) {
     directory.lock_ = std::move(inherited);

@@ -9,6 +9,7 @@
 #include "absl/strings/numbers.h"
 #include "base/strings.h"
 #include "base/user_text.h"
+#include "client/common/process.h"
 #include "client/config/endpoint.h"
 #include "client/config/tls_files.h"
 #include "protocol/client_limits.h"
@@ -146,6 +147,13 @@ absl::Status ClientOptions::Validate() const {
   }
   if (absl::Status status = hedge.Validate(); !status.ok()) return status;
   if (absl::Status status = CheckPrefixes(prefixes); !status.ok()) return status;
+  const auto needs_default_dir = [](const PrefixOptions& one) {
+    return !one.policy.memory_only() && !one.policy.disk_dir().has_value();
+  };
+  if (disk_dir.empty() && std::ranges::any_of(prefixes, needs_default_dir) &&
+      internal::DefaultCacheDir().empty()) {
+    return internal::NoCacheDirError();
+  }
   return retry.Validate();
 }
 

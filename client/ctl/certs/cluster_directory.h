@@ -5,9 +5,7 @@
 //   hosts                    the name and the host of each member, for shell loops
 //   client-ca/, member-ca/   ca.crt, ca.key, revoked.crl
 //   members/NAME/            everything that belongs in /etc/holdfast on that machine
-//   clients/NAME/            ca.crt, client.crt, client.key, endpoints, name, env; a service also
-//   has
-//                            prefixes
+//   clients/NAME/            ca.crt, client.crt, client.key, endpoints, name, env, prefixes
 //   issued/                  a copy of every certificate, so that a replaced one can be revoked
 //
 // The members are the directories under members/, and their hosts are read from their peer.crt.
