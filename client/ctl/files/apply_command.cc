@@ -277,7 +277,7 @@ std::optional<ExitCode> ApplyCommand::Attempt() {
     return Finish(args_.dry_run ? kOk : RunFollowUps(), "");
   }
   if (const std::string obstacle = Obstacle(); !obstacle.empty()) return Finish(kRefused, obstacle);
-  if (args_.refuse_reversal) {
+  if (!common_.staging.retry) {
     const absl::StatusOr<std::string> reversal = FindReversal(args_.prefix, plan_, remote_);
     if (!reversal.ok()) return Complain(reversal.status(), io_.err);
     if (!reversal->empty()) return Finish(kRefused, *reversal);

@@ -1,6 +1,7 @@
 #include "client/ctl/files/apply_reversals.h"
 
-#include <algorithm>
+#include <optional>
+#include <set>
 
 #include <fmt/format.h>
 
@@ -10,6 +11,7 @@ namespace holdfast::ctl {
 namespace {
 
 constexpr int kHistoryPageRevisions = 1000;
+constexpr int kDiffPageKeys = 10'000;
 
 // Returns null unless the revision is one by which an operator corrects the data.
 const char* NameOfCorrection(const v1::Revision& revision) {
@@ -68,18 +70,59 @@ absl::StatusOr<bool> WasEverSo(ChangesRemote& remote, const v1::Difference& chan
   }
 }
 
+using CorrectedKeys = std::set<std::string>;
+
+absl::Status AddKeysOfRevision(ChangesRemote& remote, const std::string& prefix, int64_t revision,
+                               CorrectedKeys* keys) {
+  v1::DiffRequest request;
+  request.set_prefix(prefix);
+  request.mutable_from()->set_revision(revision - 1);
+  request.mutable_to()->set_revision(revision);
+  request.set_limit(kDiffPageKeys);
+  request.set_max_value_bytes(1);
+  do {
+    const auto page = remote.Read(&ChangesRemote::Stub::Diff, request);
+    if (!page.ok()) return page.status();
+    for (const v1::Difference& one : page->differences()) keys->insert(one.key());
+    request.set_start_key(page->next_key());
+  } while (!request.start_key().empty());
+  return absl::OkStatus();
+}
+
+// Returns the keys under `prefix` that a correction has changed, or nullopt if finding them would
+// take more than about `calls` calls.
+absl::StatusOr<std::optional<CorrectedKeys>> FindCorrectedKeys(ChangesRemote& remote,
+                                                               const std::string& prefix,
+                                                               int calls) {
+  CorrectedKeys keys;
+  for (int64_t before = 0; calls-- > 0;) {
+    const auto page = ReadHistoryPage(remote, prefix, false, kHistoryPageRevisions, before);
+    if (!page.ok()) return page.status();
+    for (const v1::Revision& revision : page->revisions()) {
+      before = revision.revision();
+      if (NameOfCorrection(revision) == nullptr) continue;
+      if (revision.count() == revision.keys_size()) {
+        for (const v1::Revision::Key& one : revision.keys()) keys.insert(one.key());
+        continue;
+      }
+      if (calls-- <= 0) return std::nullopt;
+      if (absl::Status status = AddKeysOfRevision(remote, prefix, before, &keys); !status.ok())
+        return status;
+    }
+    if (!page->more() || page->revisions().empty()) return keys;
+  }
+  return std::nullopt;
+}
+
 }  // namespace
 
 absl::StatusOr<std::string> FindReversal(const std::string& prefix, const ApplyPlan& plan,
                                          ChangesRemote& remote) {
-  // This saves a call for each key if the prefix has had no correction.
-  const auto recent = ReadHistoryPage(remote, prefix, false, kHistoryPageRevisions, 0);
-  if (!recent.ok()) return recent.status();
-  const auto is_correction = [](const v1::Revision& one) {
-    return NameOfCorrection(one) != nullptr;
-  };
-  if (!recent->more() && std::ranges::none_of(recent->revisions(), is_correction)) return "";
+  // This saves a call for each key, unless the prefix's history would take even more.
+  const auto corrected = FindCorrectedKeys(remote, prefix, plan.differences.size());
+  if (!corrected.ok()) return corrected.status();
   for (const v1::Difference& change : plan.differences) {
+    if (corrected->has_value() && !(*corrected)->contains(change.key())) continue;
     const auto last = ReadHistoryPage(remote, change.key(), true, 1, 0);
     if (!last.ok()) return last.status();
     if (last->revisions().empty() || !is_correction(last->revisions(0))) continue;
@@ -88,7 +131,7 @@ absl::StatusOr<std::string> FindReversal(const std::string& prefix, const ApplyP
     if (!*reverses) continue;
     return fmt::format(
         "the source would reverse the {} of {} in revision {}; nothing was changed: correct the "
-        "source, or apply it once without --refuse-reversal",
+        "source, or apply it once with --retry",
         NameOfCorrection(last->revisions(0)), base::EscapeForMessage(change.key()),
         last->revisions(0).revision());
   }

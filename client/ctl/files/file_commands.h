@@ -27,8 +27,6 @@ struct FilesArgs {
   // must have only one.
   int document = 0;
   std::vector<std::string> excluded;  // Patterns of the files in a directory that are left out.
-  // Refuse to give a key a value that an undo, a rollback or a push has since replaced.
-  bool refuse_reversal = false;
   bool wait_for_watch = false;  // Wait until no rollout can revert the source's keys any more.
   bool allow_empty = false;     // Accept a source that has no keys.
   // Commit in several revisions, so that readers may see the change partly done.

@@ -42,7 +42,7 @@ void AddApply(CLI::App& app, CommandLine& line) {
   FilesArgs& args = line.files;
   Common::Staging& staging = line.common.staging;
   CLI::App& apply = *app.add_subcommand(
-      "apply", "Make a prefix equal to a directory or a configuration file, in one revision");
+      "apply", "Write a directory or a configuration file to a prefix, in one revision");
   AddPrefixAndPath(apply, args, "SOURCE",
                    "A directory, a JSON, YAML, TOML, .env or .properties file, the output of "
                    "`consul kv export`, or - for standard input");
@@ -59,8 +59,8 @@ void AddApply(CLI::App& app, CommandLine& line) {
                  "--yes, a refusal is also the exit code");
   apply.add_flag("--exit-code", args.exit_code,
                  "Only show the differences, and exit with 1 if there are any");
-  apply.add_flag("--refuse-reversal", args.refuse_reversal,
-                 "Fail if the source would reverse an undo, a rollback or a push");
+  apply.add_flag("--refuse-reversal",
+                 "Has no effect, because this is what happens without --retry");
   apply
       .add_option("--document", args.document,
                   "Read this document of a YAML or .properties file; the first one is 1. With "
@@ -80,7 +80,8 @@ void AddApply(CLI::App& app, CommandLine& line) {
   apply.add_flag("--accept", staging.accept,
                  "Let the change pass the guards against mass deletion and growth");
   apply.add_flag("--retry", staging.retry,
-                 "On a staged prefix, try the change even if it has failed before");
+                 "Make the change even if it reverses an undo, a rollback or a push, or has failed "
+                 "in a rollout");
   CLI::Option* const no_wait = apply.add_flag("--no-wait", staging.no_wait,
                                               "On a staged prefix, do not wait for the rollout");
   apply

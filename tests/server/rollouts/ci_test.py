@@ -145,20 +145,32 @@ class Sources(Job):
         self.start_store()
         for value in "1", "2":
             self.write(a=value)
-            result = json.loads(self.apply("--refuse-reversal", "-w", "json"))
+            result = json.loads(self.apply("-w", "json"))
         self.ctl("undo", str(result["revision"]), "/config/", "--yes")
         self.write(b="1")
-        self.assertIn("reverse the undo of /config/a", self.apply("--refuse-reversal", code=REFUSED))
+        self.assertIn("reverse the undo of /config/a", self.apply(code=REFUSED))
         self.ctl("put", "--push=incident", "/config/a", "3")
         for value in "1", "2":
             self.write(a=value)
-            self.assertIn("reverse the push", self.apply("--refuse-reversal", "--dry-run", code=REFUSED))
+            self.assertIn("reverse the push", self.apply("--dry-run", code=REFUSED))
         self.write(a="4")
-        self.apply("--refuse-reversal")
+        self.apply()
         for words in ("put", "/config/c", "1"), ("del", "/config/b"):
             self.ctl(*words, "--push=incident")
-            self.assertIn(words[1], self.apply("--refuse-reversal", code=REFUSED).splitlines()[-1])
-            self.apply()
+            self.assertIn(words[1], self.apply(code=REFUSED).splitlines()[-1])
+            self.apply("--retry")
+
+    def test_one_key_of_a_large_undo_is_not_reversed_either(self):
+        self.start_store()
+        names = [f"k{number:02}" for number in range(30)]
+        for value in "1", "2":
+            self.write(**dict.fromkeys(names, value))
+            result = json.loads(self.apply("-w", "json"))
+        self.ctl("undo", str(result["revision"]), "/config/", "--yes")
+        self.write(**dict.fromkeys(names[:-1], "3"))
+        self.assertIn("reverse the undo of /config/k29", self.apply(code=REFUSED))
+        self.write(k29="1")
+        self.apply("--refuse-reversal")
 
     def test_files_can_be_excluded(self):
         self.start_store()
