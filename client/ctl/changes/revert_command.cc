@@ -126,9 +126,8 @@ ExitCode RevertCommand::Run() {
   // A resumed revert runs even with no keys left, because its progress record must be removed.
   if (plan_.parts() == 0 && !args_.resume) return FinishUnchanged(kOk, "");
   if (plan_.changed_since() > 0 && !force_) {
-    return FinishUnchanged(
-        args_.dry_run ? kOk : kRefused,
-        "nothing was changed. To overwrite those later changes too: " + PlannedLine(true));
+    return FinishUnchanged(kRefused, "nothing was changed. To overwrite those later changes too: " +
+                                         PlannedLine(true));
   }
   if (args_.dry_run) return FinishUnchanged(kOk, "dry run: nothing was changed");
   if (!args_.yes && !asks) {

@@ -460,18 +460,12 @@ absl::StatusOr<ApplyPreview> ApplyCommand::Preview() {
   return PreviewApply(common_, proposes_ ? Proposal() : Changes(), txns_, remote_);
 }
 
-// Scripts for releases up to 0.15.0 expect the code 0 from a dry run. They cannot have added --yes,
-// so only that form fails as the real run would.
 ExitCode ApplyCommand::FinishDryRun() {
-  const absl::StatusOr<ApplyPreview> result = Preview();
-  if (!result.ok() && args_.yes) return Complain(result.status(), io_.err);
-  const ApplyPreview preview = result.value_or(
-      ApplyPreview{.warning = fmt::format("it is unknown whether the change would be refused: {}",
-                                          base::Message(result.status()))});
-  if (!preview.warning.empty()) io_.err << "holdfastctl: warning: " << preview.warning << "\n";
-  if (preview.refusal.empty()) return Finish(kOk, "dry run: nothing was changed");
-  return Finish(args_.yes ? kRefused : kOk,
-                "dry run: the change would be refused: " + preview.refusal);
+  const absl::StatusOr<ApplyPreview> preview = Preview();
+  if (!preview.ok()) return Complain(preview.status(), io_.err);
+  if (!preview->warning.empty()) io_.err << "holdfastctl: warning: " << preview->warning << "\n";
+  if (preview->refusal.empty()) return Finish(kOk, "dry run: nothing was changed");
+  return Finish(kRefused, "dry run: the change would be refused: " + preview->refusal);
 }
 
 ExitCode ApplyCommand::Propose() const {

@@ -55,8 +55,7 @@ void AddApply(CLI::App& app, CommandLine& line) {
       ->allow_extra_args(false);
   apply.add_flag("--yes,-y", args.yes, "Do not ask for confirmation");
   apply.add_flag("--dry-run", args.dry_run,
-                 "Only show the differences, and whether the change would be refused. With "
-                 "--yes, a refusal is also the exit code");
+                 "Only show the differences, and exit with 5 if the change would be refused");
   apply.add_flag("--exit-code", args.exit_code,
                  "Only show the differences, and exit with 1 if there are any");
   apply.add_flag("--refuse-reversal",
