@@ -248,19 +248,21 @@ class Files(Changes):
         self.ctl("apply /accounts/ out --yes")
         self.assertRegex(self.said, "restores access that was revoked.*\n.*/accounts/users/ann")
 
-    def test_keys_that_expire_can_be_left_alone(self):
+    def test_keys_that_expire_are_left_alone(self):
         self.serve()
         self.put("/c/kept", "1")
         self.ctl("put /c/ended 1 --ttl 1h")
-        self.ctl("export /c/ out --permanent-only")
+        self.ctl("export /c/ out")
+        self.assertIn("skipped 1 key with a lease or an expiry", self.said)
         self.ctl("del /c/ --prefix")
         self.write("out/shadowed", b"file")
         for key in "new", "shadowed":
             self.ctl(f"put /c/{key} live --ttl 1h")
-        self.ctl("apply /c/ out --permanent-only --prune --yes")
+        self.ctl("apply /c/ out --prune --yes")
         self.assertIn("skipped 1 key of the source, such as /c/shadowed", self.said)
         self.assertEqual(self.held("/c/"), {"kept": b"1", "new": b"live", "shadowed": b"live"})
         self.assertIn("expires", self.ctl("get /c/shadowed -w json"))
+        self.assertIn("No key has to be changed", self.ctl("apply /c/ out --permanent-only --yes"))
 
     def test_it_needs_only_the_prefix_and_can_keep_values_out_of_a_log(self):
         self.serve()

@@ -175,7 +175,8 @@ class ApplyCommand {
   // Those of them whose unfinished rollouts have keys of the source.
   std::set<std::string> busy_parts_;
   std::optional<std::string> busy_scope_;  // The common prefix of the keys of all those rollouts.
-  std::vector<std::string> skipped_;       // The source's keys that --permanent-only leaves alone.
+  std::vector<std::string> skipped_;       // The source's keys that are temporary in the store.
+  bool has_temporary_keys_ = false;
 };
 
 absl::Status ApplyCommand::Compare() {
@@ -190,13 +191,11 @@ absl::Status ApplyCommand::Compare() {
         "a member");
   }
   read_at_ = static_cast<int64_t>(read->fresh.revision());
-  if (args_.permanent_only) {
-    for (const Entry& entry : read->value) {
-      if (IsTemporary(entry) && source_.erase(entry.key.substr(args_.prefix.size())) > 0)
-        skipped_.push_back(base::EscapeForMessage(entry.key));
-    }
-    std::erase_if(read->value, IsTemporary);
+  for (const Entry& entry : read->value) {
+    if (IsTemporary(entry) && source_.erase(entry.key.substr(args_.prefix.size())) > 0)
+      skipped_.push_back(base::EscapeForMessage(entry.key));
   }
+  has_temporary_keys_ = std::erase_if(read->value, IsTemporary) > 0;
   plan_ = PlanApply(args_.prefix, read->value, source_, args_.prune);
   txns_.clear();
   if (!proposes_ && (args_.in_batches || plan_.differences.size() <= kAppliedKeysMax)) {
@@ -338,8 +337,11 @@ std::string ApplyCommand::Obstacle() const {
         "was changed: apply that prefix by itself, or wait for its rollout",
         base::EscapeForMessage(part));
   }
-  if (args_.permanent_only && args_.prune && (follows_rollout_ || follows_revertible_rollout_))
-    return "--permanent-only cannot prune during a rollout; nothing was changed: wait for its end";
+  if (has_temporary_keys_ && args_.prune && (follows_rollout_ || follows_revertible_rollout_)) {
+    return "during a rollout, --prune would also remove the keys with a lease or an expiry; "
+           "nothing "
+           "was changed: wait for its end";
+  }
   if (txns_.empty() && plan_.differences.size() > kAppliedKeysMax) {
     return fmt::format(
         "one revision can change at most {} keys; nothing was changed: {}", kAppliedKeysMax,

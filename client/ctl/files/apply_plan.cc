@@ -22,8 +22,6 @@ void FillStoredSide(const Entry& entry, v1::Difference::Side* side) {
   side->set_value(entry.value);
   side->set_size(std::ssize(entry.value));
   side->set_mod_revision(static_cast<int64_t>(entry.mod_revision));
-  side->set_lease(entry.lease);
-  side->set_expires(entry.expires);
   side->set_metadata(entry.metadata);
 }
 
@@ -82,8 +80,7 @@ ApplyPlan PlanApply(const std::string& prefix, const std::vector<Entry>& stored,
     const std::string key = prefix + name;
     skip_stored_until(&key);
     const Entry* const old = entry != stored.end() && entry->key == key ? &*entry++ : nullptr;
-    // A key with a lease or an expiry differs from the source, even if its value is the same.
-    if (old != nullptr && old->value == value && old->lease == 0 && old->expires == 0) {
+    if (old != nullptr && old->value == value) {
       ++plan.unchanged;
       continue;
     }
@@ -129,7 +126,7 @@ std::string DescribeLimitViolation(const ApplyPlan& plan,
       const int64_t growth = one->after().size() - one->before().size();
       keys += added;
       bytes += growth + added * std::ssize(one->key()) - std::ssize(one->before().metadata());
-      if (added < 0 && one->before().lease() == 0 && one->before().expires() == 0) ++deleted_keys;
+      if (added < 0) ++deleted_keys;
       if (growth > 0) largest_value = std::max(largest_value, one->after().size());
     }
     using Need = std::tuple<const char*, int64_t, int64_t, int64_t>;

@@ -35,8 +35,8 @@ struct ApplyPlan {
   size_t bytes_after = 0;
 };
 
-// Compares `source` with `stored`, which has the keys under `prefix` in order. With `prune`, the
-// plan removes the keys that are not in the source.
+// Compares `source` with `stored`, which has the permanent keys under `prefix` in order. With
+// `prune`, the plan removes the keys that are not in the source.
 ApplyPlan PlanApply(const std::string& prefix, const std::vector<Entry>& stored,
                     const FileValues& source, bool prune);
 

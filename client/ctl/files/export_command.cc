@@ -81,16 +81,19 @@ ExitCode ExportFiles(const Common& common, const FilesArgs& args, Io io) {
   auto read =
       (*client)->Scan(args.prefix, options.Deadline(common.timeout).MaxEntries(kSourceKeysMax));
   if (!read.ok()) return Complain(read.status(), io.err);
-  if (args.permanent_only) std::erase_if(read->value, IsTemporary);
+  if (const size_t skipped = std::erase_if(read->value, IsTemporary); skipped > 0) {
+    io.err << fmt::format("holdfastctl: skipped {} with a lease or an expiry\n",
+                          Pluralize(static_cast<int64_t>(skipped), "key"));
+  }
   if (read->value.empty()) {
     io.err << fmt::format("holdfastctl: {} has no keys; nothing was written\n",
                           ScopeText({args.prefix}));
     return kNotFound;
   }
   FileValues values;
-  int64_t with_more = 0;
+  int64_t with_metadata = 0;
   for (Entry& entry : read->value) {
-    with_more += entry.lease != 0 || entry.expires != 0 || !entry.metadata.empty() ? 1 : 0;
+    with_metadata += entry.metadata.empty() ? 0 : 1;
     values[entry.key.substr(args.prefix.size())] = std::move(entry.value);
   }
   const absl::StatusOr<TreeChanges> done = WriteExport(*format, values, args, io);
@@ -107,11 +110,9 @@ ExitCode ExportFiles(const Common& common, const FilesArgs& args, Io io) {
         base::EscapeForMessage(file));
   }
   if (*format == FileFormat::kEnv) WarnOfDotenv(values, io);
-  if (with_more > 0) {
-    io.err << fmt::format(
-        "holdfastctl: warning: the leases, expiries and metadata of {} are not "
-        "exported\n",
-        Pluralize(with_more, "key"));
+  if (with_metadata > 0) {
+    io.err << fmt::format("holdfastctl: warning: the metadata of {} is not exported\n",
+                          Pluralize(with_metadata, "key"));
   }
   if (done->extra_files > 0) {
     io.err << fmt::format("holdfastctl: warning: the directory also has {}; --prune removes them\n",

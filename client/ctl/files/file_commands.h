@@ -18,7 +18,6 @@ struct FilesArgs {
   std::optional<FileFormat> format;  // If this is unset, `path` determines the format.
   // With apply, removes the keys that the source lacks. With export, removes the other files.
   bool prune = false;
-  bool permanent_only = false;  // Skip the keys that have a lease or an expiry.
 
   bool yes = false;  // Do not ask for confirmation.
   bool dry_run = false;
@@ -38,6 +37,7 @@ struct FilesArgs {
   ReadOptions consistency;  // How stale the data that export reads may be.
 };
 
+// Both commands skip these keys, which a file would make permanent.
 inline bool IsTemporary(const Entry& entry) { return entry.lease != 0 || entry.expires != 0; }
 
 // These run the commands. `common` has the options that all commands share. Results go to io.out,

@@ -22,8 +22,8 @@ void AddPrefixAndPath(CLI::App& command, FilesArgs& args, const char* path, cons
       ->required();
   const auto check_path = [](const std::string& text) { return text.empty() ? "it is empty" : ""; };
   command.add_option(path, args.path, help)->check(check_path)->required();
-  command.add_flag("--permanent-only", args.permanent_only,
-                   "Skip the stored keys that have a lease or an expiry");
+  command.add_flag("--permanent-only",
+                   "Has no effect, because keys with a lease or an expiry are always skipped");
   const std::map<std::string, FileFormat> formats = {{"dir", FileFormat::kDirectory},
                                                      {"json", FileFormat::kJson},
                                                      {"yaml", FileFormat::kYaml},
