@@ -9,6 +9,7 @@
 
 #include <cstdint>
 #include <map>
+#include <optional>
 #include <string>
 #include <vector>
 
@@ -23,8 +24,12 @@ class ChangesRemote;
 // The options of these commands. Each command uses only some of the fields.
 struct RolloutArgs {
   std::string prefix;
-  v1::Rule rule;            // The rule's own prefix is not set.
-  v1::PrefixLimits limits;  // The limits to change, also without their prefix.
+  // The options that `rule set` was given. `rule` has those for which it can tell that.
+  v1::Rule rule;
+  std::optional<uint32_t> tolerate;
+  std::optional<bool> proposes_plain_writes;
+  std::optional<std::vector<std::string>> services;  // Empty for all.
+  v1::PrefixLimits limits;                           // The limits to change, without their prefix.
   // If this is not 0, the rate in bytes is this share of the one that the members' disks allow.
   double byte_rate_percent = 0;
   bool removes_limits = false;

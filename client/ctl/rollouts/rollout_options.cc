@@ -78,9 +78,10 @@ void AddStagedWrite(CLI::App& write, Common::Staging& staging) {
 }
 
 void AddRuleSet(CLI::App& rules, CommandLine& line) {
-  v1::Rule& rule = line.rollouts.rule;
+  RolloutArgs& args = line.rollouts;
+  v1::Rule& rule = args.rule;
   CLI::App& set = *rules.add_subcommand(
-      "set", "Stage a prefix, or replace its steps; an option that is omitted gets its default");
+      "set", "Stage a prefix, or change its rule; an option that is omitted keeps its value");
   AddStagedPrefix(set, line.rollouts, "The prefix");
   set.add_flag_callback(
          "--staged", [&rule] { rule.set_staged(true); },
@@ -100,23 +101,24 @@ void AddRuleSet(CLI::App& rules, CommandLine& line) {
       set, "--give-up-after", "How long a step waits for mirrors; default: 10m",
       [&rule](absl::Duration time) { rule.set_give_up_ms(absl::ToInt64Milliseconds(time)); });
   set.add_option_function<uint32_t>(
-         "--tolerate", [&rule](uint32_t mirrors) { rule.set_tolerate(mirrors); },
+         "--tolerate", [&args](uint32_t mirrors) { args.tolerate = mirrors; },
          "Number of mirrors that may fail without stopping a rollout; default: 0")
       ->transform(IntegerInRange(0, 1'000'000));
   set.add_option_function<std::string>(
          "--plain-writes",
-         [&rule](const std::string& way) { rule.set_propose_plain_writes(way == "propose"); },
+         [&args](const std::string& way) { args.proposes_plain_writes = way == "propose"; },
          "refuse (the default): a write without --staged fails; propose: it succeeds and becomes a "
          "proposal, so reads show the old value until that is committed")
       ->check(CLI::IsMember({"refuse", "propose"}));
-  const auto add_services = [&rule](const std::string& list) {
-    for (const std::string_view name : base::SplitCommaList(list))
-      rule.add_services(std::string(name));
-    if (rule.services().empty()) throw CLI::ValidationError("--services", "it is empty");
+  const auto add_services = [&args](const std::string& list) {
+    const std::vector<std::string_view> names = base::SplitCommaList(list);
+    if (names.empty()) throw CLI::ValidationError("--services", "it is empty");
+    args.services.emplace(names.begin(), names.end());
+    if (list == "all") args.services->clear();
   };
   set.add_option_function<std::string>(
          "--services", add_services,
-         "The services that take part, by their exact name or label kind; default: all")
+         "The services that take part, by their exact name or label kind, or all (the default)")
       ->type_name("NAME,...")
       ->check(ErrorIfBlank);
   AddWhy(set, line.common);

@@ -164,6 +164,25 @@ void WarnOfRaisedVersion(std::optional<uint32_t> before, const v1::PrefixLimits&
       has_rate ? "rate in bytes" : "limit", has_rate ? "1.0.0" : "0.15.0");
 }
 
+// Returns the prefix's present rule, if any, with the options of `args`.
+absl::StatusOr<v1::Rule> ChangedRule(ChangesRemote& remote, const RolloutArgs& args) {
+  v1::RolloutStatusRequest request;
+  request.set_prefix(args.prefix);
+  const auto status = remote.Read(&v1::Rollouts::Stub::Status, request);
+  if (!status.ok()) return status.status();
+  v1::Rule rule;
+  for (const auto& staged : status->prefixes()) {
+    if (staged.rule().prefix() == args.prefix) rule = staged.rule();
+  }
+  rule.MergeFrom(args.rule);
+  rule.set_prefix(args.prefix);
+  rule.set_tolerate(args.tolerate.value_or(rule.tolerate()));
+  rule.set_propose_plain_writes(args.proposes_plain_writes.value_or(rule.propose_plain_writes()));
+  if (args.services.has_value())
+    rule.mutable_services()->Assign(args.services->begin(), args.services->end());
+  return rule;
+}
+
 }  // namespace
 
 ExitCode SetLimits(const Common& common, const RolloutArgs& args, Io io) {
@@ -222,9 +241,10 @@ ExitCode SetLimits(const Common& common, const RolloutArgs& args, Io io) {
 ExitCode SetRule(const Common& common, const RolloutArgs& args, Io io) {
   auto remote = ChangesRemote::Open(common, common.timeout + kRolloutCallSlack);
   if (!remote.ok()) return Complain(remote.status(), io.err);
+  absl::StatusOr<v1::Rule> rule = ChangedRule(*remote, args);
+  if (!rule.ok()) return ReportRolloutError(rule.status(), io);
   v1::SetRuleRequest request;
-  *request.mutable_rule() = args.rule;
-  request.mutable_rule()->set_prefix(args.prefix);
+  *request.mutable_rule() = *std::move(rule);
   request.set_why(common.why);
   const auto response = remote->Write(&v1::Rollouts::Stub::SetRule, request);
   if (!response.ok()) return ReportRolloutError(response.status(), io);
@@ -235,7 +255,7 @@ ExitCode SetRule(const Common& common, const RolloutArgs& args, Io io) {
          << std::flush;
   WarnOfOpenPrefix(args.prefix, io);
   io.err << RecentWritersText(*remote, response->rule());
-  if (response->rule().services_size() != args.rule.services_size())
+  if (response->rule().services_size() != request.rule().services_size())
     return Complain(
         absl::FailedPreconditionError(
             "the rule was set without --services, which needs members of release 0.15.0 or later"),
