@@ -80,6 +80,10 @@ bool HttpRequest::HasQuery(std::string_view name) const {
   return std::ranges::any_of(query, [name](const auto& pair) { return pair.first == name; });
 }
 
+HttpResponse OptionsResponse() {
+  return {.body = {}, .headers = {{"Allow", "GET, HEAD, POST, OPTIONS"}}};
+}
+
 HttpResponse PlainError(int status, std::string_view text) {
   return {.status = status, .body = fmt::format("{}\n", text)};
 }

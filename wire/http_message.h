@@ -47,6 +47,9 @@ struct HttpResponse {
 // As Go's http.Error writes it, for etcd's clients match such texts.
 HttpResponse PlainError(int status, std::string_view text);
 
+// Returns etcd's response to OPTIONS, by which proxies see whether a port answers at all.
+HttpResponse OptionsResponse();
+
 // Returns the response to a request that no handler sees. Its body is the status in words, followed
 // by `why` if that is not empty.
 HttpResponse RejectionResponse(int status, std::string_view why = "");

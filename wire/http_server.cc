@@ -32,10 +32,6 @@ void RouteRequest(const HttpServer::Options& options, PortKind serves, std::stri
     std::optional<HttpResponse> answer = options.screen(request, &exchange->response_headers);
     if (answer.has_value()) return exchange->Send(*std::move(answer));
   }
-  // As etcd: what proxies ask to see whether the port answers at all.
-  if (request.method == "OPTIONS") {
-    return exchange->Send({.body = {}, .headers = {{"Allow", "GET, HEAD, POST, OPTIONS"}}});
-  }
   // As etcd, and not served at once: a proxy in front may have rules for the path that is meant.
   if (std::string meant = WithoutEmptySteps(target);
       !meant.empty() && options.DataBodyBytesOf(request) == 0) {

@@ -185,6 +185,9 @@ class Listener::Servers {
   void Handle(HttpRequest request, const std::shared_ptr<server::HttpExchange>& exchange) {
     if (ChecksLogin(request))
       return logins_->Handle(request, std::bind_front(&server::HttpExchange::Send, exchange));
+    // A proxy takes any 200 on the path of the login check as a granted access.
+    if (request.method == "OPTIONS" && request.path != LoginChecks::kPath)
+      return exchange->Send(server::OptionsResponse());
     if (workers_kv_ != nullptr && workers_kv::Handler::Serves(request)) {
       return workers_kv_->Handle(std::move(request),
                                  std::bind_front(&server::HttpExchange::Send, exchange));

@@ -262,6 +262,7 @@ absl::Status ClientPort::StartAccepting(const Options& options,
 
 void ClientPort::Handle(HttpRequest request, std::shared_ptr<HttpExchange> exchange,
                         bool metrics_only) {
+  if (request.method == "OPTIONS") return exchange->Send(OptionsResponse());
   if (!metrics_only && turn_away_.is_active &&
       (workers_kv::Handler::Serves(request) || Gateway::Serves(request.path)))
     return exchange->Send(TurnedAwayResponse(turn_away_));

@@ -267,7 +267,7 @@ TEST_F(Calls, PlainHttpRequestsAreServedAsInHttp1) {
   EXPECT_EQ(streams[3].fields["content-length"], "18");
   EXPECT_EQ(streams[3].body, "");
   EXPECT_EQ(streams[5].fields["location"], "/a");
-  EXPECT_THAT(streams[7].fields["allow"], HasSubstr("POST"));
+  EXPECT_THAT(streams[7].body, HasSubstr("OPTIONS"));
   EXPECT_EQ(streams[9].fields[":status"], "400");
   EXPECT_EQ(streams[11].fields[":status"], "413");
 }
