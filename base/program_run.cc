@@ -47,8 +47,10 @@ ProgramResult AwaitProgram(pid_t pid, OwnedFd output, absl::Duration timeout) {
     siginfo_t info{};
     ended = waitid(P_PID, pid, &info, WEXITED | WNOHANG | WNOWAIT) != 0 || info.si_pid != 0;
   }
-  kill(-pid, SIGKILL);
-  kill(pid, SIGKILL);  // It may have left the group.
+  if (!ended) {
+    kill(-pid, SIGKILL);
+    kill(pid, SIGKILL);  // It may have left the group.
+  }
   ReadProgramOutput(0, &output, &end.captured_output);
   if (int status = 0; waitpid(pid, &status, 0) == pid && ended) end.wait_status = status;
   return end;

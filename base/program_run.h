@@ -36,9 +36,9 @@ struct ProgramResult {
   std::string_view FirstLine() const;
 };
 
-// Blocks until the program exits or times out, and then kills everything that is left in its
-// process group. It is thread-safe. Returns Internal with the text of errno if the program cannot
-// be started.
+// Blocks until the program exits or times out. Only a timeout kills its process group, because a
+// program that exits may have started a daemon there. It is thread-safe. Returns Internal with the
+// text of errno if the program cannot be started.
 absl::StatusOr<ProgramResult> RunProgram(const ProgramOptions& options);
 
 }  // namespace holdfast::base
