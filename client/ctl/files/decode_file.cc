@@ -30,6 +30,12 @@ absl::Status CheckLinesAreUtf8(std::string_view text) {
   return absl::OkStatus();
 }
 
+// The last two are those of Consul Enterprise.
+bool IsFieldOfConsul(const SourceNode::Member& field) {
+  return field.name == "key" || field.name == "value" || field.name == "flags" ||
+         field.name == "namespace" || field.name == "partition";
+}
+
 // Converts the output of `consul kv export`: [{"key": "a/b", "flags": 0, "value": "BASE64"}, ...]
 absl::StatusOr<FileValues> ValuesOfConsulExport(const SourceNode& list) {
   SourceNode map = {.kind = SourceNode::Kind::kMap};
@@ -43,10 +49,12 @@ absl::StatusOr<FileValues> ValuesOfConsulExport(const SourceNode& list) {
     SourceNode decoded = {.line = item.line};
     if (key == nullptr || value == nullptr || key->kind != SourceNode::Kind::kString ||
         value->kind != SourceNode::Kind::kString ||
-        !absl::Base64Unescape(value->text, &decoded.text)) {
-      return ErrorAtLine(item.line,
-                         "a list is read as the output of `consul kv export`, so each item needs a "
-                         "\"key\", and a \"value\" in base64");
+        !absl::Base64Unescape(value->text, &decoded.text) ||
+        !std::ranges::all_of(item.value->members, IsFieldOfConsul)) {
+      return ErrorAtLine(
+          item.line,
+          "in the output of `consul kv export`, each item has a \"key\", a \"value\" "
+          "in base64 and \"flags\", and nothing else");
     }
     // Consul's web UI stores a folder as such a key.
     if (key->text.ends_with('/') && decoded.text.empty()) continue;
@@ -70,9 +78,15 @@ absl::StatusOr<FileValues> ParseFileText(FileFormat format, std::string_view tex
                                                    : ParseTomlTree(text);
   if (!root.ok()) return root.status();
   if (*root == nullptr) return FileValues();
-  if (is_json && (*root)->kind == SourceNode::Kind::kList) return ValuesOfConsulExport(**root);
+  const bool is_list = (*root)->kind == SourceNode::Kind::kList;
   if (format == FileFormat::kConsul) {
-    return ErrorAtLine((*root)->line, "the output of `consul kv export` is a list");
+    return is_list ? ValuesOfConsulExport(**root)
+                   : ErrorAtLine((*root)->line, "the output of `consul kv export` is a list");
+  }
+  if (is_json && is_list) {
+    return ErrorAtLine(
+        (*root)->line,
+        "it must be a map: for the output of `consul kv export`, add --format consul");
   }
   return FlattenTree(**root);
 }
