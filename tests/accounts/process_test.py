@@ -202,7 +202,8 @@ class Commands(Store):
         self.add_signer_and_user()
         names = ["ann"] + [f"u{number}" for number in range(2500)]
         self.write("users", "\r\n".join(["# staff", ""] + [f"{name}:{HASH}" for name in names]).encode("utf-8-sig"))
-        self.assertEqual(self.run_accounts("import users --scopes read"), {"added": 2500, "existing": 1})
+        self.assertEqual(self.run_accounts("import users --scopes read"),
+                         {"added": 2500, "existing": 1, "other_hash": mock.ANY, "removed": 0})
         self.assertEqual(self.run_accounts("import users")["existing"], 2501)
         self.refused("--accept", self.client.delete_prefix, "/accounts/users/u")
         self.assertEqual(self.login("u2499").scopes, ["read"])
@@ -216,11 +217,19 @@ class Commands(Store):
         self.ctl("put /accounts/approved", given=b'{"users":1,"keys":0,"at":1}')
         self.assertEqual(self.run_accounts("check")["bad"], [])
 
-    def test_an_import_names_the_removed_users_that_it_adds_again(self) -> None:
-        self.write("users", f"bob:{HASH}\neve:{HASH}\n".encode())
-        self.assertNotIn("warning", self.start("accounts import users").communicate(timeout=PATIENCE)[1].decode())
+    def test_a_repeated_import_neither_changes_a_user_nor_adds_a_removed_one(self) -> None:
+        self.write("users", f"bob:{HASH}:until March: ask Ann\neve:{HASH}\n".encode())
+        self.assertEqual(self.run_accounts("import users")["added"], 2)
         self.run_accounts("remove eve")
-        self.assertIn("(1 in all): eve.", self.start("accounts import users").communicate(timeout=PATIENCE)[1].decode())
+        self.run_accounts("password bob --no-password")
+        said = self.ctl("accounts import users")
+        self.assertRegex(said, r"another hash.*: 1 \(bob\)\nRemoved earlier.*: 1 \(eve\)")
+        self.assertEqual(self.ctl("get /accounts/users/ --prefix --keys-only").split(), ["/accounts/users/bob"])
+
+    def test_an_import_lists_every_user_whose_hash_cannot_be_checked(self) -> None:
+        self.write("users", f"ann:$apr1$salt$digest\nbob:{HASH}\neve:{{SHA}}digest\n".encode())
+        self.assertRegex(self.ctl("accounts import users", USAGE), "line 1: ann\n +line 3: eve\n.*htpasswd -B")
+        self.assertEqual(self.run_accounts("list")["users"], [])
 
     def test_a_waiting_signer_does_not_take_over_from_a_newer_one(self) -> None:
         self.run_accounts("signer")
