@@ -347,7 +347,7 @@ void AddSnapshotCommands(CLI::App& app, CommandLine& line) {
                     "Accepted for compatibility with etcdutl; --bump-revision always does this");
   restore->add_flag(
       "--without-users", args.without_users,
-      "Do not restore users and roles; auth is then off, unless you give --root-password-file");
+      "Do not restore users and roles; if auth was on, this needs --root-password-file");
   AddTextOption(*restore, "--root-password-file", "FILE", args.root_password_file,
                 "File with a new password for root; creates root if necessary, and turns auth on");
   restore->add_flag(
@@ -463,7 +463,7 @@ void AddMigrate(CLI::App& app, CommandLine& line) {
                     "When done, compare all keys, values, leases, expiries and metadata");
   migrate->add_flag(
       "--finish", args.finish,
-      "Remove the progress marker when done. The migration cannot be resumed afterwards");
+      "Verify, and remove the progress marker. The migration cannot be resumed afterwards");
   migrate
       ->add_option("--bump-revision", args.bump_revision,
                    "With --finish, raise the target's revision this far above the source's and "

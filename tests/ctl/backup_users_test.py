@@ -90,7 +90,9 @@ class Backups(Base):
             self.assertIn("Auth will be on", self.restore(f"{words} --root-password-file pw", size))
             self.assertEqual(self.ctl("--user root:sesame-n user list"), users)
             self.ctl(f"{ROOT} user list", REFUSED)
-        self.assertIn("Auth will be off", self.restore("file --without-users"))
+        self.assertIn("add --root-password-file",
+                      self.ctl("snapshot restore file --without-users --data-dir open", REFUSED))
+        self.assertIn("Auth will be off", self.restore("plain --without-users"))
         self.assertEqual((self.ctl("user list"), self.ctl("get app/k --raw")), ("", "v"))
 
     def test_a_change_of_users_alone_is_saved_and_ends_no_generation(self) -> None:

@@ -157,12 +157,10 @@ class UserMigration(Base):
         self.refused("--from-user ann:sesame-a", "--from-user with role root")
         self.refused("", "1025 bytes in its name")
         keys_alone = self.migrate.replace("--users", "--until-caught-up")
-        self.ctl(keys_alone)
-        self.assertIn("WARNING: the source has auth on", self.said)
+        self.assertIn("add --users, or turn auth on", self.ctl(keys_alone, REFUSED))
         self.on_source("auth disable", f"role delete {'n' * 1025}")
         self.ctl(keys_alone)
-        self.assertNotIn("WARNING", self.said)
-        self.ctl(f"{self.migrate} {FINISH}")
+        self.assertIn("same", self.ctl(f"{self.migrate} --until-caught-up --finish"))
         self.assertEqual(self.ctl("user list"), "ann\nroot\n")
 
     def test_from_holdfast_into_a_cluster_bootstrapped_with_auth_on(self) -> None:

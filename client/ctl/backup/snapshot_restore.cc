@@ -116,13 +116,16 @@ absl::StatusOr<std::string> RootHash(const base::Secret& password, const Restore
   return base::HashPassword(password, base::kBcryptCostDefault, seed.Finish());
 }
 
+AuthSummary AuthOfBackup(const std::vector<BackupSource>& sources) {
+  AuthSummary auth;
+  for (const BackupSource& source : sources) auth = source.info.auth.value_or(auth);
+  return auth;
+}
+
 // Returns the users and roles that the new cluster gets from the backup, and whether its auth is
 // on.
 AuthSummary RestoredAuth(const RestoreArgs& args, const std::vector<BackupSource>& sources) {
-  AuthSummary auth;
-  for (const BackupSource& source : sources) {
-    if (!args.without_users) auth = source.info.auth.value_or(auth);
-  }
+  AuthSummary auth = args.without_users ? AuthSummary() : AuthOfBackup(sources);
   auth.enabled |= !args.root_password_file.empty();
   return auth;
 }
@@ -293,6 +296,12 @@ ExitCode SnapshotRestore(const Common& common, const RestoreArgs& given, Io io,
   if (!chain.ok()) return Complain(chain.status(), io.err);
   const std::vector<BackupSource>& sources = chain->sources;
   const backup::v1::Header& header = sources.back().info.header;
+  if (args.without_users && password->empty() && AuthOfBackup(sources).enabled) {
+    return Complain(absl::FailedPreconditionError(
+                        "the backup has auth on, and without its users any client could access the "
+                        "keys; nothing was restored: add --root-password-file"),
+                    io.err);
+  }
   if (args.replace_source && !ReplacesSource(args, header)) {
     return Complain(absl::FailedPreconditionError(
                         "the backup does not say which store it is of: restore without "

@@ -421,12 +421,13 @@ absl::Status Migration::LookAtUsers() {
         "copied and auth is turned on");
   }
   if (users_.has_value()) return users_->Plan();
-  if (RequiresLogin(source_).value_or(false)) {
-    io_.err
-        << "holdfastctl: WARNING: the source has auth on, and without --users its users and roles "
-           "are not copied: unless the target has its own, any client can access the keys there\n";
-  }
-  return absl::OkStatus();
+  const absl::StatusOr<bool> source_is_secured = RequiresLogin(source_);
+  if (!source_is_secured.ok() || !*source_is_secured) return source_is_secured.status();
+  const absl::StatusOr<bool> target_is_secured = RequiresLogin(target_);
+  if (!target_is_secured.ok() || *target_is_secured) return target_is_secured.status();
+  return absl::FailedPreconditionError(
+      "the source has auth on and the target has not, so any client could access the keys there: "
+      "add --users, or turn auth on in the target first");
 }
 
 absl::Status Migration::Begin() {
@@ -928,7 +929,7 @@ absl::Status Migration::Run() {
   }
   if (marker_.copying) return absl::CancelledError("interrupted while copying: start it again");
   if (absl::Status status = FollowToTheEnd(); !status.ok()) return status;
-  if (args_.verify) {
+  if (args_.verify || args_.finish) {
     if (absl::Status status = Verify(); !status.ok()) return status;
   }
   if (users_.has_value()) {  // once more, so that a late change counts
