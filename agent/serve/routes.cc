@@ -100,7 +100,7 @@ std::string Warnings(const AgentContext& agent) {
     if (proof > impl.policy().at_least()) {
       why = proof == Proof::kUnknown
                 ? "its age is unknown until the clock is synchronized or the store responds"
-                : R"(its age is only estimated, which "at_least": "estimated" would accept)";
+                : R"(its age is only estimated, and its settings have "at_least": "proven")";
     }
     text += fmt::format("warning: the mirror of {} is not served: {}\n", prefix, why);
   }

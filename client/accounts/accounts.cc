@@ -42,7 +42,7 @@ absl::StatusOr<MirrorImpl*> OwnMirrorOf(const Client& client, std::string_view p
   if (mirror == nullptr || mirror->prefix() != prefix) {
     return absl::FailedPreconditionError(fmt::format(
         "\"{}\" has no mirror of its own: add exactly this prefix to the client's prefixes, with "
-        "the policy fail-closed or fail-static (never-stale has no mirror)",
+        "the policy fail-closed or latest (never-stale has no mirror)",
         prefix));
   }
   MirrorImpl* const impl = MirrorImpl::Behind(mirror);

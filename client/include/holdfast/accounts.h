@@ -6,7 +6,7 @@
 // accounts` or holdfast/account_records.h.
 //
 //   // {"/accounts/", Policy::FailClosedAfter(absl::Hours(24)).ReducedAfter(absl::Minutes(5))}
-//   // {"/accounts-signing/", Policy::FailStatic()}      only where sessions are issued
+//   // {"/accounts-signing/"}      only where sessions are issued
 //   auto accounts = *Accounts::Open(client.get(), "/accounts/");
 //   absl::StatusOr<Identity> who = accounts->CheckPassword("ann", password);
 //   if (who.ok()) token = accounts->IssueSession(*who, absl::Hours(12));

@@ -7,7 +7,7 @@
  *   hf_client* client;
  *   hf_error* error = NULL;
  *   if (hf_open("{\"endpoints\": [\"10.0.0.1:2379\", \"10.0.0.2:2379\", \"10.0.0.3:2379\"],"
- *               " \"prefixes\": [{\"prefix\": \"/config/edge/\", \"policy\": \"latest\"}]}",
+ *               " \"prefixes\": [{\"prefix\": \"/config/edge/\"}]}",
  *               NULL, &client, &error) != HF_OK) {
  *     fprintf(stderr, "%s\n", hf_error_text(error));
  *   }
