@@ -135,8 +135,11 @@ class Agents(Staged):
         await_result(lambda: client.get("/config/a").consistency == "linearizable")
 
     def await_value(self, watch, value):
-        while value not in [event.kv.value for event in (response := watch.next()).events]:
+        while True:
+            response = watch.next()
             self.assertFalse(response.canceled, response)
+            if any(event.kv.value == value for event in response.events):
+                return
 
     def test_no_watcher_keeps_the_value_of_a_halted_trial(self):
         self.stage("--step-time=1h")
