@@ -74,6 +74,7 @@ target_include_directories(holdfast_client
   PRIVATE ${PROJECT_SOURCE_DIR})
 target_include_directories(holdfast_client SYSTEM PRIVATE
   $<TARGET_PROPERTY:holdfast_messages,INTERFACE_INCLUDE_DIRECTORIES>)
+# The public headers ask for less than the sources, so that a service chooses its own standard.
 target_compile_features(holdfast_client PUBLIC cxx_std_20)
 target_compile_options(holdfast_client PRIVATE
   $<TARGET_PROPERTY:holdfast_warnings,INTERFACE_COMPILE_OPTIONS>)
@@ -109,6 +110,12 @@ target_include_directories(holdfast_c
 # nodelete: the library's threads outlive a dlclose.
 target_link_options(holdfast_c PRIVATE
   -Wl,--version-script=${CMAKE_CURRENT_SOURCE_DIR}/holdfast.map -Wl,-z,defs -Wl,-z,nodelete)
+# A process that loads it may already have a libstdc++ that is older than the compiler's.
+include(CheckLinkerFlag)
+check_linker_flag(CXX -static-libstdc++ HOLDFAST_HAS_STATIC_LIBSTDCXX)
+if(HOLDFAST_HAS_STATIC_LIBSTDCXX AND PROJECT_IS_TOP_LEVEL AND NOT HOLDFAST_SANITIZE)
+  target_link_options(holdfast_c PRIVATE -static-libstdc++)
+endif()
 # Who links it needs none of these at hand.
 target_link_libraries(holdfast_c PRIVATE
   $<BUILD_INTERFACE:absl::any_invocable> $<BUILD_INTERFACE:absl::status>

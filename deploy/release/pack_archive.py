@@ -10,7 +10,7 @@ import sys
 import tempfile
 from pathlib import Path
 
-from bundle import bundle, patchelf
+from bundle import bundle, patchelf, private_name
 from elf import Elf, newest_needed
 from origins import LIST, packages_of, write_licenses
 
@@ -32,6 +32,7 @@ COPIED = {
 }
 # These libraries are compiled in.
 HEADERS = ("boost/version.hpp", "CLI/CLI.hpp", "nlohmann/json.hpp")
+CXX_LIBRARY = "libstdc++.so.6"
 OLDEST = {"GLIBC": (2, 34), "GCC": (11, 0, 0)}  # These are RHEL 9's.
 # The functions that Debian's libraries take from a later glibc, and where RHEL 9 can find them.
 OLDER = {"arc4random": "libbsd.so.0", "arc4random_buf": "libbsd.so.0", "hypot": "libm.so.6"}
@@ -39,6 +40,12 @@ OLDER = {"arc4random": "libbsd.so.0", "arc4random_buf": "libbsd.so.0", "hypot": 
 
 def run(*command: str | Path) -> str:
     return subprocess.check_output(command, text=True, env={**os.environ, "LC_ALL": "C"})
+
+
+def cached(build: Path, name: str) -> str:
+    """Returns a variable of CMake's cache."""
+    cache = (build / "CMakeCache.txt").read_text("utf-8")
+    return str(re.findall(rf"(?m)^{name}:\w+=(.*)", cache)[0])
 
 
 def use_older_functions(file: Path, version: str) -> None:
@@ -70,15 +77,26 @@ def prepare_for_rhel_9(file: Path) -> None:
 
 
 def add_programs(top: Path, build: Path, sysroot: Path, triplet: str) -> list[Path]:
-    """Returns the libraries that it has added, by their paths in the sysroot."""
+    """Returns the originals of the libraries that it has added."""
     files = []
     for directory, names in BUILT.items():
         (top / directory).mkdir(parents=True)
         for name in names:
             files.append(top / directory / Path(name).name)
             run(f"{triplet}-strip", "-o", files[-1], build / name)
-    return bundle(files, top / "lib", lambda name: sysroot / "usr/lib" / triplet / name,
-                  prepare_for_rhel_9)
+
+    def find(name: str) -> Path:
+        if name == CXX_LIBRARY:  # The compiler's is newer than Debian's.
+            compiler = cached(build, "CMAKE_CXX_COMPILER")
+            return Path(run(compiler, f"-print-file-name={name}").strip())
+        return sysroot / "usr/lib" / triplet / name
+
+    def prepare(file: Path) -> None:
+        if file.name == private_name(CXX_LIBRARY):
+            run(f"{triplet}-strip", "--strip-unneeded", file)
+        prepare_for_rhel_9(file)
+
+    return bundle(files, top / "lib", find, prepare)
 
 
 def add_link_files(top: Path, build: Path) -> None:
@@ -105,8 +123,9 @@ def add_licenses(top: Path, sysroot: Path, libraries: list[Path]) -> None:
     write_licenses(packages_of(libraries + headers, sysroot), licenses)
     shutil.copytree(sysroot / "usr/share/common-licenses", licenses / "common-licenses")
     (licenses / "README").write_text(
-        f"The libraries come from the Debian 12 packages in {LIST}. Only their ELF\n"
-        "linking information was changed. `apt-get source PACKAGE` fetches their source code.\n",
+        f"The libraries come from the packages in {LIST}. Only their ELF linking\n"
+        "information was changed. `apt-get source PACKAGE` fetches the source code of those from\n"
+        "Debian 12. That of libstdc++ is a part of GCC: https://gcc.gnu.org/releases.html.\n",
         "utf-8")
 
 
@@ -130,8 +149,7 @@ def main() -> None:
     parser.add_argument("out", type=Path, help="the directory for the archive")
     parser.add_argument("time", type=int, help="the files' time, in seconds since 1970")
     args = parser.parse_args()
-    cache = (args.build / "CMakeCache.txt").read_text("utf-8")
-    version = re.findall(r"(?m)^CMAKE_PROJECT_VERSION:.*=(.*)", cache)[0]
+    version = cached(args.build, "CMAKE_PROJECT_VERSION")
     name = f"holdfast-{version}-linux-{args.machine}"
     archive = args.out / f"{name}.tar.gz"
     args.out.mkdir(parents=True, exist_ok=True)

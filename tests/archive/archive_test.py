@@ -108,9 +108,11 @@ class Contents(Unpacked):
         units = "".join(file.read_text() for file in self.top.glob("lib/systemd/system/*"))
         self.assertEqual(set(re.findall(r"=-?(/\S*/bin/holdfast\S*)", units)),
                          {"/opt/holdfast/bin/holdfastd", "/opt/holdfast/bin/holdfast-agent"})
-        for package in ("libssl3", "librocksdb7.8", "libstdc++6", "libbsd0", "libcairo2", "libcli11-dev"):
+        for package in ("libssl3", "librocksdb7.8", "libbsd0", "libcairo2", "libcli11-dev"):
             self.assertIn("Copyright", (self.top / "licenses" / package).read_text())
             self.assertRegex((self.top / "licenses/bundled-libraries.txt").read_text(), rf"(?m)^{re.escape(package)} \d")
+        licenses = (file.read_text(errors="replace") for file in self.top.glob("licenses/*") if file.is_file())
+        self.assertTrue(any("GCC RUNTIME LIBRARY EXCEPTION" in text for text in licenses))
         self.assertIn("The etcd Authors", (self.top / "NOTICE").read_text())
         self.assertEqual(Path(f"{ARCHIVE}.sha256").read_text().split(),
                          [hashlib.sha256(ARCHIVE.read_bytes()).hexdigest(), ARCHIVE.name])

@@ -39,7 +39,9 @@ FIRST_RESPONSE = 60  # Seconds from `apt install` to the first response, as the 
 DATA = "/var/lib/holdfast"
 CACHES = "/var/lib/holdfast-agent"
 AGENT_FILE = "/etc/holdfast/agent.json"
-TOOLS = ["cmake", "g++", "make", "pkg-config"]  # Users build their programs with these.
+# Users build their programs with these packages, and with the GCC and CMake that ./dev has installed.
+TOOLS = ["binutils", "libc6-dev", "make", "pkg-config"]
+TOOLCHAIN = [os.path.realpath(f"{PACKAGES}/../tools/{name}") for name in ("gcc", "cmake")]
 
 
 def say(text: str) -> None:
@@ -368,6 +370,8 @@ class Packages(unittest.TestCase):
         machine.install("libholdfast-dev", "libholdfast0.5", "python3-holdfast", *TOOLS)
         for folder in ("client/examples", "tests/client"):
             shutil.copytree(f"{SOURCE}/{folder}", machine.path(f"/src/{folder}"))
+        for folder in TOOLCHAIN:
+            shutil.copytree(folder, machine.path(folder), symlinks=True)
         machine.run("/src/tests/client/installed_library_test.sh", "/src", "/usr")
         version = machine.run("pkg-config", "--modversion", "holdfast")
         self.assertEqual(machine.run("python3", "-c", "import holdfast; print(holdfast.version())"), version)
