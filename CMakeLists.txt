@@ -1,8 +1,10 @@
-cmake_minimum_required(VERSION 3.25)
+cmake_minimum_required(VERSION 4.4)
 project(holdfast VERSION 1.0.99 LANGUAGES C CXX
         DESCRIPTION "Configuration and auth that hold fast when the quorum does not")
 
-set(CMAKE_CXX_STANDARD 20)
+include(cmake/compiler.cmake)
+set(CMAKE_C_STANDARD 23)
+set(CMAKE_CXX_STANDARD 23)
 set(CMAKE_CXX_STANDARD_REQUIRED ON)
 set(CMAKE_CXX_EXTENSIONS OFF)
 set(CMAKE_POSITION_INDEPENDENT_CODE ON)
@@ -51,6 +53,10 @@ target_compile_options(holdfast_warnings INTERFACE
 if(absl_VERSION VERSION_GREATER_EQUAL 20250814)
   # It deprecates the spelling of its locks that is the only one in Debian 12's release.
   target_compile_options(holdfast_warnings INTERFACE $<BUILD_INTERFACE:-Wno-deprecated-declarations>)
+endif()
+if(absl_VERSION VERSION_LESS 20250127)
+  # Debian 12's release includes <ciso646>, about which libstdc++ warns in every unit.
+  add_compile_options(-Wno-cpp)
 endif()
 # Tests compile in half of the time so; what they test stays as it is shipped.
 set(HOLDFAST_TEST_OPTIONS -O0)

@@ -1,5 +1,5 @@
 # Writes the bench's programs in other languages as C++ strings, into the current directory.
-cmake_minimum_required(VERSION 3.25)
+cmake_minimum_required(VERSION 4.4)
 foreach(script IN LISTS SCRIPTS)
   cmake_path(GET script FILENAME name)
   string(REPLACE . _ variable ${name})

@@ -1,8 +1,16 @@
 # The toolchain file of `./dev archive arm64`. CMAKE_SYSROOT comes from deploy/archive/sysroot.sh.
 set(CMAKE_SYSTEM_NAME Linux)
 set(CMAKE_SYSTEM_PROCESSOR aarch64)
-set(CMAKE_C_COMPILER aarch64-linux-gnu-gcc)
-set(CMAKE_CXX_COMPILER aarch64-linux-gnu-g++)
+set(CMAKE_LIBRARY_ARCHITECTURE aarch64-linux-gnu)
+# The compiler is conda-forge's, which knows nothing of Debian's directories for each architecture.
+set(libraries ${CMAKE_SYSROOT}/usr/lib/aarch64-linux-gnu)
+foreach(language C CXX)
+  set(CMAKE_${language}_FLAGS_INIT
+    "-idirafter ${CMAKE_SYSROOT}/usr/include/aarch64-linux-gnu -B${libraries}")
+endforeach()
+foreach(kind EXE SHARED MODULE)
+  set(CMAKE_${kind}_LINKER_FLAGS_INIT "-Wl,-rpath-link,${libraries}")
+endforeach()
 # These are the options of the ordinary build, without debug information.
 set(CMAKE_BUILD_TYPE RelWithDebInfo CACHE STRING "")
 add_compile_options(-g0 -Wno-psabi)

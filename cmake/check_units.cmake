@@ -1,7 +1,7 @@
 # Fails if an edit has made two sources of one unit declare the same name, so that CMake has to form
 # the units again. `./dev build` runs this after a build has failed.
 #   cmake -DBUILD=BUILD_DIR -P cmake/check_units.cmake
-cmake_minimum_required(VERSION 3.25)
+cmake_minimum_required(VERSION 4.4)
 include(${CMAKE_CURRENT_LIST_DIR}/declared_names.cmake)
 
 file(STRINGS ${BUILD}/units/list.txt units)

@@ -8,7 +8,7 @@ dependencies:
   - gcc=16
   - gxx=16
   - clangxx=23
-  - cmake
+  - cmake=4.4
   - ninja
   - make
   - ccache
@@ -46,7 +46,7 @@ dependencies:
   - pyyaml
   - pyjwt
   - cryptography
-  - nodejs
+  - nodejs=26
   - curl
   - strace
   - groff

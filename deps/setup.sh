@@ -1,9 +1,11 @@
 # Installs what the build and the tests need. This is a part of ./dev, which sources it.
 # shellcheck shell=bash
 
+source deps/toolchain.sh
+
 # The packages for Debian and Ubuntu, each with its purpose unless that is obvious.
 PACKAGES=(
-  build-essential cmake ninja-build ccache pkg-config git
+  build-essential ninja-build ccache pkg-config git
   libgrpc++-dev libprotobuf-dev protobuf-compiler protobuf-compiler-grpc
   librocksdb-dev libabsl-dev
   libjemalloc-dev       # the server's allocator: faster, and gives memory back
@@ -139,14 +141,7 @@ setup_traefik() {
 setup_etcd3() { setup_npm etcd3 tests/compat/clients node; }
 
 # Installs the real Workers KV clients, which take about 600 MB.
-setup_workers() {
-  # Debian 12 has Node 18, on which wrangler refuses to start.
-  if ! node -e 'process.exit(parseInt(process.versions.node) < 20 ? 1 : 0)' 2>/dev/null; then
-    say "there is no Node 20 or later, so what needs workerd and wrangler is skipped"
-    return 0
-  fi
-  setup_npm "workerd and wrangler" tests/workers_kv/clients workers
-}
+setup_workers() { setup_npm "workerd and wrangler" tests/workers_kv/clients workers; }
 
 # Runs `go build` with Debian's sources of etcd's Go client.
 build_with_clientv3() {
@@ -166,14 +161,14 @@ setup_large_tools() {
 # setup_npm WHAT DIRECTORY_OF_PACKAGE_JSON DIRECTORY_UNDER_TOOLS
 setup_npm() {
   local what=$1 from=$2 dir=$BUILD/tools/$3
+  if ! setup_node; then
+    say "there is no Node.js $NODE_VERSION or later, so what needs $what is skipped"
+    return 0
+  fi
   cmp -s "$from/package-lock.json" "$dir/installed" && return 0
   if [ "$DEPS" = system ]; then
     say "--system installs nothing, so what needs $what is skipped"
     return 0
-  fi
-  if ! command -v npm >/dev/null; then
-    [ "$DEPS" = apt ] || { say "there is no npm, and what needs $what is skipped" && return 0; }
-    install_packages nodejs npm
   fi
   say "getting $what by npm"
   mkdir -p "$dir"
@@ -224,8 +219,8 @@ conda_tools() {
   local conda dir
   dir=$(realpath -m "$BUILD/tools/$1") && shift
   [ "$(cat "$dir/installed" 2>/dev/null)" != "$*" ] || return 0
-  conda=$(conda_program) || fail "$* must come from conda-forge: install micromamba"
-  say "getting $* from conda-forge"
+  conda=$(conda_program) || fail "${dir##*/} must come from conda-forge: install micromamba"
+  say "getting ${dir##*/} from conda-forge"
   rm -rf "$dir"
   "$conda" create --yes --quiet --prefix "$dir" --override-channels --channel conda-forge "$@" >&2
   echo "$*" >"$dir/installed"
@@ -256,7 +251,7 @@ check_programs() {
 
 setup_dependencies() {
   case $DEPS in
-    apt) install_packages "${PACKAGES[@]}" ;;
+    apt) install_packages "${PACKAGES[@]}"; setup_toolchain ;;
     conda) setup_conda ;;
     system) check_programs ;;
   esac

@@ -8,6 +8,7 @@ dependencies:
   - sysroot_linux-64=2.28
   - gcc=16
   - gxx=16
+  - cmake=4.4
   - libgrpc=1.83
   - libprotobuf=7.35
   - libabseil=20260526

@@ -1,8 +1,7 @@
 // Coroutines for requests that make several calls to the store without blocking a thread.
 //
 // A Task starts when it is awaited, and continues on the thread that completes what it waits for.
-// The caller is suspended until the task ends, so parameters may be references. GCC 12 destroys
-// some temporaries of a co_await expression twice, so give every argument a name first.
+// The caller is suspended until the task ends, so parameters may be references.
 #pragma once
 
 #include <atomic>

@@ -16,4 +16,5 @@ jobs:
         with:
           fetch-depth: 0  # Lint and the upgrade tests read the history.
           persist-credentials: false
+      - uses: mamba-org/setup-micromamba@v2
       - run: .ci/in-debian .ci/run

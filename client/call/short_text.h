@@ -14,8 +14,7 @@ class ShortText {
  public:
   static constexpr size_t kInlineBytes = 48;
 
-  // Creates an object without a value, which differs from an empty string. std::optional is not
-  // used for this, because GCC 12 would warn that long_ may be uninitialized.
+  // Creates an object without a value, which differs from an empty string.
   ShortText() = default;
   explicit ShortText(std::string_view text) : has_value_(true) {
     if (text.size() <= kInlineBytes) {

@@ -1,6 +1,6 @@
 # Builds the wheel's C library, for `./dev wheel` and for `pip install` from source. Holdfast is a
 # subproject here, so only the client's dependencies are needed.
-cmake_minimum_required(VERSION 3.25)
+cmake_minimum_required(VERSION 4.4)
 project(holdfast_wheel C CXX)
 cmake_path(SET source NORMALIZE ${CMAKE_CURRENT_SOURCE_DIR}/../..)
 string(REGEX REPLACE "/$" "" source ${source})

@@ -11,7 +11,7 @@ from pathlib import Path
 
 from ci.checkout import Checkout
 
-PROJECT = """cmake_minimum_required(VERSION 3.25)
+PROJECT = """cmake_minimum_required(VERSION 4.4)
 project(small LANGUAGES CXX)
 include(cmake/compiler_cache.cmake)
 foreach(library gRPC::grpc++ protobuf::libprotobuf spdlog::spdlog GTest::gmock)

@@ -10,7 +10,7 @@ from pathlib import Path
 
 from ci.checkout import Checkout
 
-PROJECT = """cmake_minimum_required(VERSION 3.25)
+PROJECT = """cmake_minimum_required(VERSION 4.4)
 project(small LANGUAGES CXX)
 file(APPEND ${PROJECT_SOURCE_DIR}/runs x)
 include_directories(.)

@@ -22,7 +22,7 @@ done
 mkdir "$work/inside"
 cp "$source_dir/client/examples/config_service."* "$work/inside/"
 cat >"$work/inside/CMakeLists.txt" <<'PROJECT'
-cmake_minimum_required(VERSION 3.25)
+cmake_minimum_required(VERSION 4.4)
 project(outside LANGUAGES C CXX)
 enable_testing()
 include(FetchContent)

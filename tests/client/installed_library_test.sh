@@ -36,7 +36,7 @@ int main() {
 }
 TEST
 cat >"$work/cpp/CMakeLists.txt" <<'PROJECT'
-cmake_minimum_required(VERSION 3.25)
+cmake_minimum_required(VERSION 4.4)
 project(outside LANGUAGES C CXX)
 find_package(holdfast 0.5 REQUIRED)
 add_executable(config_service config_service.cc)
@@ -53,7 +53,7 @@ starts "$work/cpp/build/config_service"
 mkdir "$work/c"
 cp "$source_dir/client/examples/config_service.c" "$work/c/"
 cat >"$work/c/CMakeLists.txt" <<'PROJECT'
-cmake_minimum_required(VERSION 3.25)
+cmake_minimum_required(VERSION 4.4)
 project(outside LANGUAGES C)
 find_package(holdfast 0.5 REQUIRED COMPONENTS c)
 add_executable(config_service config_service.c)

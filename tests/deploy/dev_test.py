@@ -60,6 +60,17 @@ class Dev(unittest.TestCase):
         self.install("micromamba", FAKE_CONDA)
         self.assertEqual({self.default_on(release) for release in others}, {"conda"})
 
+    def test_only_a_toolchain_that_is_too_old_is_installed(self):
+        (self.bin / "sort").symlink_to(shutil.which("sort"))
+        script = ("set -euo pipefail; source deps/setup.sh; setup_gcc() { echo gcc; }; "
+                  "setup_cmake() { echo cmake; }; setup_toolchain")
+        for gcc, cmake, installed in (("12", "3.25.1", ["gcc", "cmake"]), ("16.2.0", "4.3.9", ["cmake"]),
+                                      ("9", "4.10.0", ["gcc"]), ("16", "4.4.0", [])):
+            self.install("c++", f"#!/usr/bin/env bash\necho {gcc}\n")
+            self.install("cmake", f"#!/usr/bin/env bash\necho cmake version {cmake}\n")
+            done = self.run_here("bash", "-c", script)
+            self.assertEqual((done.stdout.split(), done.stderr), (installed, ""), (gcc, cmake))
+
     def test_all_missing_programs_are_listed(self):
         done = self.run_here("./dev", "--system", "build")
         self.assertEqual(done.returncode, 1)

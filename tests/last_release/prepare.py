@@ -18,7 +18,7 @@ FROM_THE_RELEASE = ("README.md", "api/", "client/examples/", "docs/", "tests/")
 NOT_PROCESS_TESTS = ("alerts_test", "manual_page_test")
 COUNT_SCENES = ("import page, sys\n"
                 "print(len(page.scenes(open(sys.argv[1], encoding='utf-8').read())))")
-PROJECT = """cmake_minimum_required(VERSION 3.25)
+PROJECT = """cmake_minimum_required(VERSION 4.4)
 project(last_release LANGUAGES NONE)
 enable_testing()
 include([[{root}/cmake/compile_jobs.cmake]])

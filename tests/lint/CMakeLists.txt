@@ -8,6 +8,7 @@ foreach(header IN LISTS headers)
   target_sources(holdfast_public_headers PRIVATE ${CMAKE_CURRENT_BINARY_DIR}/${header}.cc)
 endforeach()
 target_include_directories(holdfast_public_headers PRIVATE ${include})
+set_target_properties(holdfast_public_headers PROPERTIES CXX_STANDARD 20)  # As a service may have.
 target_compile_options(holdfast_public_headers PRIVATE -O0 -g0)
 target_link_libraries(holdfast_public_headers PRIVATE holdfast_warnings)
 

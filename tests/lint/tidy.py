@@ -38,10 +38,18 @@ class Unit:
     reads: frozenset[str]  # The absolute paths of the source and of all that it includes.
 
 
+@functools.cache
+def gcc_directory(compiler: str) -> Path:
+    """Returns the directory from which clang finds the C++ library that the build uses."""
+    libgcc = subprocess.check_output([compiler, "-print-libgcc-file-name"], text=True)
+    return Path(libgcc.strip()).resolve().parent
+
+
 def clang_options(command: str) -> tuple[str, ...]:
     """Keeps the macros, include paths and language standard. The other options are for gcc."""
     words = shlex.split(command.replace("-isystem ", "-isystem"))
-    return tuple(word for word in words if word.startswith(("-D", "-I", "-isystem", "-std=")))
+    return (f"--gcc-install-dir={gcc_directory(words[0])}",
+            *(word for word in words if word.startswith(("-D", "-I", "-isystem", "-std="))))
 
 
 def read_units(build: Path) -> list[Unit]:

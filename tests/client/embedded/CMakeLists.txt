@@ -1,5 +1,5 @@
 # A service's own project, which gets the client library from a git URL. `./dev embed` builds it.
-cmake_minimum_required(VERSION 3.25)
+cmake_minimum_required(VERSION 4.4)
 project(service LANGUAGES C CXX)
 
 include(FetchContent)
