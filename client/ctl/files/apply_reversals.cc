@@ -125,7 +125,7 @@ absl::StatusOr<std::string> FindReversal(const std::string& prefix, const ApplyP
     if (corrected->has_value() && !(*corrected)->contains(change.key())) continue;
     const auto last = ReadHistoryPage(remote, change.key(), true, 1, 0);
     if (!last.ok()) return last.status();
-    if (last->revisions().empty() || !is_correction(last->revisions(0))) continue;
+    if (last->revisions().empty() || NameOfCorrection(last->revisions(0)) == nullptr) continue;
     const absl::StatusOr<bool> reverses = WasEverSo(remote, change);
     if (!reverses.ok()) return reverses.status();
     if (!*reverses) continue;

@@ -22,8 +22,8 @@ void AddPrefixAndPath(CLI::App& command, FilesArgs& args, const char* path, cons
       ->required();
   const auto check_path = [](const std::string& text) { return text.empty() ? "it is empty" : ""; };
   command.add_option(path, args.path, help)->check(check_path)->required();
-  command.add_flag("--permanent-only",
-                   "Has no effect, because keys with a lease or an expiry are always skipped");
+  command.add_flag("--permanent-only")
+      ->description("Has no effect, because keys with a lease or an expiry are always skipped");
   const std::map<std::string, FileFormat> formats = {{"dir", FileFormat::kDirectory},
                                                      {"json", FileFormat::kJson},
                                                      {"yaml", FileFormat::kYaml},
@@ -58,8 +58,8 @@ void AddApply(CLI::App& app, CommandLine& line) {
                  "Only show the differences, and exit with 5 if the change would be refused");
   apply.add_flag("--exit-code", args.exit_code,
                  "Only show the differences, and exit with 1 if there are any");
-  apply.add_flag("--refuse-reversal",
-                 "Has no effect, because this is what happens without --retry");
+  apply.add_flag("--refuse-reversal")
+      ->description("Has no effect, because this is what happens without --retry");
   apply
       .add_option("--document", args.document,
                   "Read this document of a YAML or .properties file; the first one is 1. With "
