@@ -54,7 +54,6 @@ add_library(holdfast_ctl STATIC
   changes/moment.cc
   changes/plan_warnings.cc
   changes/restored_access.cc
-  changes/secrets.cc
   changes/revert_command.cc
   # apply, export
   files/apply_command.cc

@@ -35,17 +35,17 @@ class OneMember(Changes):
             for flag in ("", "--show-secrets"):
                 shown = self.ctl(f"diff 1 now {options} {flag}")
                 if options:
-                    shown = "".join(base64.b64decode(one["after"]["value"]).decode()
+                    shown = "".join(base64.b64decode(one["after"].get("value", "")).decode()
                                     for one in json.loads(shown)["differences"])
-                visible = bool(options or flag)
+                visible = bool(flag)
                 self.assertEqual([secret in shown for secret in secrets], [visible] * 6, shown)
                 self.assertEqual("--show-secrets" in self.said, not visible)
         for command in (f"undo {good}", f"rollback /tls/ --to {good - 1}"):
             self.assertNotIn("c2VjcmV0", self.ctl(f"{command} --dry-run") + self.said)
-            plan = self.json(f"{command} --dry-run")["plan"]
+            self.assertNotIn("value", self.json(f"{command} --dry-run")["plan"]["differences"][0]["before"])
+            plan = self.json(f"{command} --dry-run --show-secrets")["plan"]
             self.assertEqual(base64.b64decode(plan["differences"][0]["before"]["value"]).decode(),
                              pem)
-            self.assertNotIn("masked", plan)
 
         self.ctl("accounts disable eve")
         disabled = self.revision()
@@ -88,15 +88,15 @@ revision {good} """)
         self.assertIn("and 2 more keys", self.ctl("history /c/ --limit 1 --keys 1"))
         self.assertRegex(self.paste(self.suggested("Older revisions", self.said), ""), f"^revision {good} ")
 
-        diff = self.ctl(f"diff {good} /c/")
+        diff = self.ctl(f"diff {good} /c/ --show-secrets")
         self.assertIn(f"--- /c/limits  (revision {good}, 16 bytes)\n+++ /c/limits  (revision {bad}, 17 bytes)\n"
                       "@@ -1,2 +1,2 @@\n-rps 100\n+rps 1000\n burst 5\n", diff)
         self.assertIn("1 key added, 1 changed, 1 removed", self.said)
         then = re.search(rf"revision {good}  (\S+)", self.ctl("history /c/"))[1]
-        self.assertEqual(self.ctl(f"diff {then} NOW /c/"), diff)
+        self.assertEqual(self.ctl(f"diff {then} NOW /c/ --show-secrets"), diff)
         self.assertEqual(self.ctl("diff '0s ago'"), "")
 
-        self.assertIn("+rps 100\n", self.ctl(f"rollback /c/ --to {good} --dry-run --yes"))
+        self.assertIn("+rps 100\n", self.ctl(f"rollback /c/ --to {good} --dry-run --yes --show-secrets"))
         self.assertIn("add --yes", self.ctl(f"rollback /c/ --to {good}", USAGE, b"yes\n"))
         self.assertIn("nothing was changed", self.ask(f"rollback /c/ --to {good}", "\n", USAGE))
         self.assertEqual(self.revision(), bad + 1)
@@ -127,7 +127,7 @@ revision {good} """)
         (last, _) = self.json("history /k --one-key")["revisions"]
         self.assertEqual((last["note"]["why"], last["keys"][0]["key"], last["keys"][0]["deleted"]),
                          ("unused", b64("/k"), True))
-        (difference,) = self.json(f"diff {old} /k --one-key")["differences"]
+        (difference,) = self.json(f"diff {old} /k --one-key --show-secrets")["differences"]
         self.assertEqual((difference["before"]["value"], difference["after"]), (b64("old"), None))
         self.assertFalse(self.json(f"rollback /k --one-key --to {old} --dry-run")["changed"])
         done = self.json(f"rollback /k --one-key --to {old} -y")
@@ -251,7 +251,7 @@ class OtherSetups(Changes):
         self.assertNotIn("quorum", self.said)
         for member in self.members[:2]:
             member.kill()
-        for line, words in (("history", "(4 -> 3 bytes)"), (f"diff {then}", "+bad"),
+        for line, words in (("history", "(4 -> 3 bytes)"), (f"diff {then} --show-secrets", "+bad"),
                             (f"rollback /k --to {then} --dry-run", "+good")):
             self.assertIn(words, self.ctl(line))
             self.assertRegex(self.said, r"no quorum.* age=\d")

@@ -7,7 +7,6 @@ files_test.py BUILD_DIR [TEST...]     (built: holdfastd, holdfastctl)
 import base64
 import json
 import random
-import re
 
 from ctl.changes_base import Changes
 from ctl.shell import ANN, REFUSED, ROOT, UNAVAILABLE, USAGE, main
@@ -30,7 +29,7 @@ class Files(Changes):
         self.put("/c-other", "1")
         before, start = self.held("/c"), self.revision()
         self.tree("conf", {"same": b"1", "old": b"2", "sub/new": b"3", ".git/HEAD": b"x"})
-        output = self.ctl("apply /c/ conf --dry-run")
+        output = self.ctl("apply /c/ conf --dry-run --show-secrets")
         self.assertIn("-1\n+2\n", output)
         self.assertIn("removed only with --prune: 1 key", output)
         self.assertIn("add --yes", self.ctl("apply /c/ conf", USAGE))
@@ -47,51 +46,22 @@ class Files(Changes):
         self.paste(self.suggested("To revert", output))
         self.assertEqual(self.held("/c"), before)
 
-    def test_secrets_are_hidden_in_text_and_in_json_unless_asked_for(self):
+    def test_values_are_shown_only_at_a_terminal_or_on_request(self):
         self.serve()
-        pem = b"-----BEGIN PRIVATE KEY-----\nc2VjcmV0\n-----END PRIVATE KEY-----\n"
-        self.tree("conf", {"key": pem})
-        self.assertNotIn("c2VjcmV0", self.ctl("apply /c/ conf --dry-run"))
-        self.assertIn("c2VjcmV0", self.ctl("apply /c/ conf --dry-run --show-secrets"))
-        for options in ("--dry-run", "--dry-run --show-secrets", "--yes"):
-            result = self.json(f"apply /c/ conf {options}")
-            value = base64.b64decode(result["differences"][0]["after"]["value"])
-            if "--show-secrets" in options:
-                self.assertEqual(value, pem)
-                self.assertNotIn("masked", result)
-            else:
-                self.assertNotIn(b"c2VjcmV0", value)
-                self.assertTrue(result["masked"])
-        self.assertIn("c2VjcmV0", self.ctl("get /c/key"))
-
-    def test_each_form_of_a_private_key_is_hidden_and_nothing_else(self):
-        self.serve()
-
-        def block(label):
-            return b"-----BEGIN %s-----\n%s\n-----END %s-----\n" % (label, b"c2Vj" * 40, label)
-
-        key, public = block(b"ENCRYPTED PRIVATE KEY"), block(b"CERTIFICATE")
-        pgp = block(b"PGP PRIVATE KEY BLOCK")
-        begin, end = key.splitlines()[::2]
-        line = b"c2Vj" * 16
-        cases = [(pgp + public, pgp.replace(b"c2Vj" * 40, b"*") + public),
-                 (b"%s\r\n  %s\r\n  c2\r\nport: 1" % (begin, line), begin + b"\r\n  *\r\nport: 1"),
-                 (b'["%s", "%s", "c2"]' % (begin, line), b'["%s", "*"]' % begin),
-                 (b"%s\nc2==\n%s" % (line, end), b"*\n" + end)]
-        # The blank lines move the key through every position in a line of base64.
-        files = [b"\n" * count + key for count in range(57)]
-        for file in (*files, public + key, b'{"type": "account", "private_key": "abc"}'):
-            wrapped = base64.encodebytes(file).strip()
-            cases += [(b"KEY=%s\nPORT=1" % base64.b64encode(file), b"KEY=*\nPORT=1"),
-                      (wrapped + b"\nport: 1", b"*\nport: 1"),
-                      (b'"\\n%s"' % wrapped.replace(b"\n", b"\\n"), b'"\\n*"')]
-        cases += [(text, text) for text in (base64.encodebytes(public), begin[:-5],
-                                            b"# It starts with %s\nadmin: true" % begin)]
-        texts = {f"{number:03}": text for number, (text, _) in enumerate(cases)}
-        self.tree("conf", {**texts, "private_key": b"/etc/app/key.pem"})
-        shown = [re.sub(rb"\(hidden \w+\)", b"*", base64.b64decode(one["after"]["value"]))
-                 for one in self.json("apply /c/ conf --dry-run")["differences"]]
-        self.assertEqual(shown, [expected for _, expected in cases] + [b"/etc/app/key.pem"])
+        self.tree("conf", {"password": b"sesame"})
+        self.assertIn("add     /c/password\n", self.ctl("apply /c/ conf --dry-run"))
+        self.assertIn("--show-secrets", self.said)
+        self.assertIn("+sesame", self.ctl("apply /c/ conf --dry-run --show-secrets"))
+        self.assertIn("+sesame", self.ask("apply /c/ conf", "no\n", USAGE))
+        self.assertNotIn("sesame", self.ask("apply /c/ conf --keys-only", "no\n", USAGE))
+        shown = self.json("apply /c/ conf --dry-run --show-secrets")
+        self.assertEqual(base64.b64decode(shown["differences"][0]["after"]["value"]), b"sesame")
+        self.assertNotIn("masked", shown)
+        hidden = self.json("apply /c/ conf --yes")
+        self.assertEqual(hidden["differences"][0]["after"], {"size": 6, "mod_revision": 0})
+        self.assertTrue(hidden["masked"])
+        self.tree("conf", {"password": b"other"})
+        self.assertNotRegex(self.ctl("apply /c/ conf --yes") + self.said, "sesame|other")
 
     def test_what_was_confirmed_is_not_applied_over_a_newer_write(self):
         self.serve()

@@ -13,7 +13,7 @@
 #include "client/ctl/changes/changes_text.h"
 #include "client/ctl/changes/moment.h"
 #include "client/ctl/changes/plan_warnings.h"
-#include "client/ctl/changes/secrets.h"
+#include "client/ctl/changes/shown_values.h"
 #include "client/ctl/output.h"
 
 namespace holdfast::ctl {
@@ -66,7 +66,7 @@ std::string EndOfHistory(const Common& common, const ChangesArgs& args,
 class DiffPrinter {
  public:
   DiffPrinter(const Common& common, const ChangesArgs& args, Io io)
-      : json_(common.json), show_secrets_(args.show_secrets), io_(io) {}
+      : json_(common.json), values_(ValuesOfOutput(args.show_secrets, io)), io_(io) {}
 
   void Begin(const v1::DiffResponse& first, const Freshness& fresh) {
     if (!json_) return;
@@ -78,20 +78,20 @@ class DiffPrinter {
     io_.out << head.substr(0, head.rfind('}')) << R"(,"differences":[)";
   }
 
-  void Print(v1::DiffResponse page) {
-    if (!json_ && !show_secrets_ && MaskSecrets(page.mutable_differences())) masked_ = true;
+  void Print(const v1::DiffResponse& page) {
     for (const v1::Difference& difference : page.differences()) {
       if (json_) {
-        io_.out << (std::exchange(any_, true) ? "," : "") << SafeJson(DifferenceJson(difference));
+        io_.out << (any_ ? "," : "") << SafeJson(DifferenceJson(difference, values_));
       } else {
-        io_.out << DifferenceText(difference);
+        io_.out << DifferenceText(difference, values_);
       }
+      any_ = true;
     }
     io_.out << std::flush;
   }
 
   void End(const v1::DiffResponse& first, const Scope& scope) {
-    if (masked_) io_.err << kSecretsAreMasked;
+    if (any_ && values_ == Values::kHidden) io_.err << kValuesAreHidden;
     if (json_) {
       io_.out << "]}\n" << std::flush;
       return;
@@ -102,9 +102,8 @@ class DiffPrinter {
 
  private:
   const bool json_;
-  const bool show_secrets_;
+  const Values values_;
   const Io io_;
-  bool masked_ = false;
   bool any_ = false;
 };
 

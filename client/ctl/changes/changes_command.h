@@ -38,7 +38,7 @@ struct ChangesArgs {
   bool force = false;    // For `undo`: also revert keys that were changed again later.
   bool dry_run = false;
   bool yes = false;           // Do not ask for confirmation.
-  bool show_secrets = false;  // Do not mask password hashes and private keys in text output.
+  bool show_secrets = false;  // Print values even without a terminal.
 };
 
 // Each of the five functions below runs one command, and prints its result or error to `io`.

@@ -26,13 +26,13 @@ json RevisionMetadataJson(bool present, const command::v1::Note& revision_info) 
   return out;
 }
 
-json SideJson(bool present, const v1::Difference::Side& side) {
+json SideJson(bool present, const v1::Difference::Side& side, Values values) {
   if (!present) return nullptr;
-  json out = {{"value", absl::Base64Escape(side.value())},
-              {"size", side.size()},
-              {"mod_revision", side.mod_revision()}};
+  json out = {{"size", side.size()}, {"mod_revision", side.mod_revision()}};
   if (side.lease() != 0) SetId(out, "lease", side.lease());
   if (side.expires() != 0) out["expires"] = side.expires();
+  if (values == Values::kHidden) return out;
+  out["value"] = absl::Base64Escape(side.value());
   if (!side.metadata().empty()) out["metadata"] = absl::Base64Escape(side.metadata());
   return out;
 }
@@ -75,16 +75,16 @@ json HistoryJson(const v1::HistoryResponse& page) {
           {"compact_revision", page.compact_revision()}};
 }
 
-json DifferenceJson(const v1::Difference& difference) {
+json DifferenceJson(const v1::Difference& difference, Values values) {
   return {{"key", absl::Base64Escape(difference.key())},
-          {"before", SideJson(difference.has_before(), difference.before())},
-          {"after", SideJson(difference.has_after(), difference.after())}};
+          {"before", SideJson(difference.has_before(), difference.before(), values)},
+          {"after", SideJson(difference.has_after(), difference.after(), values)}};
 }
 
-json PlanJson(const v1::RestoreResponse& dry_run, int64_t undone) {
+json PlanJson(const v1::RestoreResponse& dry_run, int64_t undone, Values values) {
   json differences = json::array();
   for (const v1::Difference& one : dry_run.differences())
-    differences.push_back(DifferenceJson(one));
+    differences.push_back(DifferenceJson(one, values));
   json conflicts = json::array();
   for (const v1::Conflict& conflict : dry_run.conflicts()) {
     conflicts.push_back({{"key", absl::Base64Escape(conflict.key())},

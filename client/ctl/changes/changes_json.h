@@ -8,6 +8,7 @@
 
 #include <nlohmann/json_fwd.hpp>
 
+#include "client/ctl/changes/shown_values.h"
 #include "holdfast/changes.pb.h"
 
 namespace holdfast::ctl {
@@ -16,10 +17,11 @@ nlohmann::json HeaderJson(const etcdserverpb::ResponseHeader& header);
 // Formats the numbers of added, changed, removed and leased keys.
 nlohmann::json TallyJson(const v1::Tally& tally);
 nlohmann::json HistoryJson(const v1::HistoryResponse& page);
-nlohmann::json DifferenceJson(const v1::Difference& difference);
+// With hidden values, the fields "value" and "metadata" are left out.
+nlohmann::json DifferenceJson(const v1::Difference& difference, Values values);
 // Formats the preview of a revert, from the server's response to a dry run. `undone` is the
 // revision to undo, or 0 for a rollback.
-nlohmann::json PlanJson(const v1::RestoreResponse& dry_run, int64_t undone);
+nlohmann::json PlanJson(const v1::RestoreResponse& dry_run, int64_t undone, Values values);
 // Formats the progress of an unfinished rollback or undo.
 nlohmann::json UnfinishedRollbackJson(const v1::Repair& rollback);
 

@@ -8,6 +8,7 @@
 #include "base/strings.h"
 #include "client/call/wire.h"
 #include "client/ctl/changes/moment.h"
+#include "client/ctl/changes/shown_values.h"
 
 namespace holdfast::ctl {
 namespace {
@@ -40,8 +41,7 @@ void CheckScope(const ChangesArgs& args) {
 }
 
 void AddShowSecrets(CLI::App& command, ChangesArgs& args) {
-  command.add_flag("--show-secrets", args.show_secrets,
-                   "Print password hashes and private keys, which text output otherwise hides");
+  command.add_flag("--show-secrets", args.show_secrets, kShowSecretsHelp);
 }
 
 void AddRevertOptions(CLI::App& command, CommandLine& line) {

@@ -127,7 +127,13 @@ std::string RevisionText(const v1::Revision& revision) {
   return out;
 }
 
-std::string DifferenceText(const v1::Difference& difference, size_t lines_max) {
+std::string DifferenceText(const v1::Difference& difference, Values values, size_t lines_max) {
+  if (values == Values::kHidden) {
+    const char* const verb = !difference.has_before() ? "add"
+                             : difference.has_after() ? "change"
+                                                      : "remove";
+    return fmt::format("{:<6}  {}\n", verb, NameText(difference.key()));
+  }
   const std::string& before = difference.before().value();
   const std::string& after = difference.after().value();
   const bool text = IsText(before) && IsText(after);

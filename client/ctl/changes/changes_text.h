@@ -11,6 +11,7 @@
 #include <string>
 #include <string_view>
 
+#include "client/ctl/changes/shown_values.h"
 #include "client/ctl/commands.h"
 #include "holdfast/changes.pb.h"
 
@@ -38,7 +39,8 @@ std::string RevisionMetadataText(int64_t revision, const command::v1::Note* revi
 std::string RevisionText(const v1::Revision& revision);
 // Returns a unified diff of one key's value, whose hunks are cut after `lines_max` lines. One more
 // line then says how many were omitted. Binary values are shown only by their size and SHA-256.
-std::string DifferenceText(const v1::Difference& difference,
+// With hidden values, the result is one line, such as "change  /config/limits".
+std::string DifferenceText(const v1::Difference& difference, Values values,
                            size_t lines_max = std::numeric_limits<size_t>::max());
 // Describes an unfinished rollback or undo, with the commands that resume or abandon it. It uses
 // `common` as SuggestedCommand does.

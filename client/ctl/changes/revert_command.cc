@@ -22,7 +22,7 @@
 #include "client/ctl/changes/interrupt_message.h"
 #include "client/ctl/changes/plan_warnings.h"
 #include "client/ctl/changes/restored_access.h"
-#include "client/ctl/changes/secrets.h"
+#include "client/ctl/changes/shown_values.h"
 #include "client/ctl/rollouts/rollout_commands.h"
 #include "holdfast/account_records.h"
 
@@ -55,8 +55,7 @@ class RevertCommand {
 
   absl::Status Plan();
   void FindRestoredAccess();
-  void ShowPlan(std::ostream& to) const;
-  std::string PlanText(const google::protobuf::RepeatedPtrField<v1::Difference>& shown) const;
+  std::string PlanText(Values values) const;
   nlohmann::json PlanAsJson() const;
   // Prints the result of a run that has changed nothing, and returns `code`.
   ExitCode FinishUnchanged(ExitCode code, std::string_view message);
@@ -92,6 +91,7 @@ class RevertCommand {
   const ChangesArgs& args_;
   const Io io_;
   ChangesRemote& remote_;
+  const Values values_ = ValuesOfOutput(args_.show_secrets, io_);
 
   v1::RestoreResponse plan_;
   RestoredAccess restored_access_;
@@ -117,7 +117,12 @@ ExitCode RevertCommand::Run() {
   const bool asks = !args_.dry_run && !args_.yes && io_.terminal;
   // If the user is asked to confirm, the preview goes to standard error, so that it is visible even
   // if standard output is redirected.
-  if (asks || !common_.json) ShowPlan(asks ? io_.err : io_.out);
+  if (asks) {
+    io_.err << PlanText(Values::kShown);
+  } else {
+    if (!common_.json) io_.out << PlanText(values_) << std::flush;
+    if (values_ == Values::kHidden && !plan_.differences().empty()) io_.err << kValuesAreHidden;
+  }
   io_.err << restored_access_.Warning();
   if (!args_.resume) io_.err << RevertPlanWarnings(plan_, args_, &remote_);
   if (args_.grouping == v1::KEY_BY_KEY && plan_.parts() < KeysIn(plan_.tally())) {
@@ -186,7 +191,7 @@ void RevertCommand::FindRestoredAccess() {
 }
 
 nlohmann::json RevertCommand::PlanAsJson() const {
-  nlohmann::json plan = PlanJson(plan_, undone_);
+  nlohmann::json plan = PlanJson(plan_, undone_, values_);
   if (restored_access_.count > 0) plan["revived"] = restored_access_.count;
   for (const RestoredAccess::Finding& one : restored_access_.listed) {
     plan["revivals"].push_back({{"key", absl::Base64Escape(one.key)}, {"what", one.description}});
@@ -194,15 +199,7 @@ nlohmann::json RevertCommand::PlanAsJson() const {
   return plan;
 }
 
-void RevertCommand::ShowPlan(std::ostream& to) const {
-  google::protobuf::RepeatedPtrField<v1::Difference> shown = plan_.differences();
-  const bool masked = !args_.show_secrets && MaskSecrets(&shown);
-  to << PlanText(shown) << std::flush;
-  if (masked) io_.err << kSecretsAreMasked;
-}
-
-std::string RevertCommand::PlanText(
-    const google::protobuf::RepeatedPtrField<v1::Difference>& shown) const {
+std::string RevertCommand::PlanText(Values values) const {
   const command::v1::Note* const revision_info = plan_.has_to_note() ? &plan_.to_note() : nullptr;
   std::string out = fmt::format("{} {}", args_.resume ? "The rest of the" : "The", name());
   const std::string within =
@@ -212,7 +209,8 @@ std::string RevertCommand::PlanText(
              : fmt::format(" of {} to\n{}", ScopeText(scope()),
                            RevisionMetadataText(plan_.to_revision(), revision_info));
   out += "\n";
-  for (const v1::Difference& one : shown) out += DifferenceText(one, kPlanLinesPerKey);
+  for (const v1::Difference& one : plan_.differences())
+    out += DifferenceText(one, values, kPlanLinesPerKey);
   const v1::Tally& tally = plan_.tally();
   if (const int64_t more = KeysIn(tally) - plan_.differences_size(); more > 0) {
     const int64_t from = undone_ != 0 ? undone_ : plan_.header().revision();

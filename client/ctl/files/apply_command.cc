@@ -22,7 +22,7 @@
 #include "client/ctl/changes/changes_text.h"
 #include "client/ctl/changes/interrupt_message.h"
 #include "client/ctl/changes/restored_access.h"
-#include "client/ctl/changes/secrets.h"
+#include "client/ctl/changes/shown_values.h"
 #include "client/ctl/clients/served.h"
 #include "client/ctl/files/apply_plan.h"
 #include "client/ctl/files/apply_preview.h"
@@ -81,13 +81,6 @@ absl::StatusOr<FileValues> ReadSource(const FilesArgs& args) {
       fmt::format("{} has no keys: add --allow-empty if that is intended", name));
 }
 
-std::string DifferenceLine(const v1::Difference& difference) {
-  const char* const verb = !difference.has_before() ? "add"
-                           : difference.has_after() ? "change"
-                                                    : "remove";
-  return fmt::format("{:<6}  {}\n", verb, base::EscapeForMessage(difference.key(), 1000));
-}
-
 class ApplyCommand {
  public:
   ApplyCommand(Common common, const FilesArgs& args, Io io, FileValues source, Client* client,
@@ -127,7 +120,7 @@ class ApplyCommand {
   std::string Obstacle() const;
   // Returns a string that is equal for equal plans.
   std::string Fingerprint() const;
-  void ShowPlan(std::ostream& to) const;
+  void ShowPlan(bool is_question) const;
   nlohmann::json Json() const;
   ExitCode Finish(ExitCode code, std::string_view notice) const;
   absl::StatusOr<ApplyPreview> Preview();
@@ -149,7 +142,8 @@ class ApplyCommand {
   // Returns the part of the plan that is shown, as text or as JSON.
   google::protobuf::RepeatedPtrField<v1::Difference> ShownDifferences() const;
   // Returns true, and prints a notice, if it has hidden anything.
-  bool HideSecrets(google::protobuf::RepeatedPtrField<v1::Difference>* shown) const;
+  // `is_question` is set for the preview that a person at the terminal is asked to confirm.
+  Values ValuesToShow(bool is_question) const;
 
   const Common common_;
   const FilesArgs& args_;
@@ -266,7 +260,7 @@ std::optional<ExitCode> ApplyCommand::Attempt() {
        HasOnlyUnguardedMirrors(common_, args_.prefix, static_cast<uint64_t>(read_at_)));
   const bool asks = !args_.dry_run && !args_.yes && io_.terminal && args_.path != "-";
   if (asks || !common_.json) {
-    ShowPlan(asks ? io_.err : io_.out);
+    ShowPlan(asks);
   } else {
     io_.err << GuardWarning();
   }
@@ -366,28 +360,22 @@ std::string ApplyCommand::Fingerprint() const {
 google::protobuf::RepeatedPtrField<v1::Difference> ApplyCommand::ShownDifferences() const {
   const int count = args_.dry_run ? plan_.differences.size()
                                   : std::min(plan_.differences.size(), kAppliedKeysShown);
-  google::protobuf::RepeatedPtrField<v1::Difference> shown(plan_.differences.begin(),
-                                                           plan_.differences.begin() + count);
-  for (v1::Difference& one : shown) {
-    if (args_.keys_only && one.has_before()) one.mutable_before()->clear_value();
-    if (args_.keys_only && one.has_after()) one.mutable_after()->clear_value();
-  }
-  return shown;
+  return {plan_.differences.begin(), plan_.differences.begin() + count};
 }
 
-bool ApplyCommand::HideSecrets(google::protobuf::RepeatedPtrField<v1::Difference>* shown) const {
-  const bool masked = !args_.show_secrets && MaskSecrets(shown);
-  if (masked) io_.err << kSecretsAreMasked;
-  return masked;
+Values ApplyCommand::ValuesToShow(bool is_question) const {
+  if (args_.keys_only) return Values::kHidden;
+  const Values values = ValuesOfOutput(args_.show_secrets || is_question, io_);
+  if (values == Values::kHidden && !plan_.differences.empty()) io_.err << kValuesAreHidden;
+  return values;
 }
 
-void ApplyCommand::ShowPlan(std::ostream& to) const {
-  auto shown = ShownDifferences();
-  HideSecrets(&shown);
-  for (const v1::Difference& one : shown) {
-    to << (args_.keys_only ? DifferenceLine(one)
-                           : DifferenceText(one, args_.dry_run ? SIZE_MAX : kAppliedLinesShown));
-  }
+void ApplyCommand::ShowPlan(bool is_question) const {
+  std::ostream& to = is_question ? io_.err : io_.out;
+  const auto shown = ShownDifferences();
+  const Values values = ValuesToShow(is_question);
+  for (const v1::Difference& one : shown)
+    to << DifferenceText(one, values, args_.dry_run ? SIZE_MAX : kAppliedLinesShown);
   if (const int more = plan_.differences.size() - shown.size(); more > 0) {
     to << fmt::format("And {}; --dry-run shows all.\n", Pluralize(more, "more key"));
   }
@@ -415,10 +403,10 @@ void ApplyCommand::ShowPlan(std::ostream& to) const {
 }
 
 nlohmann::json ApplyCommand::Json() const {
-  auto shown = ShownDifferences();
-  const bool masked = HideSecrets(&shown);
+  const Values values = ValuesToShow(/*is_question=*/false);
   nlohmann::json differences = nlohmann::json::array();
-  for (const v1::Difference& one : shown) differences.push_back(DifferenceJson(one));
+  for (const v1::Difference& one : ShownDifferences())
+    differences.push_back(DifferenceJson(one, values));
   nlohmann::json result = {{"changed", !committed_.empty()},
                            {"revision", committed_.empty() ? read_at_ : committed_.back()},
                            {"batches", committed_},
@@ -427,7 +415,7 @@ nlohmann::json ApplyCommand::Json() const {
                            {"unchanged", plan_.unchanged},
                            {"not_in_source", plan_.not_in_source},
                            {"differences", differences}};
-  if (masked) result["masked"] = true;
+  if (values == Values::kHidden) result["masked"] = true;
   return result;
 }
 

@@ -31,7 +31,7 @@ struct FilesArgs {
   // Commit in several revisions, so that readers may see the change partly done.
   bool in_batches = false;
   bool keys_only = false;     // Show which keys differ, but no values.
-  bool show_secrets = false;  // Do not hide password hashes and private keys.
+  bool show_secrets = false;  // Print values even without a terminal.
 
   bool overwrite = false;   // Let export replace existing files.
   ReadOptions consistency;  // How stale the data that export reads may be.

@@ -6,6 +6,7 @@
 #include "base/strings.h"
 #include "base/user_text.h"
 #include "client/ctl/changes/changes_options.h"
+#include "client/ctl/changes/shown_values.h"
 #include "client/ctl/files/source_tree.h"
 #include "client/ctl/rollouts/rollout_options.h"
 
@@ -74,8 +75,7 @@ void AddApply(CLI::App& app, CommandLine& line) {
                  "Commit at most 1 MiB and 10,000 keys in each revision; readers can then see the "
                  "change partly done");
   apply.add_flag("--keys-only", args.keys_only, "Show which keys differ, but no values");
-  apply.add_flag("--show-secrets", args.show_secrets,
-                 "Do not hide password hashes and private keys");
+  apply.add_flag("--show-secrets", args.show_secrets, kShowSecretsHelp);
   apply.add_flag("--accept", staging.accept,
                  "Let the change pass the guards against mass deletion and growth");
   apply.add_flag("--retry", staging.retry,

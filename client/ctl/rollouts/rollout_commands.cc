@@ -16,7 +16,7 @@
 #include "client/call/wire.h"
 #include "client/ctl/changes/changes_json.h"
 #include "client/ctl/changes/changes_remote.h"
-#include "client/ctl/changes/secrets.h"
+#include "client/ctl/changes/shown_values.h"
 #include "client/ctl/clients/served.h"
 #include "client/ctl/output.h"
 #include "client/ctl/rollouts/rollout_text.h"
@@ -69,7 +69,7 @@ std::string FollowLine(const Common& common, int64_t id) {
 }
 
 ExitCode PrintRolloutOutcome(const Common& common, const v1::Rollout& rollout, Io io) {
-  io.out << (common.json ? SafeJson({{"rollout", RolloutJson(rollout)}})
+  io.out << (common.json ? SafeJson({{"rollout", RolloutJson(rollout, Values::kHidden)}})
                          : fmt::format("Rollout {}: {}", rollout.id(), StateText(rollout, nullptr)))
          << "\n"
          << std::flush;
@@ -239,16 +239,12 @@ ExitCode ShowRollouts(const Common& common, const RolloutArgs& args, Io io) {
     return FollowNewest(common, *remote, *status,
                         args.waits_for_watch ? v1::Rollout::WATCHING : v1::Rollout::TRYING, io);
   }
-  for (auto& staged : *status->mutable_prefixes()) {
-    for (v1::Rollout& rollout : *staged.mutable_rollouts()) {
-      if (!common.json) MaskSecrets(rollout.mutable_differences());
-    }
-  }
+  const Values values = ValuesOfOutput(args.show_secrets, io);
   nlohmann::json prefixes = nlohmann::json::array();
   for (const auto& staged : status->prefixes()) {
     if (args.id != 0 && staged.rollouts().empty()) continue;
-    prefixes.push_back(StagedPrefixJson(staged));
-    if (!common.json) io.out << StagedPrefixText(staged);
+    prefixes.push_back(StagedPrefixJson(staged, values));
+    if (!common.json) io.out << StagedPrefixText(staged, values);
   }
   if (common.json) {
     io.out << SafeJson({{"header", HeaderJson(status->header())},
@@ -312,10 +308,11 @@ ExitCode SteerRollout(const Common& common, const RolloutArgs& args, Io io) {
   }
   if (!response.ok()) return ReportRolloutError(response.status(), io);
   PrintOtherRollouts(*response, io);
-  io.out << (common.json ? SafeJson({{"header", HeaderJson(response->header())},
-                                     {"rollout", RolloutJson(response->rollout())}})
-                         : fmt::format("Rollout {}: {}", response->rollout().id(),
-                                       SteeredText(args.action, *response)))
+  io.out << (common.json
+                 ? SafeJson({{"header", HeaderJson(response->header())},
+                             {"rollout", RolloutJson(response->rollout(), Values::kHidden)}})
+                 : fmt::format("Rollout {}: {}", response->rollout().id(),
+                               SteeredText(args.action, *response)))
          << "\n"
          << std::flush;
   return kOk;

@@ -42,6 +42,7 @@ struct RolloutArgs {
   bool wait = false;
   // Like `wait`, but also waits for the time after the commit in which it may be reverted.
   bool waits_for_watch = false;
+  bool show_secrets = false;  // Print values even without a terminal.
 
   // The options of `canary`: a shell command that exits with 0 if a change is good, its time limit,
   // and labels by which the steps of a rule can select this canary.

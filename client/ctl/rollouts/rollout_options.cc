@@ -11,6 +11,7 @@
 #include "base/strings.h"
 #include "base/user_text.h"
 #include "client/ctl/changes/changes_options.h"
+#include "client/ctl/changes/shown_values.h"
 #include "protocol/labels.h"
 
 namespace holdfast::ctl {
@@ -226,6 +227,7 @@ void AddRollout(CLI::App& app, CommandLine& line) {
   CLI::App& status = *rollout.add_subcommand("status", "Print the rollouts of the staged prefixes");
   status.add_option("PREFIX", args.prefix, "Only this prefix; default: all");
   AddRolloutId(status, args, "Only this rollout");
+  status.add_flag("--show-secrets", args.show_secrets, kShowSecretsHelp);
   status.add_option("--past", args.past, "Number of earlier rollouts to list; at most 100")
       ->transform(IntegerInRange(0, kPastRolloutsMax))
       ->excludes("--id");

@@ -117,7 +117,7 @@ std::string TimeLeftText(const v1::RolloutProgress& progress) {
   return fmt::format(", {} left", absl::FormatDuration(left));
 }
 
-std::string StagedPrefixText(const v1::RolloutStatusResponse::Prefix& staged) {
+std::string StagedPrefixText(const v1::RolloutStatusResponse::Prefix& staged, Values values) {
   std::string text = RuleText(staged.rule()) + "\n";
   if (staged.rollouts().empty()) text += "  no rollout\n";
   for (const v1::Rollout& rollout : staged.rollouts()) {
@@ -133,7 +133,7 @@ std::string StagedPrefixText(const v1::RolloutStatusResponse::Prefix& staged) {
       text += fmt::format("    service {}: {}\n", ShownText(service.name()), VerdictText(service));
     }
     for (const v1::Difference& difference : rollout.differences()) {
-      const std::string lines = DifferenceText(difference, kDifferenceLinesShown);
+      const std::string lines = DifferenceText(difference, values, kDifferenceLinesShown);
       for (const absl::string_view line : absl::StrSplit(lines, '\n', absl::SkipEmpty()))
         absl::StrAppend(&text, "    ", line, "\n");
     }
@@ -153,10 +153,10 @@ nlohmann::json RuleJson(const v1::Rule& rule) {
           {"propose_plain_writes", rule.propose_plain_writes()}};
 }
 
-nlohmann::json RolloutJson(const v1::Rollout& rollout) {
+nlohmann::json RolloutJson(const v1::Rollout& rollout, Values values) {
   nlohmann::json differences = nlohmann::json::array();
   for (const v1::Difference& one : rollout.differences())
-    differences.push_back(DifferenceJson(one));
+    differences.push_back(DifferenceJson(one, values));
   return {{"id", rollout.id()},
           {"prefix", absl::Base64Escape(rollout.prefix())},
           {"state", absl::AsciiStrToLower(v1::Rollout::State_Name(rollout.state()))},
@@ -176,10 +176,10 @@ nlohmann::json RolloutJson(const v1::Rollout& rollout) {
           {"differences", differences}};
 }
 
-nlohmann::json StagedPrefixJson(const v1::RolloutStatusResponse::Prefix& staged) {
+nlohmann::json StagedPrefixJson(const v1::RolloutStatusResponse::Prefix& staged, Values values) {
   nlohmann::json out = {{"rule", RuleJson(staged.rule())}, {"rollouts", nlohmann::json::array()}};
   for (const v1::Rollout& rollout : staged.rollouts())
-    out["rollouts"].push_back(RolloutJson(rollout));
+    out["rollouts"].push_back(RolloutJson(rollout, values));
   if (!staged.has_progress()) return out;
   const v1::RolloutProgress& progress = staged.progress();
   nlohmann::json services = nlohmann::json::array();

@@ -8,6 +8,7 @@
 
 #include <nlohmann/json_fwd.hpp>
 
+#include "client/ctl/changes/shown_values.h"
 #include "holdfast/rollouts.pb.h"
 
 namespace holdfast::ctl {
@@ -20,10 +21,10 @@ std::string StateText(const v1::Rollout& rollout, const v1::RolloutProgress* pro
 // Returns text such as ", 41s left", or "" if the remaining time is not known.
 std::string TimeLeftText(const v1::RolloutProgress& progress);
 // Returns the rule of a prefix, followed by a few lines for each of its rollouts.
-std::string StagedPrefixText(const v1::RolloutStatusResponse::Prefix& staged);
+std::string StagedPrefixText(const v1::RolloutStatusResponse::Prefix& staged, Values values);
 
 nlohmann::json RuleJson(const v1::Rule& rule);
-nlohmann::json RolloutJson(const v1::Rollout& rollout);
-nlohmann::json StagedPrefixJson(const v1::RolloutStatusResponse::Prefix& staged);
+nlohmann::json RolloutJson(const v1::Rollout& rollout, Values values);
+nlohmann::json StagedPrefixJson(const v1::RolloutStatusResponse::Prefix& staged, Values values);
 
 }  // namespace holdfast::ctl
