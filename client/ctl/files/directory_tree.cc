@@ -150,9 +150,7 @@ absl::Status ReplaceFileIn(const base::OwnedFd& parent, const TreePath& path,
   if (!parent.valid()) return TreeError("open the directory of", path, errno);
   const std::string name = path.filename();
   const std::string temporary = fmt::format("..holdfast-export-{}", getpid());
-  struct stat old = {};
-  const bool replaces = fstatat(parent.get(), name.c_str(), &old, 0) == 0 && S_ISREG(old.st_mode);
-  const mode_t mode = replaces ? S_IRUSR | S_IWUSR : DEFFILEMODE;
+  const mode_t mode = S_IRUSR | S_IWUSR;  // Any value may be a secret.
   auto file = base::AtomicFile::Create(
       temporary,
       {.to_status = TreeError, .directory = parent.get(), .mode = mode, .is_durable = sync});

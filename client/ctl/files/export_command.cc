@@ -80,6 +80,13 @@ ExitCode ExportFiles(const Common& common, const FilesArgs& args, Io io) {
   ReadOptions options = args.consistency;
   auto read =
       (*client)->Scan(args.prefix, options.Deadline(common.timeout).MaxEntries(kSourceKeysMax));
+  if (absl::IsResourceExhausted(read.status()) &&
+      base::Message(read.status()).contains("max_entries")) {
+    io.err << fmt::format(
+        "holdfastctl: {} has more than {} keys; nothing was written: export longer prefixes\n",
+        ScopeText({args.prefix}), kSourceKeysMax);
+    return kRefused;
+  }
   if (!read.ok()) return Complain(read.status(), io.err);
   if (const size_t skipped = std::erase_if(read->value, IsTemporary); skipped > 0) {
     io.err << fmt::format("holdfastctl: skipped {} with a lease or an expiry\n",
