@@ -178,6 +178,14 @@ absl::Status CheckServiceArgs(const ServiceArgs& args) {
     return absl::InvalidArgumentError(
         "name its keys with --read PREFIX, --write PREFIX or --accounts PREFIX");
   }
+  for (const auto* const prefixes : {&args.read, &args.write}) {
+    for (const std::string& prefix : *prefixes) {
+      if (prefix.ends_with('/')) continue;
+      return absl::InvalidArgumentError(fmt::format(
+          R"(the prefix "{0}" would also grant keys such as "{0}-other": end it with a slash, and repeat the option for each prefix. `role grant-permission` grants any other keys)",
+          base::EscapeForMessage(prefix)));
+    }
+  }
   for (const std::string& prefix : args.accounts) {
     const std::string flaw =
         internal::AccountPrefixesError(prefix, accounts::SigningPrefixOf(prefix));
