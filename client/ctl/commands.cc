@@ -167,7 +167,13 @@ std::string TwoStoresText(const std::vector<EndpointStatus>& all) {
     for (const auto& [endpoint, other] : stores) {
       const protocol::Lineage lineage = protocol::Compare(store, other);
       const bool related = lineage != protocol::Lineage::kUnrelated;
-      if (store == other || (!related && store.cluster_id != other.cluster_id)) continue;
+      if (store == other) continue;
+      if (!related && store.cluster_id != other.cluster_id) {
+        return fmt::format(
+            "{} and {} belong to different clusters ({:x} and {:x}), so clients of both get "
+            "different data: check the endpoints, and each member's initial-cluster",
+            endpoint, one.endpoint, other.cluster_id, store.cluster_id);
+      }
       return fmt::format(
           "{} and {} are two different stores (incarnations {:x} and {:x}): {} "
           "(docs/run/two-stores.md)",
