@@ -66,6 +66,11 @@ absl::StatusOr<std::vector<Generation>> ListBackups(const std::string& dir,
                                                     std::vector<StrayBackup>* strays = nullptr);
 std::string BackupName(int generation, int64_t after, int64_t revision, int64_t repeat = 0);
 
+// Returns whether it is certain that neither store was restored or recovered from the other.
+inline bool AreUnrelated(const protocol::StoreId& one, const protocol::StoreId& other) {
+  return one.known() && other.known() &&
+         protocol::Compare(one, other) == protocol::Lineage::kUnrelated;
+}
 // Returns whether `file` may have newer data than `other`.
 bool MayBeNewer(const BackupFile& file, const BackupFile& other);
 // Returns a sentence about the revisions of one store that lie between two files and that neither

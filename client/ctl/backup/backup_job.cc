@@ -240,6 +240,12 @@ absl::Status BackupRound::Begin() {
     now_ = *state;
   }
   began_ = absl::Now();
+  if (!all_.empty() && AreUnrelated(all_.back().store(), now_.store)) {
+    return absl::FailedPreconditionError(fmt::format(
+        "{} has the backups of another store, so nothing was backed up. If this cluster has lost "
+        "its data, restore it from there. Otherwise back it up into a new directory",
+        args_.dir));
+  }
   return absl::OkStatus();
 }
 

@@ -129,31 +129,39 @@ bool Adjoins(const Generation& one, const Generation& next) {
   return last.revision == first.revision && last.header.epoch() == first.header.epoch();
 }
 
-// Two generations can have one revision with different data after the disks were reverted, and a
-// cluster that has lost all its disks is backed up as a new, nearly empty one.
-void WarnOfOtherHistory(const std::vector<Generation>& all, const Generation& chosen,
-                        const RestorePoint& point, std::ostream& err) {
+// Two generations can have one revision with different data after the disks were reverted. The
+// directory can also have a cluster that had lost all its disks and started empty.
+absl::Status CheckIsOneHistory(const std::vector<Generation>& all, const Generation& chosen,
+                               const RestorePoint& point) {
+  for (const Generation& other : all) {
+    const bool is_unrelated = AreUnrelated(other.store(), chosen.store());
+    const bool has_same_revision = point.revision != 0 && &other < &chosen &&
+                                   CanRestore(other, point) &&
+                                   !(other.store() == chosen.store() && Adjoins(other, chosen));
+    if (!is_unrelated && !has_same_revision) continue;
+    return absl::FailedPreconditionError(fmt::format(
+        "the generations {} and {} {}. Nothing was restored: see `holdfastctl backup list`, and "
+        "choose with --generation",
+        std::min(other.number, chosen.number), std::max(other.number, chosen.number),
+        is_unrelated ? "are of unrelated stores, and the later one may have started empty"
+                     : fmt::format("both contain a revision {}, possibly from different histories",
+                                   point.revision)));
+  }
+  return absl::OkStatus();
+}
+
+// An earlier generation reaches a later revision if the members were reverted to disk snapshots.
+void WarnOfRevertedDisks(const std::vector<Generation>& all, const Generation& chosen,
+                         std::ostream& err) {
   for (auto i = static_cast<size_t>(&chosen - all.data()); i-- > 0;) {
     const BackupFile& last = all[i].files.back();
-    const bool adjoins = all[i].store() == chosen.store() && Adjoins(all[i], chosen);
-    if (point.revision != 0 && CanRestore(all[i], point) && !adjoins) {
-      err << fmt::format(
-          "holdfastctl: WARNING: the generations {} and {} both contain a revision {}, possibly "
-          "from different histories. Restoring the newer one. Use --generation to choose\n",
-          all[i].number, chosen.number, point.revision);
-      return;
-    }
-    const bool is_unrelated =
-        all[i].store().known() &&
-        protocol::Compare(all[i].store(), chosen.store()) == protocol::Lineage::kUnrelated;
-    if (point.revision == 0 && (is_unrelated || last.revision > chosen.files.back().revision)) {
-      err << fmt::format(
-          "holdfastctl: WARNING: restoring generation {}, which ends at revision {}, although "
-          "generation {} reaches revision {} of another history. The cluster may have lost its "
-          "data in between. Use --generation to choose\n",
-          chosen.number, chosen.files.back().revision, all[i].number, last.revision);
-      return;
-    }
+    if (last.revision <= chosen.files.back().revision) continue;
+    err << fmt::format(
+        "holdfastctl: WARNING: restoring generation {}, which ends at revision {}, although "
+        "generation {} reaches revision {} of another history. The cluster may have lost its "
+        "data in between. Use --generation to choose\n",
+        chosen.number, chosen.files.back().revision, all[i].number, last.revision);
+    return;
   }
 }
 
@@ -228,6 +236,9 @@ absl::StatusOr<RestoreChain> ChooseChain(const std::string& dir, const RestorePo
         : point.unix_ms != 0 ? "the data of " + TimeText(point.unix_ms)
                              : "any data"));
   }
+  if (point.generation == 0) {
+    if (absl::Status status = CheckIsOneHistory(*all, *chosen, point); !status.ok()) return status;
+  }
   const int64_t last = chosen->files.back().revision;
   absl::StatusOr<int64_t> revision = point.revision != 0 ? point.revision : last;
   if (point.unix_ms != 0) revision = RevisionWrittenBy(*chosen, point.unix_ms, err);
@@ -237,8 +248,10 @@ absl::StatusOr<RestoreChain> ChooseChain(const std::string& dir, const RestorePo
         !status.ok())
       return status;
   }
-  if (point.generation == 0) WarnOfOtherHistory(*all, *chosen, point, err);
-  if (point.generation == 0 && point.revision == 0) WarnOfForcedRecovery(*all, *chosen, err);
+  if (point.generation == 0 && point.revision == 0) {
+    WarnOfRevertedDisks(*all, *chosen, err);
+    WarnOfForcedRecovery(*all, *chosen, err);
+  }
   if (*revision == last) WarnOfLaterTime(*all, *chosen, point.unix_ms, err);
   return ChainTo(*chosen, *revision, point.unix_ms);
 }
