@@ -205,8 +205,8 @@ absl::StatusOr<Identity> Accounts::CheckPassword(std::string_view name,
   if (!view.ok()) return view.status();
   const auto credential = view->snapshot.FindUser(name);
   const std::string hash = credential.ok() ? credential->user.hash : "";
-  // Truncate the password, because one excess byte already makes it wrong.
-  const base::Secret secret(password.substr(0, base::kPasswordBytesMax + 1));
+  // An imported hash may be of a longer password, of which bcrypt has read only the beginning.
+  const base::Secret secret(password.substr(0, base::kPasswordBytesMax));
   const auto compute = [&] {
     // Do the same work for a name without a hash, so that timing does not reveal names (Accounts
     // U9).

@@ -222,7 +222,7 @@ class Commands(Store):
         self.assertEqual(self.run_accounts("import users")["added"], 2)
         self.run_accounts("remove eve")
         self.run_accounts("password bob --no-password")
-        said = self.ctl("accounts import users")
+        said = self.ctl("accounts import -", given=f"bob:{HASH}\neve:{HASH}\n".encode())
         self.assertRegex(said, r"another hash.*: 1 \(bob\)\nRemoved earlier.*: 1 \(eve\)")
         self.assertEqual(self.ctl("get /accounts/users/ --prefix --keys-only").split(), ["/accounts/users/bob"])
 

@@ -47,8 +47,11 @@ absl::Status ParseUserLine(const AccountsArgs& args, int number, std::string_vie
                                {user->first, accounts::ToJson(UserOfArgs(args, hash))});
 }
 
-absl::StatusOr<HtpasswdFile> ReadHtpasswd(const AccountsArgs& args) {
-  std::ifstream in(args.subject, std::ios::binary);
+absl::StatusOr<HtpasswdFile> ReadHtpasswd(const AccountsArgs& args, std::istream& standard_input) {
+  std::ifstream named;
+  if (args.subject != "-") named.open(args.subject, std::ios::binary);
+  std::istream& in = args.subject == "-" ? standard_input : named;
+  if (!in) return absl::InvalidArgumentError(std::generic_category().message(errno));
   HtpasswdFile file;
   std::string line(accounts::kRecordBytesMax, '\0');
   int number = 1;
@@ -57,8 +60,7 @@ absl::StatusOr<HtpasswdFile> ReadHtpasswd(const AccountsArgs& args) {
     const absl::Status status = ParseUserLine(args, number, {line.data(), size}, file);
     if (!status.ok()) return About(fmt::format("line {}", number), status);
   }
-  if (!in.is_open() || in.bad())
-    return absl::InvalidArgumentError(std::generic_category().message(errno));
+  if (in.bad()) return absl::InvalidArgumentError(std::generic_category().message(errno));
   if (!in.eof())
     return absl::InvalidArgumentError(
         fmt::format("line {} is too long, or lines end with CR alone", number));
@@ -88,7 +90,7 @@ std::string LineOfUsers(std::string_view what, const std::vector<std::string>& n
 // than the accounts, so it neither changes a user nor brings a removed one back.
 AccountsResult ImportUsers(AccountsHandler& handler) {
   const AccountsArgs& args = handler.args;
-  auto file = ReadHtpasswd(args);
+  auto file = ReadHtpasswd(args, handler.io.in);
   if (!file.ok()) return About(base::EscapeForMessage(args.subject), file.status());
   std::map<std::string, std::string>& hashes = file->hashes;
   const std::string folder = accounts::UserPath(args.prefix, "");

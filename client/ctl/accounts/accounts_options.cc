@@ -105,10 +105,10 @@ void DeclareAccounts(CLI::App& group, AccountsArgs& args) {
     return command;
   };
   WithNote(WithScopes(WithPassword(add("add", "USER", "Add a user"), args), args), args);
-  WithScopes(
-      add("import", "FILE",
-          "Add the users of an htpasswd file with bcrypt hashes, except existing and removed ones"),
-      args);
+  WithScopes(add("import", "FILE",
+                 "Add the users of an htpasswd file with bcrypt hashes, except existing and "
+                 "removed ones; - is standard input"),
+             args);
   WithPassword(add("password", "USER", "Change a password, which ends the user's sessions"), args);
   WithScopes(add("scopes", "USER", "Replace a user's scopes, fresh scopes, or both"), args);
   add("disable", "USER", "Disable a user and its API keys, and end its sessions");
