@@ -495,8 +495,9 @@ os.wait()""")
         agent = self.spawn("holdfast-agent --config agent.json", stderr=None)
         self.addCleanup(lambda: (agent.terminate(), agent.wait()))
         self.spawn("holdfastctl --service-dir root watch /c/")
-        self.add_service("plain --read /c/ --read /d/*")
-        self.assertIn("* and commas are ordinary characters", self.said)
+        for prefix in ("/c", "/c/*", "/c/,/d/"):
+            self.assertIn("must end with a slash", self.ctl(f"service add p plain --read {prefix}", USAGE))
+        self.add_service("plain --read /c/")
         self.deliver("plain")
         self.spawn("holdfastctl --service-dir plain watch /c/")
         eventually(lambda: [(one["service"], one["survives"]) for one in self.diagnosis()["outlook"]]

@@ -180,10 +180,11 @@ absl::Status CheckServiceArgs(const ServiceArgs& args) {
   }
   for (const auto* const prefixes : {&args.read, &args.write}) {
     for (const std::string& prefix : *prefixes) {
-      if (prefix.ends_with('/')) continue;
-      return absl::InvalidArgumentError(fmt::format(
-          R"(the prefix "{0}" would also grant keys such as "{0}-other": end it with a slash, and repeat the option for each prefix. `role grant-permission` grants any other keys)",
-          base::EscapeForMessage(prefix)));
+      if (prefix.ends_with('/') && prefix.find_first_of("*,") == prefix.npos) continue;
+      return absl::InvalidArgumentError(
+          fmt::format("the prefix {} must end with a slash, and have no * or comma: repeat the "
+                      "option for each prefix, or grant other keys with `role grant-permission`",
+                      base::EscapeForMessage(prefix)));
     }
   }
   for (const std::string& prefix : args.accounts) {
@@ -249,13 +250,6 @@ bool ApplyServiceDir(const CLI::App& app, const ServiceArgs& args, Common& commo
 ExitCode AddService(const Common& common, const ServiceArgs& args, Io io) {
   if (const absl::Status status = CheckServiceArgs(args); !status.ok())
     return Complain(status, io.err);
-  const auto looks_like_pattern = [](const std::string& prefix) {
-    return prefix.find_first_of("*,") != std::string::npos;
-  };
-  if (std::ranges::any_of(args.read, looks_like_pattern) ||
-      std::ranges::any_of(args.write, looks_like_pattern))
-    io.err << "holdfastctl: warning: * and commas are ordinary characters of a prefix; repeat the "
-              "option for each prefix\n";
   auto directory = OpenClusterDirectory(args.certs);
   if (!directory.ok()) return Complain(directory.status(), io.err);
   const std::filesystem::path clients = std::filesystem::path(args.certs.dir) / "clients";
