@@ -98,6 +98,24 @@ class Files(Changes):
         self.ctl("apply /c/ empty --prune --yes --allow-empty")
         self.assertIn("no keys", self.ctl("export /c/ out", NOT_FOUND))
 
+    def test_new_files_of_an_export_are_private(self):
+        self.serve()
+        self.put("/c/key", "secret")
+        self.put("/c/page", "new")
+        self.tree("dir", {"page": b"old"})
+        (self.folder / "dir/page").chmod(0o644)
+        self.ctl("export /c/ dir --overwrite")
+        self.ctl("export /c/ all.json")
+        modes = [(self.folder / name).stat().st_mode & 0o777 for name in ("dir/key", "all.json", "dir/page")]
+        self.assertEqual(modes, [0o600, 0o600, 0o644])
+
+    def test_a_rule_keeps_the_options_that_are_omitted(self):
+        self.serve()
+        first = self.json("rule set /c/ --staged --services web --tolerate 2 --watch-time 1m")["rule"]
+        second = self.json("rule set /c/ --staged --step-time 7s")["rule"]
+        self.assertEqual(second, {**first, "step_ms": 7000})
+        self.assertEqual(self.json("rule set /c/ --staged --services all")["rule"], {**second, "services": []})
+
     def test_export_and_apply_are_the_identity(self):
         rng = random.Random(SEED)
         self.serve()
