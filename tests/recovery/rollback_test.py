@@ -149,6 +149,7 @@ class Backups(RolledBack):
         done = run("holdfastctl", "snapshot", "restore", self.folder / "backups", "--revision",
                    str(2 + LOST_WRITES), "--data-dir", self.folder / "ambiguous")
         self.assertIn("possibly from different histories", done.stderr)
+        self.assertFalse((self.folder / "ambiguous").exists())
 
     def test_a_restart_is_continued_by_an_increment(self):
         self.begin()

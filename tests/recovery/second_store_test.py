@@ -42,7 +42,19 @@ class Unrelated(OperatorTest):
         self.members[1].start()
         self.settle()
         await_result(lambda: agent.client().local("/config/a").value == "staging")
-        self.assertEqual(run(*backup).returncode, 0)
+        refused = run(*backup)
+        self.assertEqual(refused.returncode, REFUSED)
+        self.assertIn("has the backups of another store", refused.stderr)
+
+        # An earlier release has let both stores into one directory.
+        self.assertEqual(run(*backup[:-1], self.folder / "new").returncode, 0)
+        [full] = (self.folder / "new").glob("g00001-*")
+        full.rename(self.folder / "backups" / full.name.replace("g00001", "g00002"))
+        files = ("holdfastctl", "backup", "list", self.folder / "backups", "--files")
+        refused = run(*files)
+        self.assertEqual(refused.returncode, REFUSED)
+        self.assertIn("unrelated stores", refused.stderr)
+        self.assertIn("g00001-full", run(*files, "--generation", "1").stdout)
 
 
 class Forced(OperatorTest):
