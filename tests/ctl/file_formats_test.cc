@@ -73,6 +73,8 @@ TEST(FileFormats, PropertiesAreReadAsJavaReadsThem) {
   EXPECT_THAT(DecodeErrorOf(kProperties, "a=1\npath=C:\\users"), HasSubstr("line 2: \\u is not"));
   EXPECT_THAT(DecodeErrorOf(kProperties, "a=\\ud83d"), HasSubstr("line 1: \\u is not"));
   EXPECT_THAT(DecodeErrorOf(kProperties, "a=1\na=2"), HasSubstr("given twice"));
+  EXPECT_EQ(DecodeFile(kProperties, "a=1\nb=2\na=1").value_or(FileValues()),
+            (FileValues{{"a", "1"}, {"b", "2"}}));
   EXPECT_THAT(DecodeErrorOf(kProperties, "a\u00a0= 1"), HasSubstr("no-break space"));
 }
 

@@ -22,6 +22,10 @@ absl::Status TooManyValues(size_t line) {
   return ErrorAtLine(line, fmt::format("the file has more than {} values", kSourceValuesMax));
 }
 
+bool IsSameScalar(const SourceNode& one, const SourceNode& other) {
+  return one.depth == 0 && one.kind == other.kind && one.text == other.text;
+}
+
 absl::Status GivenTwice(std::string_view name, size_t line, size_t first_line) {
   return ErrorAtLine(line, fmt::format("'{}' is given twice; see also line {}",
                                        base::EscapeForMessage(name), first_line));
@@ -154,12 +158,18 @@ absl::Status SourceTreeBuilder::Close() {
 // Resolves YAML merge keys. The map's own names take precedence, and then those of the earlier
 // merged maps.
 absl::Status SourceTreeBuilder::Merge(SourceNode* map) {
-  std::map<std::string, size_t> lines;
+  std::map<std::string, size_t> places;  // In `own`.
+  std::vector<SourceNode::Member> own;
   std::vector<SourceNode::Ref> merged;
   for (const SourceNode::Member& member : map->members) {
     if (!member.merges) {
-      const auto [first, is_new] = lines.try_emplace(member.name, member.line);
-      if (!is_new) return GivenTwice(member.name, member.line, first->second);
+      const auto [place, is_new] = places.try_emplace(member.name, own.size());
+      if (is_new) {
+        own.push_back(member);
+      } else if (const auto& first = own[place->second];
+                 !IsSameScalar(*first.value, *member.value)) {
+        return GivenTwice(member.name, member.line, first.line);
+      }
     } else if (member.value->kind != NodeKind::kList) {
       merged.push_back(member.value);
     } else {
@@ -168,13 +178,13 @@ absl::Status SourceTreeBuilder::Merge(SourceNode* map) {
     }
     if (values_ > kSourceValuesMax) return TooManyValues(member.line);
   }
-  std::erase_if(map->members, [](const SourceNode::Member& member) { return member.merges; });
+  map->members = std::move(own);
   for (const SourceNode::Ref& other : merged) {
     if (other->kind != NodeKind::kMap) return ErrorAtLine(map->line, "<< can only merge maps");
     for (const SourceNode::Member& member : other->members) {
       values_ += member.name.size() / 64;  // This also limits copies of long names.
       if (absl::Status status = CountValue(map->line); !status.ok()) return status;
-      if (lines.try_emplace(member.name, member.line).second) map->members.push_back(member);
+      if (places.try_emplace(member.name).second) map->members.push_back(member);
     }
   }
   return absl::OkStatus();
