@@ -7,6 +7,7 @@ languages_test.py BUILD_DIR SOURCE_DIR [TEST...]
 (built: holdfastd, holdfastctl, holdfast-agent, holdfast_c)
 """
 
+import contextlib
 import json
 import re
 import shutil
@@ -14,7 +15,7 @@ import subprocess
 from urllib.parse import unquote
 
 from agent.agents import BUILD, SOURCE, main, prefix
-from agent.calls import base64_of, fetch
+from agent.calls import base64_of, connect, fetch
 from harness.waiting import eventually
 from server.rollouts.staged import Staged, holdfast
 
@@ -72,6 +73,12 @@ class Logins(WithAccounts):
             self.assertEqual(self.check("Bearer " + self.key, query).status, status)
         self.assertEqual(fetch(self.logins, "/v3/kv/range", {"key": "YQ=="}).status, 404)
         self.assertEqual(fetch(self.subject.address, "/login/check").status, 404)
+
+    def test_no_method_passes_without_a_credential(self):
+        for method in ("OPTIONS", "HEAD", "POST", "DELETE"):
+            with contextlib.closing(connect(self.logins)) as connection:
+                connection.request(method, "/login/check")
+                self.assertEqual(connection.getresponse().status, 401, method)
 
     def test_a_name_stays_text(self):
         name = 'zoë+%0d;"x",y'

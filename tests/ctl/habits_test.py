@@ -4,7 +4,7 @@
 import subprocess
 
 from ctl.changes_base import Changes, b64
-from ctl.shell import USAGE, main
+from ctl.shell import REFUSED, USAGE, main
 from harness.waiting import PATIENCE
 
 
@@ -104,6 +104,10 @@ class EverydayUse(Changes):
             self.assertEqual((self.held(prefix), self.revision() - deleted), (held, revisions))
             self.assertEqual("restart the API servers" in self.said, options == "--keys-together")
             self.assertLess(self.said.count("\n"), 5)
+
+    def test_status_fails_on_members_of_different_clusters(self) -> None:
+        both = ",".join((self.serve(), self.serve()))
+        self.assertIn("belong to different clusters", self.ctl("status", REFUSED, ENDPOINTS=both))
 
 
 if __name__ == "__main__":
