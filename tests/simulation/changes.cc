@@ -90,8 +90,9 @@ const Command& Apply(World& world, ChangeMode mode) {
 
 // Changes or deletes one key, with `apply`, `put` or `del`. Callers never delete the first key, so
 // the deletion guard has no reason to reject the change.
-const Command& ChangeKey(World& world, const std::string& key,
-                         const std::optional<std::string>& value, ChangeMode mode, Dice& dice) {
+[[gnu::no_dangling]] const Command& ChangeKey(World& world, const std::string& key,
+                                              const std::optional<std::string>& value,
+                                              ChangeMode mode, Dice& dice) {
   Values values = world.repository.back();
   values.erase(key);
   if (value.has_value()) values[key] = *value;
