@@ -2,7 +2,6 @@
 
 #include <algorithm>
 
-#include "agent/serve/reads.h"
 #include "agent/store/member_call.h"
 #include "client/call/channel.h"
 #include "client/call/outcome.h"
@@ -53,11 +52,11 @@ bool HasHadNoEffect(std::string_view path, const grpc::Status& status) {
 }  // namespace
 
 bool IsOfPlainClient(std::string_view path, const server::CallContext& context) {
-  return !path.starts_with("/holdfast.") &&
+  // A local call comes from the JSON gateway or Workers KV, whose clients retry after a 503.
+  return !context.IsLocal() && !path.starts_with("/holdfast.") &&
          !context.Metadata("user-agent").value_or("").ends_with(internal::kUserAgent) &&
          !context.Metadata(protocol::kOwnStoreKey).has_value() &&
-         !context.Metadata(server::kSessionKey).has_value() &&
-         !context.Metadata(kWorkersKvKey).has_value();
+         !context.Metadata(server::kSessionKey).has_value();
 }
 
 grpc::Status StatusForPlainClient(std::string_view path, bool is_read_only,
