@@ -120,8 +120,8 @@ ExitCode RevertCommand::Run() {
   if (asks) {
     io_.err << PlanText(Values::kShown);
   } else {
-    if (!common_.json) io_.out << PlanText(values_) << std::flush;
     if (values_ == Values::kHidden && !plan_.differences().empty()) io_.err << kValuesAreHidden;
+    if (!common_.json) io_.out << PlanText(values_) << std::flush;
   }
   io_.err << restored_access_.Warning();
   if (!args_.resume) io_.err << RevertPlanWarnings(plan_, args_, &remote_);

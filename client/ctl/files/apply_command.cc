@@ -364,16 +364,14 @@ google::protobuf::RepeatedPtrField<v1::Difference> ApplyCommand::ShownDifference
 }
 
 Values ApplyCommand::ValuesToShow(bool is_question) const {
-  if (args_.keys_only) return Values::kHidden;
-  const Values values = ValuesOfOutput(args_.show_secrets || is_question, io_);
-  if (values == Values::kHidden && !plan_.differences.empty()) io_.err << kValuesAreHidden;
-  return values;
+  return args_.keys_only ? Values::kHidden : ValuesOfOutput(args_.show_secrets || is_question, io_);
 }
 
 void ApplyCommand::ShowPlan(bool is_question) const {
   std::ostream& to = is_question ? io_.err : io_.out;
   const auto shown = ShownDifferences();
   const Values values = ValuesToShow(is_question);
+  if (values == Values::kHidden && !args_.keys_only && !shown.empty()) io_.err << kValuesAreHidden;
   for (const v1::Difference& one : shown)
     to << DifferenceText(one, values, args_.dry_run ? SIZE_MAX : kAppliedLinesShown);
   if (const int more = plan_.differences.size() - shown.size(); more > 0) {
