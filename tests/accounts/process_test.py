@@ -49,7 +49,7 @@ class Store(Base):
         self.client = None
 
     def config(self, prefixes: list = PREFIXES) -> dict:
-        return {"endpoints": [self.endpoints], "disk_dir": str(self.folder / "cache"), "prefixes": prefixes}
+        return {"endpoints": self.endpoints.split(","), "disk_dir": str(self.folder / "cache"), "prefixes": prefixes}
 
     def open(self, prefixes: list = PREFIXES, **settings) -> None:
         self.client = self.enterContext(holdfast.Client(**self.config(prefixes) | settings))

@@ -8,7 +8,7 @@ import importlib.util
 import os
 import sys
 
-from agent.agents import BUILD, SOURCE, AgentTest, holdfastctl, main, prefix
+from agent.agents import BUILD, GUARDS, SOURCE, AgentTest, holdfastctl, main, prefix
 from harness.waiting import eventually
 
 # The generated protobuf modules are in a package that is also called holdfast.
@@ -32,7 +32,7 @@ class Decisions(AgentTest):
 
     def open(self, endpoint):
         client = library.Client(endpoints=[endpoint], disk_dir=str(self.folder / "service"),
-                                prefixes=[prefix()])
+                                prefixes=[prefix(**GUARDS)])
         self.addCleanup(client.close)
         return client, client.mirror(KEY)
 

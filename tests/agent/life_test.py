@@ -104,7 +104,7 @@ class Checks(WithStore):
             self.assertGreater(watch.canceled().compact_revision, bad)
 
     def test_a_linearizable_read_never_misses_a_write_through_the_agent(self) -> None:
-        agent = self.agent()
+        agent = self.agent(prefix(**GUARDS))
         agent.await_disk(self.first)
         client = agent.client()
         client.put("/config/large", "x" * 5000)

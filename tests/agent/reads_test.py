@@ -23,7 +23,7 @@ from tls.manual import blocks, commands
 import grpc
 
 KEY = "/config/limits"
-LEASED_AGE_MS = 3000  # The maximum age at which a leased key is served (Agent R3).
+LEASED_AGE_MS = 3000  # The maximum age at which fail-closed serves a leased key (Agent R3).
 OWN_WRITE_WAIT = 0.1  # How many seconds a write waits for the mirror (Agent R4).
 
 
@@ -617,15 +617,16 @@ class Outage(AgentTest):
         lease = self.store.lease()
         names = ("/config/", "/auth/", "/limits/", "/locks/", "/strict/", "/services/", "/other/")
         self.store.put_all({name + "k": "stored" for name in names})
-        for name in ("/config/", "/services/"):
+        for name in ("/config/", "/services/", "/sessions/"):
             self.store.put(name + "leased", "alive", lease=lease)
         client = self.agent(prefix(), prefix("/auth/", policy="fail-closed", max_age="2s"),
                             prefix("/limits/", policy="fail-open", max_age="2s", defaults={"/limits/k": "safe"}),
                             prefix("/locks/", policy="never-stale"), prefix("/strict/", linearizable="strict"),
-                            prefix("/services/", leased="keep")).client()
+                            prefix("/services/", leased="keep"),
+                            prefix("/sessions/", policy="fail-closed", max_age="1h")).client()
         for name in names:
             await_result(lambda: client.get(name + "k", metadata=HAS_LEADER).value == "stored")
-        self.assertEqual(await_result(lambda: client.local("/config/leased")).value, "alive")
+        self.assertEqual(await_result(lambda: client.local("/sessions/leased")).value, "alive")
         self.kill_store()
 
         def expired(key: str, age_ms: int) -> bool:
@@ -637,12 +638,13 @@ class Outage(AgentTest):
             self.assertLessEqual(response.age_ms, age_ms + 1)  # Ages are rounded up.
             return False
 
-        eventually(lambda: expired("/auth/k", 2000) & expired("/config/leased", LEASED_AGE_MS))
+        eventually(lambda: expired("/auth/k", 2000) & expired("/sessions/leased", LEASED_AGE_MS))
         with self.refused("FAILED_PRECONDITION"):
             client.get("/auth/k")
-        self.assertRaises(Refusal, client.get, "/config/")
-        self.assertRaises(Refusal, client.ask, "Txn", success=[get_op("/config/k")],
-                          compare=[{**span("/config/leased"), "result": "GREATER", "version": 0}])
+        self.assertEqual(client.get("/config/").values, {"/config/k": "stored", "/config/leased": "alive"})
+        self.assertRaises(Refusal, client.get, "/sessions/")
+        self.assertRaises(Refusal, client.ask, "Txn", success=[get_op("/sessions/k")],
+                          compare=[{**span("/sessions/leased"), "result": "GREATER", "version": 0}])
         eventually(lambda: client.get("/limits/k").value == "safe")
         response = client.get("/limits/k")
         self.assertEqual((response.source, response.age_unknown), ("default", True))
@@ -772,6 +774,7 @@ class Clients(AgentTest):
         read = with_test_ports("".join(commands(page, "5. Keep reading")[:3]))
         output("sh", "-ec", write, cwd=self.folder)
         agent.file, agent.disk = self.folder / "agent.json", self.folder / "cache"
+        agent.environment["HOLDFAST_CACHE_DIR"] = "cache"
         agent.start()
         self.assertIn("OK", output("sh", "-ec", use))
         agent.await_disk(await_result(lambda: self.store.get(KEY)).revision)

@@ -156,7 +156,10 @@ class EventBuffer(Watching):
         self.await_revision(client, self.store.put("/other", "1"))
         line.cut()
         self.await_no_member(client)
-        self.assertEqual(client.watch("/config/", start_revision=deleted).events(deleted), expected)
+        self.assertEqual(agent.library().watch("/config/", start_revision=deleted).events(deleted), expected)
+        # An etcd client gets the same changes, but the deletion has the mirror's revision.
+        self.assertEqual(client.watch("/config/", start_revision=deleted).events(deleted + 1),
+                         [(deleted, "/config/other", "1"), (deleted + 1, KEY, None)])
 
     def test_a_start_before_the_buffer_bypasses_no_guard(self) -> None:
         last = self.store.put_all({f"/config/many/{number:02}": "1" for number in range(20)})

@@ -42,7 +42,6 @@ const std::map<std::string, std::string> kDates = {
     {"client/config/tls_files.cc", "how long a certificate is valid"},
     {"client/examples/config_service.cc", "prints the time"},
     {"client/disk/override_file.cc", "the age of a file, whose times are the wall clock's"},
-    {"client/testing/fake_data.cc", "the time at which a TTL ends"},
     {"wire/tls/tls_context.h", "whether a new certificate is valid"},
     {"wire/http_message.cc", "the Date of an answer"},
 };

@@ -85,25 +85,17 @@ TEST_F(CtlTest, PutTakesTheValueFromStandardInput) {
   EXPECT_EQ(server_.seen().at(0).put.value(), std::string("a\0b\n", 4));
 }
 
-TEST_F(CtlTest, WhoeverDeletesEverythingByHandIsAskedFirst) {
-  Answer answer = Answer::Ok();
-  answer.count = 1234;
-  answer.deleted = 1234;
-  server_.Always(answer);
-  const Io typed{in_, out_, err_, /*terminal=*/true};
-  for (const std::string no : {"", "\n", "no\n", "Yellow\n"}) {
-    in_.clear();
-    in_.str(no);
-    EXPECT_EQ(Delete(common_, "", true, typed), kUsage) << no;
-  }
-  EXPECT_THAT(err_.str(), HasSubstr("deletes all 1234 keys"));
+TEST_F(CtlTest, DeletingEveryKeyNeedsAccept) {
+  server_.Always(Answer::Ok());
+  in_.str("yes\n");
+  EXPECT_EQ(Delete(common_, "", true, {in_, out_, err_, /*terminal=*/true}), kUsage);
+  EXPECT_EQ(Delete(common_, "", true, io()), kUsage);
+  EXPECT_THAT(err_.str(), HasSubstr("add --accept"));
   EXPECT_EQ(server_.calls("DeleteRange"), 0);
-  in_.clear();
-  in_.str("Yes\n");
-  EXPECT_EQ(Delete(common_, "", true, typed), kOk);
-  EXPECT_EQ(Delete(common_, "a", true, typed), kOk);
-  EXPECT_EQ(Delete(common_, "", true, io()), kOk);  // a script
-  EXPECT_EQ(server_.calls("DeleteRange"), 3);
+  EXPECT_EQ(Delete(common_, "a", true, io()), kOk);
+  common_.staging.accept = true;
+  EXPECT_EQ(Delete(common_, "", true, io()), kOk);
+  EXPECT_EQ(server_.calls("DeleteRange"), 2);
 }
 
 TEST_F(CtlTest, ExitCodesTellTheOutcome) {

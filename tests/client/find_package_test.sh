@@ -47,7 +47,8 @@ target_link_libraries(in_cpp PRIVATE holdfast::holdfast)
 add_executable(in_c config_service.c)
 target_link_libraries(in_c PRIVATE holdfast::c)
 PROJECT
-quiet cmake -S "$work/inside" -B "$work/inside/build" -G Ninja -DHOLDFAST="$source_dir"
+quiet cmake -S "$work/inside" -B "$work/inside/build" -G Ninja -DHOLDFAST="$source_dir" \
+  -DCMAKE_CXX_SCAN_FOR_MODULES=OFF  # A dry run of ninja cannot scan.
 quiet ctest --test-dir "$work/inside/build" -N
 grep -q 'Total Tests: 0' "$work/log" || fail "our tests are in the ctest of another project"
 quiet ninja -C "$work/inside/build" -n

@@ -85,7 +85,7 @@ in_child(read); read(); in_child(read)"""), ["1"] * 6)
             self.member.signal(signal.SIGCONT)
 
     def test_a_guard_holds_across_a_fork_without_a_disk_cache(self):
-        program = self.preamble("memory_only=True").replace("hold_if_deletes=1,", "")
+        program = self.preamble("memory_only=True").replace(", hold_if_deletes=1", "")
         self.assertEqual(self.python(program + """
 def await_rejection():
     while not mirror.status()["refused_revision"]: time.sleep(0.01)

@@ -51,8 +51,9 @@ class ShortProcesses(Cluster):
             self.assertEqual(in_outage.stdout, end + "\n")
             self.assertRegex(in_outage.stderr, r"^holdfast WARNING .* is stale \(source disk.*\n$")
 
-    def test_a_missing_cache_is_logged(self):
-        self.assertRegex(self.job("", cache="").stderr, "no usable disk cache.*set disk_dir")
+    def test_a_cache_that_cannot_be_created_is_logged(self):
+        (self.folder / "file").touch()
+        self.assertRegex(self.job("", cache="file/cache").stderr, "no usable disk cache")
 
     def test_a_held_update_is_logged(self):
         self.put("1")

@@ -22,7 +22,7 @@ class Backups(Base):
         fields = fields[-1] if isinstance(fields, list) else fields
         return fields["users"], fields["roles"], fields["auth_enabled"]
 
-    def test_a_restore_warns_if_the_newest_generation_is_of_an_emptied_cluster(self) -> None:
+    def test_an_emptied_cluster_is_not_backed_up(self) -> None:
         self.serve()
         self.ctl("put key value")
         self.ctl("backup dir")
@@ -30,9 +30,8 @@ class Backups(Base):
         self.assertNotIn("WARNING", self.said)
         self.members[0].kill()
         self.serve()
-        self.ctl("backup dir")
-        self.assertIn("Keys in the full backup: 0.", self.ctl("snapshot restore dir --data-dir two"))
-        self.assertIn("although generation 1 reaches revision 2", self.said)
+        self.assertIn("backups of another store", self.ctl("backup dir", REFUSED))
+        self.assertIn("Keys in the full backup: 1.", self.ctl("snapshot restore dir --data-dir two"))
 
     def test_a_backup_continues_on_a_file_system_without_locks(self) -> None:
         self.serve()
@@ -93,7 +92,7 @@ class Backups(Base):
         self.assertIn("add --root-password-file",
                       self.ctl("snapshot restore file --without-users --data-dir open", REFUSED))
         self.assertIn("Auth will be off", self.restore("plain --without-users"))
-        self.assertEqual((self.ctl("user list"), self.ctl("get app/k --raw")), ("", "v"))
+        self.assertEqual(self.ctl("user list"), "")
 
     def test_a_change_of_users_alone_is_saved_and_ends_no_generation(self) -> None:
         self.serve()

@@ -233,8 +233,8 @@ class Backups(Base):
         self.rounds("c", "d", options="--full --keep 1")
         self.assertEqual(self.generations(), [2, 4])
         self.serve()
-        self.rounds("e", "f", options="--full --keep 1")
-        self.assertEqual(self.generations(), [2, 4, 6])
+        self.assertIn("backups of another store", self.ctl("backup dir --full --keep 1", REFUSED))
+        self.assertEqual(self.generations(), [2, 4])
 
     def serve_with_clock(self, days: int):
         """Returns a function that sets how many days the member's clock is ahead."""

@@ -145,7 +145,7 @@ revision {good} """)
         keys = [one["key"] for one in self.json(f"diff {first}")["differences"]]
         self.assertEqual((len(keys), len(set(keys))), (1100, 1100))
         plan = self.ctl(f"rollback /p/ --to {first} --dry-run")
-        self.assertEqual(self.paste(self.suggested("And 1080 more keys", plan), "").count("\n+++ /p/"), 1100)
+        self.assertEqual(self.paste(self.suggested("And 1080 more keys", plan), "").count("  /p/"), 1100)
 
     def test_across_a_compaction_and_to_the_future(self) -> None:
         first, second, third = (self.put("/k", value) for value in "123")
@@ -192,7 +192,7 @@ revision {good} """)
         self.put("/v/blob", "text")
         self.put("/v/line", f"{half}new{half}")
         self.put("/v/lines", "line\n" * (MIB // 5))
-        output = self.ctl(f"rollback /v/ --to {then} -y")
+        output = self.ctl(f"rollback /v/ --to {then} -y --show-secrets")
         self.assertLess(len(output), 4000)
         for words in (hashlib.sha256(blob).hexdigest(), "xnewx", "xoldx", "more lines]"):
             self.assertIn(words, output)
@@ -252,7 +252,7 @@ class OtherSetups(Changes):
         for member in self.members[:2]:
             member.kill()
         for line, words in (("history", "(4 -> 3 bytes)"), (f"diff {then} --show-secrets", "+bad"),
-                            (f"rollback /k --to {then} --dry-run", "+good")):
+                            (f"rollback /k --to {then} --dry-run --show-secrets", "+good")):
             self.assertIn(words, self.ctl(line))
             self.assertRegex(self.said, r"no quorum.* age=\d")
         for line in (f"rollback /k --to {then} -y", "accept /k"):

@@ -328,10 +328,12 @@ class Clients(Doctor):
         self.service("web", policy="latest")
         self.service("web", policy="latest")
         self.service("login", policy="fail-closed", max_age="4h")
+        self.service("strict", policy="fail-closed", max_age="5h", at_least="proven")
         self.service("tool", policy="latest", memory_only=True)
-        eventually(lambda: sum(one["count"] for one in self.diagnosis()["outlook"]) == 4)
-        self.assertEqual(self.ctl("doctor").splitlines()[3:6], [
-            "  login (1 mirror) would serve /c/ for 4h, but not after a reboot.",
+        eventually(lambda: sum(one["count"] for one in self.diagnosis()["outlook"]) == 5)
+        self.assertCountEqual(self.ctl("doctor").splitlines()[3:7], [
+            "  login (1 mirror) would serve /c/ for 4h.",
+            "  strict (1 mirror) would serve /c/ for 5h, but not after a reboot.",
             "  tool (1 mirror) would serve /c/ without a time limit, but not after a restart.",
             "  web (2 mirrors) would serve /c/ without a time limit."])
 
@@ -343,7 +345,7 @@ class Clients(Doctor):
         eventually(lambda: self.assertEqual([(one["survives"], one["text"]) for one in self.diagnosis()["outlook"]], [
             ("no", "edge (1 mirror) would not serve /locks/, because it is never-stale"),
             ("no", "edge (1 mirror) would not serve /s/, because it is strict, except for serializable reads and libraries"),
-            ("limited", "edge (1 mirror) would serve /o/ for 1h, but not after a reboot, and then use its defaults"),
+            ("limited", "edge (1 mirror) would serve /o/ for 1h, and then use its defaults"),
             ("unlimited", "edge (1 mirror) would serve /c/ without a time limit"),
             ("unlimited", "tool (1 mirror) would serve /c/ without a time limit, and needs its agent after a restart"),
         ]) or True, tolerate=AssertionError, interval=1)
@@ -359,7 +361,7 @@ class Clients(Doctor):
 
     def test_a_hold_an_override_and_a_missing_cache(self):
         self.sound()
-        self.service()
+        self.service(policy="fail-static")
         self.put("/c/large", "x" * 5000)
         self.assertIn("history /c/", self.names("held shop")["command"])
         self.ctl("accept /c/")
@@ -484,7 +486,7 @@ os.wait()""")
         self.assertEqual((self.folder / "p/clients/shop/endpoints").read_text().split(),
                          [f"https://10.0.0.{i}:2379" for i in (1, 2, 3)])
         self.deliver("shop")
-        self.assertFalse(json.loads(self.add_service("shop --read /c/ --read /own/ -w json"))["changed"])
+        self.assertFalse(json.loads(self.add_service("shop --read /c/ -w json"))["changed"])
         self.assertEqual(*((self.folder / path / "client.crt").read_text() for path in ("shop", "p/clients/shop")))
         as_root = dict(CERT="root/client.crt", KEY="root/client.key", USER="root:typo", ENDPOINTS=self.address())
         self.assertEqual(self.ctl("--service-dir shop get /c/a", **as_root), "/c/a\n1\n")

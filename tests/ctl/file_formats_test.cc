@@ -126,7 +126,7 @@ TEST(FileFormats, TheSameSettingsGiveTheSameKeysHoweverTheFileWasSaved) {
            std::pair(kEnv,
                      "# a comment\nmotd=\"é\nb\"\n export on = false # off\n\n"
                      "db/port=5432\ndb/hosts='[\"a\",2,true]'"),
-           std::pair(kJson, R"([{"key": "db/", "flags": 0, "value": ""},
+           std::pair(FileFormat::kConsul, R"([{"key": "db/", "flags": 0, "value": ""},
                                 {"key": "db/hosts", "flags": 0, "value": "WyJhIiwyLHRydWVd"},
                                 {"key": "db/port", "flags": 0, "value": "NTQzMg=="},
                                 {"key": "motd", "flags": 0, "value": "w6kKYg=="},

@@ -48,20 +48,20 @@ class Files(Changes):
 
     def test_values_are_shown_only_at_a_terminal_or_on_request(self):
         self.serve()
-        self.tree("conf", {"password": b"sesame"})
+        self.tree("conf", {"password": b"hunter"})
         self.assertIn("add     /c/password\n", self.ctl("apply /c/ conf --dry-run"))
         self.assertIn("--show-secrets", self.said)
-        self.assertIn("+sesame", self.ctl("apply /c/ conf --dry-run --show-secrets"))
-        self.assertIn("+sesame", self.ask("apply /c/ conf", "no\n", USAGE))
-        self.assertNotIn("sesame", self.ask("apply /c/ conf --keys-only", "no\n", USAGE))
+        self.assertIn("+hunter", self.ctl("apply /c/ conf --dry-run --show-secrets"))
+        self.assertIn("+hunter", self.ask("apply /c/ conf", "no\n", USAGE))
+        self.assertNotIn("hunter", self.ask("apply /c/ conf --keys-only", "no\n", USAGE))
         shown = self.json("apply /c/ conf --dry-run --show-secrets")
-        self.assertEqual(base64.b64decode(shown["differences"][0]["after"]["value"]), b"sesame")
+        self.assertEqual(base64.b64decode(shown["differences"][0]["after"]["value"]), b"hunter")
         self.assertNotIn("masked", shown)
         hidden = self.json("apply /c/ conf --yes")
         self.assertEqual(hidden["differences"][0]["after"], {"size": 6, "mod_revision": 0})
         self.assertTrue(hidden["masked"])
         self.tree("conf", {"password": b"other"})
-        self.assertNotRegex(self.ctl("apply /c/ conf --yes") + self.said, "sesame|other")
+        self.assertNotRegex(self.ctl("apply /c/ conf --yes") + self.said, "hunter|other")
 
     def test_what_was_confirmed_is_not_applied_over_a_newer_write(self):
         self.serve()
@@ -164,7 +164,7 @@ class Files(Changes):
         self.assertIn("would hide this mass deletion", self.ctl(prune, REFUSED))
         self.paste(self.suggested("To revert", output))
         self.assertEqual(self.held("/c/"), {"old": b"1"})
-        self.ctl("apply /c/ many.env --yes --in-batches")
+        self.ctl("apply /c/ many.env --yes --in-batches --retry")
         self.assertIn("25000 removed", self.ctl(prune + " --accept"))
 
         files = {name: name.encode() * (500 << 10) for name in "abcde"}
@@ -227,14 +227,15 @@ class Files(Changes):
         self.assertNotIn("trying", self.ctl("rollout status"))
         self.assertEqual(sorted(self.held("/c/")), ["a", "large1", "large2"])
 
-    def test_it_warns_of_a_revoked_account_that_it_brings_back(self):
+    def test_a_revoked_account_comes_back_only_on_request(self):
         self.serve()
         self.write("password", b"correct horse")
         self.ctl("accounts add ann --cost 4 --new-user-password-file password")
         self.ctl("export /accounts/ out")
         self.ctl("accounts disable ann")
-        self.ctl("apply /accounts/ out --yes")
+        self.ctl("apply /accounts/ out --yes", REFUSED)
         self.assertRegex(self.said, "restores access that was revoked.*\n.*/accounts/users/ann")
+        self.ctl("apply /accounts/ out --yes --retry")
 
     def test_keys_that_expire_are_left_alone(self):
         self.serve()

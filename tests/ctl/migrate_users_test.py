@@ -160,7 +160,8 @@ class UserMigration(Base):
         self.assertIn("add --users, or turn auth on", self.ctl(keys_alone, REFUSED))
         self.on_source("auth disable", f"role delete {'n' * 1025}")
         self.ctl(keys_alone)
-        self.assertIn("same", self.ctl(f"{self.migrate} --until-caught-up --finish"))
+        self.ctl(f"{self.migrate} --until-caught-up --finish")
+        self.assertIn("verified", self.said)
         self.assertEqual(self.ctl("user list"), "ann\nroot\n")
 
     def test_from_holdfast_into_a_cluster_bootstrapped_with_auth_on(self) -> None:

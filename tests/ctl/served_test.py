@@ -27,7 +27,8 @@ class Served(Changes):
         self.await_applied(revision, *self.members)
 
     def service(self, prefix="/c/", client=None, live=None, default=None, **policy):
-        """Starts a process with a mirror, by default on the last member."""
+        """Starts a process with a mirror, by default with guards and on the last member."""
+        policy.setdefault("policy", "fail-static")
         options = dict(name="shop", endpoints=[self.members[-1].client], disk_dir="cache",
                        prefixes=[dict(prefix=prefix, startup_wait="60s", **policy)]) | (client or {})
         options_of_live = {} if default is None else {"default": default}
@@ -82,7 +83,7 @@ class Served(Changes):
         self.serve()
         self.put("/c/n", "1")
         self.service(live="/c/n", policy="latest")
-        why = "it cannot restart without the deleted key /c/n"
+        why = "a new machine cannot start without the deleted key /c/n"
         self.assertIn(why, self.told("del /c/n --wait-served", NOT_SERVED))
         self.assertIn(f"({why})", self.ctl("clients"))
         self.assertIn("served by 1 of 1", self.told("put /c/n 2 --wait-served"))
@@ -99,7 +100,7 @@ class Served(Changes):
         self.assertIn("served by 3 of 3", self.told("put /c/needed 2 --wait-served"))
         self.assertEqual(self.told("del /c/a") + self.told("put /c/needed 3"), "")
         self.assertEqual(self.ctl("del /c/needed"), "1\n")
-        self.assertRegex(self.said, r"^holdfastctl: warning: .*\(shop at .* key /c/needed .* cannot start.*\n$")
+        self.assertRegex(self.said, r"^holdfastctl: warning: .*\(shop at .* cannot start .* key /c/needed.*\n$")
         self.assertEqual(self.told("del /c/needed"), "")
         deletion = self.json("del /c/x/ --prefix")
         self.assertEqual(deletion["deleted"], 1)
@@ -117,7 +118,7 @@ class Served(Changes):
             self.ctl(f"{ROOT} put {key} 1")
             self.service(key[:-1], {"credentials": {"user": "root", "password": "sesame-r"}}, live=key, policy="latest")
             self.ctl(f"{ROOT} put {key} 2 --wait-served")
-        self.assertIn("a connected service holds the deleted key app/n", self.told(f"{ANN} del app/n"))
+        self.assertIn("a connected service cannot start on a new machine without the deleted key app/n", self.told(f"{ANN} del app/n"))
         self.assertEqual(self.told(f"{ANN} del blind/ --prefix"), "")
 
     def test_mirrors_without_guards_cause_no_warning(self):

@@ -15,6 +15,9 @@ PATIENCE = 120  # Seconds for one command on a busy machine.
 # When the first process exits, all others are killed. It is a shell, because it must reap orphans.
 NAMESPACES = ["unshare", "--net", "--mount", "--pid", "--fork", "--kill-child", "--mount-proc",
               "bash", "-c", '"$@"; exit $?', "lab"]
+# It begins with the compiler and the CMake that ./dev installs if those of the machine are too old.
+PATH = ("/run/lab/build/tools/gcc/drivers:/run/lab/build/tools/cmake/links:"
+        "/usr/local/bin:/usr/bin:/usr/sbin")
 SHELL = """
 cd; set -o pipefail; trap 'failed_with=$?' ERR
 eventually() {
@@ -46,7 +49,7 @@ class Machine:
         self._shell = subprocess.Popen(
             ["nsenter", f"--target={pid}", "--net", "--mount", "--uts", "bash"],
             stdin=subprocess.PIPE, stdout=subprocess.PIPE, bufsize=0,
-            env={"PATH": "/usr/local/bin:/usr/bin:/usr/sbin", "HOME": "/root", "LANG": "C.UTF-8",
+            env={"PATH": PATH, "HOME": "/root", "LANG": "C.UTF-8",
                  "USER": "root", "SOURCE": "/run/lab/source", "BUILD": "/run/lab/build"})
         self._shell.stdin.write(SHELL.encode())
         self.run(Step(0, f"ip address add 10.0.0.{number}/24 dev eth0; ip link set eth0 up; "

@@ -7,18 +7,18 @@ mount -t tmpfs -o mode=755 run /run
 mkdir /run/lab
 mount --rbind "$1" /run/lab
 cd /
-for directory in etc usr var; do
+for directory in etc opt usr var; do  # The compiler may be under /opt.
   own=/run/lab/disks/$2/$directory
   mkdir -p "$own/upper" "$own/work"
   mount -t overlay "$directory" -o "lowerdir=/$directory,upperdir=$own/upper,workdir=$own/work" \
     "/$directory"
 done
-for directory in home mnt opt root srv; do mount -t tmpfs -o mode=755 "$directory" "/$directory"; done
+for directory in home mnt root srv; do mount -t tmpfs -o mode=755 "$directory" "/$directory"; done
 mount -t tmpfs tmp /tmp
-# A conda build finds its libraries by an absolute path, which one of those mounts may have hidden.
-if [ -e /run/lab/build/environment.yml ] && [ ! -e "$3" ]; then
+# What ./dev has installed is found by an absolute path, which one of those mounts may have hidden.
+if [ ! -e "$3" ]; then
   mkdir -p "$3"
-  ln -s /run/lab/build/env "$3/env"
+  ln -s /run/lab/build/{env,tools} "$3"
 fi
 mount -o remount,bind,ro /
 

@@ -119,7 +119,12 @@ class FleetChange {
     std::vector<std::string> command = {"apply", kFleet, directory, "--prune", "--yes"};
     if (fleet_.is_staged) command.emplace_back("--no-wait");
     revision_before_ = timeline().last();
-    const bool is_applied = world_.Run(command).ok();
+    CommandResult result = world_.Run(command);
+    if (result.errors.contains("would reverse")) {  // The operator means to delete a pushed key.
+      command.emplace_back("--retry");
+      result = world_.Run(command);
+    }
+    const bool is_applied = result.ok();
     Sleep(fleet_.is_staged && is_applied ? kWatchLag : kObservationTime);
     // During a fault, the proposal may still arrive.
     while (OwnRollout().id == 0 && !world_.IsHealthy(Now(), Now())) Sleep(kWatchLag);

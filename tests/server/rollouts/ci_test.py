@@ -79,8 +79,7 @@ class DryRuns(Job):
     def assert_refused(self, words, *options, keys="/config/"):
         revision = self.store.get("/config/a").revision
         self.assertIn(words, self.apply("--dry-run", *options, code=REFUSED, keys=keys))
-        # Without --yes, it keeps the exit code of earlier releases.
-        self.assertIn(words, self.ctl("apply", keys, "source", "--prune", "--dry-run", *options))
+        self.assertIn(words, self.ctl("apply", keys, "source", "--prune", "--dry-run", *options, code=REFUSED))
         self.assertEqual(self.store.get("/config/a").revision, revision)
         self.apply(*options, code=REFUSED, keys=keys)
 

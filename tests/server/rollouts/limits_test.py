@@ -45,10 +45,11 @@ class Sizes(Limited):
         self.fill()
         self.limit("--max-keys=20")
         error = "holdfast: prefix limit: /config/ has 20 of at most 20 keys"
-        for address in self.member.client, self.agent().address:
-            with self.refused("RESOURCE_EXHAUSTED", error):
+        # An etcd client would hold the member's code against an agent.
+        for address, code in ((self.member.client, "RESOURCE_EXHAUSTED"), (self.agent().address, "FAILED_PRECONDITION")):
+            with self.refused(code, error):
                 self.client(address).put("/config/new", "v")
-            with self.refused("RESOURCE_EXHAUSTED", error):
+            with self.refused(code, error):
                 self.client(address).put_all({"/other": "v", "/config/new": "v"})
             with self.assertRaisesRegex(holdfast.Error, error):
                 self.library(address).put("/config/new", "v")

@@ -345,7 +345,7 @@ class Overruling(Staged):
         self.mirror(name="edge")
         self.propose("new")
         await_result(lambda: self.status()["progress"]["awaits_approval"])
-        self.assertRegex(self.ctl("rollout", "status"),
+        self.assertRegex(self.ctl("rollout", "status", "--show-secrets"),
                          r"(?s)waiting for an approval: .* --step 2.*on trial: edge .*- ?old.*\+ ?new")
         self.ctl("rollout", "next", "/config/", "--step=1", code=REFUSED)
         with self.assertRaisesRegex(Exception, "NEXT_AT_STEP needs a step"):
