@@ -173,6 +173,7 @@ absl::Status Agent::AwaitMirrors(const v1::AgentEstate& state) {
         return status;
     }
   }
+  if (absl::Status status = AwaitAddedMirrors(state, wait_until); !status.ok()) return status;
   CatchUpWithCluster();  // The old process has continued to follow it meanwhile.
   return absl::OkStatus();
 }
@@ -191,6 +192,21 @@ absl::Status Agent::AwaitMirror(const AgentMirror& mirror, const v1::AgentEstate
     if (status.link == Link::kLive || status.refused_revision != 0) break;
     if (runtime_->Now() >= wait_until) return CannotFollow(mirror.prefix(), status);
     runtime_->Sleep(kAgentPollInterval);
+  }
+  return absl::OkStatus();
+}
+
+// A mirror without data would fail /readyz, and take the other prefixes out of service with it.
+absl::Status Agent::AwaitAddedMirrors(const v1::AgentEstate& state, absl::Duration wait_until) {
+  for (const auto& mirror : mirrors_.all()) {
+    const auto is_its = [&](const auto& buffer) { return buffer.prefix() == mirror->prefix(); };
+    if (std::ranges::any_of(state.rings(), is_its)) continue;
+    while (!mirror->impl().has_data()) {
+      const MirrorStatus status = mirror->impl().status();
+      if (status.refused_revision != 0 || runtime_->Now() >= wait_until)
+        return CannotServe(mirror->prefix(), status);
+      runtime_->Sleep(kAgentPollInterval);
+    }
   }
   return absl::OkStatus();
 }

@@ -60,6 +60,7 @@ class Agent {
   absl::Status AwaitMirrors(const v1::AgentEstate& state);
   absl::Status AwaitMirror(const AgentMirror& mirror, const v1::AgentEstate::Ring& old,
                            absl::Duration wait_until);
+  absl::Status AwaitAddedMirrors(const v1::AgentEstate& state, absl::Duration wait_until);
   // Waits briefly for the cluster, and returns the mirrors that it has confirmed as current.
   std::set<const AgentMirror*> CatchUpWithCluster();
   absl::Status CheckKeepsOverrides(const v1::AgentEstate& state) const;

@@ -472,10 +472,23 @@ class GracefulReload(WithStore):
         added = agent.listen()
         agent.reload()
         agent.await_predecessors()
+        self.assertEqual(fetch(agent.address, "/readyz").status, 200)
         agent.await_store()
         self.assertEqual([client.local(key).from_mirror for key in ("/flags/k", "/gone/k")], [True, False])
         self.kill_store()
         self.assertEqual(agent.client(address=added).get("/flags/k").value, "1")
+
+    def test_a_reload_fails_if_it_gets_no_data_for_an_added_prefix(self) -> None:
+        self.store.put("/flags/k", "bad")
+        agent = self.agent()
+        agent.settings["prefixes"].append(prefix("/flags/", check=self.rejecting_check()))
+        agent.write()
+        self.assertRegex(agent.try_reload(), "data of /flags/: .*no bad values")
+        self.store.put("/flags/k", "good")
+        self.kill_store()
+        self.assertRegex(agent.try_reload(), "data of /flags/: .*neither from the disk cache nor")
+        self.assertEqual(fetch(agent.address, "/readyz").status, 200)
+        self.assertEqual(agent.client().local(KEY).value, "good")
 
     def test_in_an_outage_with_a_watch(self) -> None:
         agent = self.agent()
@@ -484,7 +497,7 @@ class GracefulReload(WithStore):
         events = [(self.store.put(KEY, value), KEY, value) for value in "abc"]
         self.assertEqual(watch.events(events[-1][0]), events)
         self.kill_store()
-        agent.settings["prefixes"].append(prefix("/unknown/"))
+        agent.settings["prefixes"].append(prefix("/unknown/", defaults={"/unknown/k": "1"}))
         agent.write()
         with Loops(lambda: self.assertEqual(client.get(KEY).value, "c")) as reads:
             agent.reload()
