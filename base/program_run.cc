@@ -36,12 +36,27 @@ void ReadProgramOutput(int wait_ms, OwnedFd* output, std::string* captured_outpu
                                                                     captured_output->size()));
 }
 
-ProgramResult AwaitProgram(pid_t pid, OwnedFd output, absl::Duration timeout) {
+// A daemon that the program has started may still have the pipe, and a write would kill it once the
+// pipe has no reader. So the pipe gets one that lives as long as the daemon has it, and that does
+// not end with this process.
+void DiscardLaterOutput(const OwnedFd& output, int dev_null) {
+  pollfd state = {.fd = output.get(), .events = 0, .revents = 0};
+  const bool has_writer = output.valid() && poll(&state, 1, 0) == 0;
+  if (!has_writer) return;
+  const absl::StatusOr<pid_t> shell =
+      StartChild({.command = {"/bin/sh", "-c", "cat <&3 &"},
+                  .environment = Environment(),
+                  .descriptors = {dev_null, dev_null, dev_null, output.get()},
+                  .new_process_group = true});
+  if (shell.ok()) waitpid(*shell, nullptr, 0);
+}
+
+ProgramResult AwaitProgram(pid_t pid, OwnedFd* output, absl::Duration timeout) {
   const absl::Duration deadline = SteadyNow() + timeout;
   ProgramResult end;
   bool ended = false;
   while (!ended && SteadyNow() < deadline) {
-    ReadProgramOutput(output.valid() ? kExitPollMs : kExitPollAfterEofMs, &output,
+    ReadProgramOutput(output->valid() ? kExitPollMs : kExitPollAfterEofMs, output,
                       &end.captured_output);
     // Do not reap it yet. Until it is reaped, no other process can reuse the process group's id.
     siginfo_t info{};
@@ -51,7 +66,7 @@ ProgramResult AwaitProgram(pid_t pid, OwnedFd output, absl::Duration timeout) {
     kill(-pid, SIGKILL);
     kill(pid, SIGKILL);  // It may have left the group.
   }
-  ReadProgramOutput(0, &output, &end.captured_output);
+  ReadProgramOutput(0, output, &end.captured_output);
   if (int status = 0; waitpid(pid, &status, 0) == pid && ended) end.wait_status = status;
   return end;
 }
@@ -85,7 +100,9 @@ absl::StatusOr<ProgramResult> RunProgram(const ProgramOptions& options) {
        .new_process_group = true});
   child_end = OwnedFd();
   if (!pid.ok()) return pid.status();
-  return AwaitProgram(*pid, std::move(output), options.timeout);
+  ProgramResult end = AwaitProgram(*pid, &output, options.timeout);
+  if (end.wait_status.has_value()) DiscardLaterOutput(output, dev_null.get());
+  return end;
 }
 
 }  // namespace holdfast::base
