@@ -8,7 +8,8 @@ target_link_libraries(holdfast_agent_flags PUBLIC holdfast_base CLI11::CLI11)
 add_library(holdfast_agent STATIC
   config/check_program.cc config/commented_json.cc config/config.cc
   config/default_directory.cc config/files_config.cc
-  files/file_directory.cc files/file_keeper.cc
+  files/change_plan.cc files/check_copy.cc files/file_change.cc files/file_directory.cc
+  files/file_keeper.cc files/file_lists.cc files/file_tree.cc files/linked_layout.cc
   start/directory.cc start/handoff_state.cc start/graceful_reload.cc start/inheritance.cc
   copy/catch_up.cc copy/pending_writes.cc copy/agent_mirror.cc copy/local_read.cc
   copy/served_changes.cc copy/served_file.cc copy/watch_following.cc serve/plain_status.cc

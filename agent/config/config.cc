@@ -457,6 +457,13 @@ absl::Status CheckReferencedFiles(const Config& config) {
           "the directory {} does not exist, so the files cannot be kept in it: create it",
           base::EscapeForMessage(parent))));
     }
+    if (const std::string place = DirectoryForChecks();
+        !settings.files->check.empty() && access(place.c_str(), W_OK | X_OK) != 0) {
+      status.Update(absl::InvalidArgumentError(fmt::format(
+          "the check of the files needs a copy of them in {}, which this user cannot write: set "
+          "TMPDIR to another directory",
+          base::EscapeForMessage(place))));
+    }
     for (const auto* const command : {&settings.files->check, &settings.files->reload}) {
       if (!command->empty()) status.Update(CheckCanRun(command->front()));
     }

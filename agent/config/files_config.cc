@@ -6,6 +6,7 @@
 
 #include <algorithm>
 #include <charconv>
+#include <cstdlib>
 #include <filesystem>
 
 #include "base/user_text.h"
@@ -107,11 +108,17 @@ std::optional<FilesConfig> ParseFilesConfig(internal::ConfigFields& fields,
   ParseFileTime(files, "check_timeout", absl::Milliseconds(1), &config.check_timeout);
   ParseFileTime(files, "reload_timeout", absl::Milliseconds(1), &config.reload_timeout);
   ParseFileTime(files, "reload_delay", absl::ZeroDuration(), &config.reload_delay);
-  ParseFileTime(files, "keep_previous", absl::Seconds(1), &config.keep_previous);
+  // No previous version is kept any more, so every value is accepted without effect.
+  if (files.Has("keep_previous")) files.Fixed("keep_previous", object->at("keep_previous"), "");
   fields.MergeStatus(files.Status());
   if (const std::string_view why = WhyFilesAreUnsupported(prefix); !why.empty())
     fields.Fail("files", why);
   return config;
+}
+
+std::string DirectoryForChecks() {
+  const char* const variable = std::getenv("TMPDIR");
+  return variable != nullptr && *variable == '/' ? variable : "/tmp";
 }
 
 }  // namespace holdfast::agent

@@ -31,9 +31,6 @@ struct FilesConfig {
   absl::Duration reload_timeout = absl::Seconds(10);
   // The reload command waits until there has been no change for this long.
   absl::Duration reload_delay = absl::Milliseconds(200);
-  // A program that is reading the previous version of the files has this long to finish, unless
-  // they change again.
-  absl::Duration keep_previous = absl::Seconds(30);
 };
 
 // `fields` reads the JSON object that configures `prefix` (client/config/config_fields.h). Returns
@@ -43,5 +40,9 @@ struct FilesConfig {
 std::optional<FilesConfig> ParseFilesConfig(internal::ConfigFields& fields,
                                             const PrefixOptions& prefix,
                                             const std::vector<std::string>& taken);
+
+// Returns the directory in which a check gets its copy of the files: $TMPDIR if that is an absolute
+// path, and otherwise /tmp.
+std::string DirectoryForChecks();
 
 }  // namespace holdfast::agent

@@ -33,6 +33,10 @@ FileKeeper::FileKeeper(base::Runtime* runtime, const std::string& prefix, const 
       config_(config),
       directory_(config.directory, prefix, config.access),
       report_(std::move(report)) {
+  // A program that starts once the agent is ready must not find half of a change.
+  SetProblem(std::string(base::Message(directory_.CompleteInterruptedChange())));
+  has_version_ = directory_.HasFiles();
+  if (!config.check.empty()) CheckCopy::RemoveAbandoned();
   thread_.Start(runtime, "hf-files", [this] { Run(); });
 }
 
@@ -43,7 +47,6 @@ FileKeeper::~FileKeeper() {
   }
   changed_.SignalAll();
   thread_.Join();
-  RemoveCheckedCopy();
 }
 
 absl::Status FileKeeper::Check(const MirrorSnapshot& records, bool is_control) {
@@ -57,13 +60,14 @@ absl::Status FileKeeper::Check(const MirrorSnapshot& records, bool is_control) {
     ++checks_;
   }
   RemoveCheckedCopy();
-  const absl::StatusOr<std::string> copy = directory_.WriteCopy(files);
-  absl::Status status = copy.ok() ? key_files::RunOnFiles({"the check of the files", config_.check,
-                                                           *copy, prefix_, config_.check_timeout})
-                                  : absl::DeadlineExceededError(copy.status().message());
-  if (copy.ok() && !status.ok()) FileDirectory::Remove(*copy);
+  auto copy = CheckCopy::Write(prefix_, files, config_.access);
+  absl::Status status =
+      copy.ok() ? key_files::RunOnFiles({"the check of the files", config_.check,
+                                         (*copy)->directory(), prefix_, config_.check_timeout})
+                : absl::DeadlineExceededError(copy.status().message());
   const std::lock_guard lock(mutex_);
-  if (status.ok()) checked_copy_ = *copy;
+  // Any other copy is removed on return, after the mutex has been released.
+  if (status.ok() && !paused_) checked_copy_.swap(*copy);
   --checks_;
   active_at_ = runtime_.Now();
   changed_.SignalAll();
@@ -72,9 +76,8 @@ absl::Status FileKeeper::Check(const MirrorSnapshot& records, bool is_control) {
 
 void FileKeeper::RemoveCheckedCopy() {
   std::unique_lock lock(mutex_);
-  const std::string copy = std::exchange(checked_copy_, "");
+  const std::unique_ptr<CheckCopy> copy = std::move(checked_copy_);
   lock.unlock();
-  if (!copy.empty()) FileDirectory::Remove(copy);
 }
 
 void FileKeeper::SetData(const MirrorSnapshot& records, bool trial) {
@@ -91,7 +94,7 @@ void FileKeeper::SetData(const MirrorSnapshot& records, bool trial) {
 void FileKeeper::Resume() {
   const std::lock_guard lock(mutex_);
   paused_ = false;
-  is_new_ = desired_.has_value();  // Another agent may have written the files meanwhile.
+  is_new_ = desired_.has_value();
   changed_.SignalAll();
 }
 
@@ -100,12 +103,12 @@ void FileKeeper::Pause() {
   // This waits for at most two updates: the one in progress, and the one that is pending now.
   changed_.Wait(&lock,
                 [this, begun = updates_] { return paused_ || !is_new_ || updates_ != begun; });
-  const bool was_active = !std::exchange(paused_, true);
+  paused_ = true;
   changed_.SignalAll();
   changed_.Wait(&lock, [this] { return !working_; });
+  written_.reset();  // Another agent may write the files until Resume.
   lock.unlock();
-  // The agent may be about to exit. Its successor, if there is one, has not written anything yet.
-  if (was_active) directory_.RetireOldVersions();
+  RemoveCheckedCopy();  // The agent may be about to exit.
 }
 
 std::string FileKeeper::problem() const {
@@ -134,8 +137,7 @@ void FileKeeper::Run() {
     if (paused_ || !desired_.has_value()) {
       changed_.Wait(&lock, has_work);
     } else {
-      changed_.WaitFor(&lock, std::min({inspect_at, retire_at_, cleanup_at_}) - runtime_.Now(),
-                       has_work);
+      changed_.WaitFor(&lock, inspect_at - runtime_.Now(), has_work);
     }
     if (stopping_) return;
     if (paused_ || !desired_.has_value()) continue;
@@ -154,13 +156,6 @@ void FileKeeper::Run() {
       has_failed = !status.ok() && !absl::IsAborted(status);
       inspect_at = runtime_.Now() + (has_failed ? pause : inspect_every_);
       RemoveCheckedCopy();
-    }
-    if (runtime_.Now() >= cleanup_at_) {
-      directory_.RemoveOldVersions();
-      retire_at_ = cleanup_at_ = absl::InfiniteDuration();
-    } else if (runtime_.Now() >= retire_at_) {
-      directory_.RetireOldVersions();
-      retire_at_ = absl::InfiniteDuration();
     }
     lock.lock();
     working_ = false;
@@ -186,7 +181,12 @@ absl::Status FileKeeper::RestoreIfModified(const DesiredFiles& desired) {
   const absl::Duration began = runtime_.Now();
   const bool matches = directory_.Matches(FilesOf(desired.records));
   inspect_every_ = std::max(kInspectEvery, (runtime_.Now() - began) * kInspectionShare);
-  if (matches) return absl::OkStatus();
+  compared_at_ = runtime_.Now();
+  if (matches) {
+    directory_.RemoveLeftovers();
+    return absl::OkStatus();
+  }
+  written_.reset();
   if (began - restored_at_ > 2 * kRestorePauseMax) restore_pause_ = absl::ZeroDuration();
   if (began < restored_at_ + restore_pause_) {
     return absl::AbortedError(
@@ -234,45 +234,41 @@ std::optional<FileKeeper::DesiredFiles> FileKeeper::AwaitQuietPeriod(absl::Durat
   return std::nullopt;
 }
 
+absl::StatusOr<bool> FileKeeper::UpdateDirectory(const MirrorSnapshot& records) {
+  // A steady stream of changes leaves no time for inspections, so it has to include them.
+  if (runtime_.Now() - compared_at_ > 2 * inspect_every_) written_.reset();
+  const std::optional<FileDirectory::Files> written = written_.transform(FilesOf);
+  absl::StatusOr<bool> changed =
+      directory_.Update(FilesOf(records), written.has_value() ? &*written : nullptr);
+  if (!written.has_value()) compared_at_ = runtime_.Now();
+  written_ = changed.ok() ? std::optional(records) : std::nullopt;
+  return changed;
+}
+
 absl::Status FileKeeper::WriteFiles(const DesiredFiles& desired) {
-  const FileDirectory::Files files = FilesOf(desired.records);
-  has_served_keys_ |= !files.empty();
+  const bool is_empty = desired.records.size() == 0;
+  has_served_keys_ |= !is_empty;
   // Without its disk cache, the mirror has no guard against an empty store (Agent F3).
   if (!has_served_keys_ && directory_.HasFiles()) {
     return absl::FailedPreconditionError(
         "the prefix has no keys, so the files of the last run are kept: write the keys again, or "
         "delete the directory");
   }
-  // After a failed sync, the files can look right without being on disk.
-  has_current_settings_ = has_current_settings_ || directory_.AdoptSettings();
-  const bool replaces = !has_current_settings_ || !directory_.Matches(files) ||
-                        (replace_failed_ && directory_.IsReloadDue());
-  // A steady stream of changes must not pile up old versions.
-  if (replaces) directory_.RemoveOldVersions();
-  absl::Status status =
-      replaces ? directory_.Replace(files, /*reuse_files=*/!replace_failed_) : absl::OkStatus();
-  // An earlier process may have left a version. A repeated reload must not postpone its removal.
-  if (replaces || cleanup_at_ == absl::InfiniteDuration()) {
-    const absl::Duration now = runtime_.Now();
-    retire_at_ = now + kRetireAfter;
-    cleanup_at_ = now + config_.keep_previous;
-  }
-  if (!replaces) return status;
-  replace_failed_ = !status.ok();
-  has_current_settings_ |= status.ok();
-  if (!status.ok()) {
+  const absl::StatusOr<bool> changed = UpdateDirectory(desired.records);
+  if (!changed.ok()) {
     // Report the failure only for a trial, which must not pass without having been tried. A full
     // disk must not revert a committed change.
-    if (desired.trial) Report(status);
-    return status;
+    if (desired.trial) Report(changed.status());
+    return changed.status();
   }
+  if (!*changed) return absl::OkStatus();
   LOG_INFO("files of {}: {} now has revision {}{}", base::EscapeForMessage(prefix_),
            base::EscapeForMessage(config_.directory), desired.records.revision(),
            desired.trial ? ", with a change on trial" : "");
-  if (files.empty())
+  if (is_empty)
     LOG_WARN("files of {}: the prefix has no keys, so there are no files",
              base::EscapeForMessage(prefix_));
-  return status;
+  return absl::OkStatus();
 }
 
 // Reports the outcome of an update to the mirror (Agent F4).

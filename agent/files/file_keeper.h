@@ -1,7 +1,7 @@
 // FileKeeper keeps the keys of one mirror (the agent's local replica of a key prefix) as files in a
 // directory, for programs that read their configuration from disk. It rewrites the files when the
 // data changes, runs the configured reload command, and restores files that something else has
-// modified (docs/run/files.md, Agent F1 to F5).
+// modified (docs/run/files.md, Agent F1 to F7).
 //
 // This class is thread-safe. Its own thread writes the files and runs the reload command.
 #pragma once
@@ -9,6 +9,7 @@
 #include <atomic>
 #include <cstdint>
 #include <functional>
+#include <memory>
 #include <mutex>
 #include <optional>
 #include <string>
@@ -16,6 +17,7 @@
 #include "absl/status/status.h"
 #include "absl/time/time.h"
 #include "agent/config/config.h"
+#include "agent/files/check_copy.h"
 #include "agent/files/file_directory.h"
 #include "base/runtime.h"
 #include "base/steady.h"
@@ -28,8 +30,6 @@ class FileKeeper {
   // The pause between attempts after a failure, which doubles each time.
   static constexpr absl::Duration kRetryPauseMin = absl::Seconds(1);
   static constexpr absl::Duration kRetryPauseMax = absl::Seconds(30);
-  // The time from a change until FileDirectory::RetireOldVersions.
-  static constexpr absl::Duration kRetireAfter = absl::Seconds(1);
   // The files are compared with the mirror this often, unless that takes over 1 % of the time.
   static constexpr absl::Duration kInspectEvery = absl::Seconds(2);
   // Each restoration of modified files runs the reload command. If something keeps changing the
@@ -43,7 +43,8 @@ class FileKeeper {
   // A file's path is its key without `prefix`. `config` must outlive this object. `report` runs on
   // the keeper's thread, and receives the result of each update: OK, or the error of the reload
   // command. A failure to write is reported only for trial data (see SetData), so that a full disk
-  // does not revert a committed change. Nothing is written until Resume is called.
+  // does not revert a committed change. The constructor completes a change that a crash has
+  // interrupted. Nothing else is written until Resume is called.
   FileKeeper(base::Runtime* runtime, const std::string& prefix, const FilesConfig& config,
              std::function<void(const absl::Status&)> report);
   ~FileKeeper();
@@ -83,10 +84,12 @@ class FileKeeper {
     bool trial = false;
   };
   void Run();
-  // These three run without mutex_ held.
+  // These four run without mutex_ held.
   absl::Status Update(DesiredFiles desired);
   absl::Status RestoreIfModified(const DesiredFiles& desired);
   absl::Status WriteFiles(const DesiredFiles& desired);
+  // Returns true if that has changed any file.
+  absl::StatusOr<bool> UpdateDirectory(const MirrorSnapshot& records);
   // Waits until the changes have paused. Returns the next change if one arrives before `limit`.
   std::optional<DesiredFiles> AwaitQuietPeriod(absl::Duration limit);
   absl::Status Reload();
@@ -99,14 +102,13 @@ class FileKeeper {
   const FilesConfig& config_;
   const FileDirectory directory_;
   const std::function<void(const absl::Status&)> report_;
-  std::atomic<bool> has_version_ = directory_.HasFiles();
+  std::atomic<bool> has_version_ = false;
 
-  // Only the keeper's own thread uses these.
+  // Only the keeper's own thread uses these, and Pause while that thread is idle.
   bool has_served_keys_ = false;
-  bool replace_failed_ = false;
-  bool has_current_settings_ = false;
-  absl::Duration retire_at_ = absl::InfiniteDuration();
-  absl::Duration cleanup_at_ = absl::InfiniteDuration();
+  // The data that the files have, if that is known. An update then costs no I/O for the others.
+  std::optional<MirrorSnapshot> written_;
+  absl::Duration compared_at_ = -absl::InfiniteDuration();  // When all files were last read.
   absl::Duration inspect_every_ = kInspectEvery;
   absl::Duration restored_at_ = -absl::InfiniteDuration();
   absl::Duration restore_pause_ = absl::ZeroDuration();
@@ -119,8 +121,8 @@ class FileKeeper {
   int checks_ = 0;                                        // The number of running checks.
   absl::Duration active_at_ = -absl::InfiniteDuration();  // The last SetData or check.
   absl::Duration reloading_since_ = absl::InfiniteDuration();
-  // The directory of the last check. Removing it is slow, so that happens after the reload.
-  std::string checked_copy_;
+  // The copy of the last check. Removing it is slow, so that happens after the reload.
+  std::unique_ptr<CheckCopy> checked_copy_;
   uint64_t updates_ = 0;  // The number of updates that have begun.
   uint64_t finished_revision_ = 0;
   bool paused_ = true;

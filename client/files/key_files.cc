@@ -7,7 +7,6 @@
 #include <algorithm>
 #include <cerrno>
 #include <set>
-#include <utility>
 
 #include <fmt/format.h>
 
@@ -35,6 +34,8 @@ absl::Status ForEachParent(std::string_view path, Visit visit) {
 constexpr auto kSameOwner = static_cast<uid_t>(-1);
 constexpr auto kSameGroup = static_cast<gid_t>(-1);
 
+}  // namespace
+
 absl::Status SetFileAccess(int fd, const std::string& path, const FileAccess& access) {
   struct stat info = {};
   // Set the mode first, because only its owner or root may change the mode of a file.
@@ -50,8 +51,6 @@ absl::Status SetFileAccess(int fd, const std::string& path, const FileAccess& ac
       "cannot set the owner or group of the files: another owner needs root, and a group needs "
       "membership in it (under systemd, SupplementaryGroups= and a restart)");
 }
-
-}  // namespace
 
 absl::StatusOr<std::string_view> PathOfKey(std::string_view prefix, std::string_view key) {
   // The whole key if there is no slash.
@@ -90,58 +89,21 @@ absl::Status CheckKeyFiles(std::string_view prefix, const std::vector<KeyFile>& 
   return absl::OkStatus();
 }
 
-mode_t DirectoryModeFor(const FileAccess& access) {
+FileAccess DirectoryAccessFor(const FileAccess& access) {
   const bool is_for_another_user = access.owner.value_or(geteuid()) != geteuid();
   const mode_t readers = (is_for_another_user ? ACCESSPERMS : access.mode) & (S_IRGRP | S_IROTH);
-  return S_IRWXU | readers | (readers >> 2);
-}
-
-absl::Status SetDirectoryAccess(const std::string& directory, const FileAccess& access) {
-  const base::OwnedFd fd(open(directory.c_str(), O_RDONLY | O_DIRECTORY | O_NOFOLLOW | O_CLOEXEC));
-  return SetFileAccess(fd.get(), directory,
-                       {.mode = DirectoryModeFor(access), .group = access.group});
-}
-
-KeyFileReader::KeyFileReader(const std::string& directory, const FileAccess& access)
-    : directory_(open(directory.c_str(), O_RDONLY | O_DIRECTORY | O_CLOEXEC)), access_(access) {
-  struct stat info = {};
-  fstat(directory_.get(), &info);
-  access_.owner = access.owner.value_or(info.st_uid);
-  access_.group = access.group.value_or(info.st_gid);
-}
-
-bool KeyFileReader::Has(const std::string& path, std::string_view value) const {
-  const base::OwnedFd fd(
-      openat(directory_.get(), path.c_str(), O_RDONLY | O_CLOEXEC | O_NOFOLLOW | O_NONBLOCK));
-  struct stat info = {};
-  if (!fd.valid() || fstat(fd.get(), &info) != 0 || info.st_mode != (S_IFREG | access_.mode) ||
-      info.st_uid != access_.owner || info.st_gid != access_.group ||
-      std::cmp_not_equal(info.st_size, value.size())) {
-    return false;
-  }
-  std::string content(value.size(), '\0');
-  return read(fd.get(), content.data(), content.size()) == info.st_size && content == value;
+  return {.mode = S_IRWXU | readers | (readers >> 2), .group = access.group};
 }
 
 absl::Status WriteKeyFiles(const std::string& directory, std::string_view prefix,
-                           const std::vector<KeyFile>& files, const FileAccess& access,
-                           const std::string& earlier, std::vector<std::string>* created) {
+                           const std::vector<KeyFile>& files, const FileAccess& access) {
   if (absl::Status status = CheckKeyFiles(prefix, files); !status.ok()) return status;
   const base::OwnedFd root(open(directory.c_str(), O_RDONLY | O_DIRECTORY | O_CLOEXEC));
-  struct stat of_root = {};
-  if (!root.valid() || fstat(root.get(), &of_root) != 0)
-    return base::DiskError("open", directory, errno);
-  const KeyFileReader old(earlier, {access.mode, access.owner.value_or(of_root.st_uid),
-                                    access.group.value_or(of_root.st_gid)});
+  if (!root.valid()) return base::DiskError("open", directory, errno);
   const auto failed = [&directory](std::string_view action, std::string_view path) {
     const int error = errno;
     return base::DiskError(action, fmt::format("{}/{}", directory, base::EscapeForMessage(path)),
                            error);
-  };
-  const auto record_created = [&](std::string_view path) {
-    std::string whole = fmt::format("{}/{}", directory, path);
-    if (created != nullptr) created->push_back(whole);
-    return whole;
   };
   std::set<std::string_view> made;
   const auto make = [&](std::string_view parent) {
@@ -154,21 +116,20 @@ absl::Status WriteKeyFiles(const std::string& directory, std::string_view prefix
     const std::string name(*PathOfKey(prefix, file.key));
     absl::Status status = ForEachParent(*PathOfKey(prefix, file.key), make);
     if (!status.ok()) return status;
-    if (!earlier.empty() && old.Has(name, file.value) &&
-        linkat(old.fd(), name.c_str(), root.get(), name.c_str(), 0) == 0) {
-      continue;
-    }
     const base::OwnedFd fd(openat(root.get(), name.c_str(), O_WRONLY | O_CREAT | O_EXCL | O_CLOEXEC,
                                   S_IRUSR | S_IWUSR));
     if (!fd.valid()) return failed("create", name);
-    const std::string path = record_created(name);
+    const std::string path = fmt::format("{}/{}", directory, name);
     status = SetFileAccess(fd.get(), path, access);
     if (status.ok()) status = base::WriteAll(fd.get(), path, file.value, base::DiskError);
     if (!status.ok()) return status;
   }
   // This comes last, because the directories' setgid bit has to pass the group on first.
   for (const std::string_view parent : made) {
-    if (absl::Status status = SetDirectoryAccess(record_created(parent), access); !status.ok())
+    const std::string path = fmt::format("{}/{}", directory, parent);
+    const base::OwnedFd fd(open(path.c_str(), O_RDONLY | O_DIRECTORY | O_NOFOLLOW | O_CLOEXEC));
+    if (absl::Status status = SetFileAccess(fd.get(), path, DirectoryAccessFor(access));
+        !status.ok())
       return status;
   }
   return absl::OkStatus();

@@ -1,5 +1,5 @@
-// Writes the keys of a prefix as files in a directory, and compares existing files with them. No
-// key can name a path outside that directory. These functions are thread-safe.
+// Writes the keys of a prefix as files in a directory. No key can name a path outside that
+// directory. These functions are thread-safe.
 #pragma once
 
 #include <sys/types.h>
@@ -11,7 +11,6 @@
 
 #include "absl/status/status.h"
 #include "absl/status/statusor.h"
-#include "base/file.h"
 
 namespace holdfast::key_files {
 
@@ -39,44 +38,22 @@ absl::Status CheckKeyFiles(std::string_view prefix, const std::vector<KeyFile>& 
 
 // The mode and ownership of the files. An unset owner or group means the default for new files.
 struct FileAccess {
-  mode_t mode = 0644;
+  mode_t mode = 0640;
   std::optional<uid_t> owner = std::nullopt;
   std::optional<gid_t> group = std::nullopt;
 };
 
-// Returns a directory mode that lets all who may read the files search the directory. The directory
+// Returns the access for a directory that all who may read the files can search. The directory
 // stays owned by this process's user, and no other user may modify it, so the files' owner cannot
 // redirect a later write.
-mode_t DirectoryModeFor(const FileAccess& access);
-// Gives an existing directory that mode and the group of `access`. A change of the mode clears the
-// setgid bit, which an unprivileged service cannot keep. Fails if `directory` is a symbolic link.
-absl::Status SetDirectoryAccess(const std::string& directory, const FileAccess& access);
-
-// Compares the files in a directory with expected values. The directory need not exist.
-class KeyFileReader {
- public:
-  KeyFileReader(const std::string& directory, const FileAccess& access);
-  // Returns true if `path` is a regular file with exactly this content, and the expected mode and
-  // ownership. `path` is relative to the directory.
-  bool Has(const std::string& path, std::string_view value) const;
-  // Returns the directory's descriptor, which this object owns. It is negative if the directory
-  // could not be opened.
-  int fd() const { return directory_.get(); }
-
- private:
-  const base::OwnedFd directory_;
-  FileAccess access_;  // The owner and the group are always set.
-};
+FileAccess DirectoryAccessFor(const FileAccess& access);
+// Gives `access` to an open file or directory. `path` is for messages. A change of the mode clears
+// the setgid bit, which an unprivileged service cannot keep.
+absl::Status SetFileAccess(int fd, const std::string& path, const FileAccess& access);
 
 // Validates `files` and creates them in `directory`, which must exist, be empty, and be writable by
 // no other user. Nothing is synced.
-//
-// `earlier` may name a directory from a previous call. A file that it has with the same value and
-// access becomes a hard link, which is several times faster. `created` receives the paths of the
-// other files and of the directories, each beginning with `directory`.
 absl::Status WriteKeyFiles(const std::string& directory, std::string_view prefix,
-                           const std::vector<KeyFile>& files, const FileAccess& access,
-                           const std::string& earlier = "",
-                           std::vector<std::string>* created = nullptr);
+                           const std::vector<KeyFile>& files, const FileAccess& access);
 
 }  // namespace holdfast::key_files

@@ -125,7 +125,7 @@ class Agent:
         self.file, self.disk = test.folder / f"{name}.json", test.folder / name
         self.settings = {"name": name, "listen": [{"address": self.address, "readers": "anybody"}],
                          "disk_dir": str(self.disk), **settings}
-        self.log, self.pid, self.environment = "", None, dict(ENVIRONMENT)
+        self.log, self.pid, self.environment = "", None, ENVIRONMENT | {"TMPDIR": str(test.folder)}
         self._test, self._process, self._reader = test, None, None
         self._exiting = []  # The pids of replaced processes whose exit has not been awaited yet.
         self._written = threading.Condition()

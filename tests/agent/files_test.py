@@ -6,15 +6,24 @@ files_test.py BUILD_DIR SOURCE_DIR [TEST...]     (built: holdfastd, holdfastctl,
 
 import ctypes
 import os
-import select
+import shlex
 import shutil
+import struct
 import unittest
+from pathlib import Path
 
-from agent.agents import NO_GUARDS, AgentTest, Loops, holdfastctl, main, await_result, prefix, run
+from agent.agents import AGENT, AgentTest, Loops, holdfastctl, main, await_result, prefix, run
 from agent.calls import fetch
+from agent.directories import OWN_PATHS, UNSHARE, change_files, needs_mounts, scan
 from harness.waiting import PATIENCE, eventually
 
-IN_DELETE = 0x200
+IN_MODIFY, IN_MOVED_TO, IN_CREATE, IN_DELETE = 0x2, 0x80, 0x100, 0x200
+FIRST = {"a": "1", "sub/b": "1"}
+needs_root = unittest.skipUnless(os.geteuid() == 0, "only root can act for other users")
+
+
+def modes(*paths):
+    return [path.stat().st_mode & 0o777 for path in paths]
 
 
 class Files(AgentTest):
@@ -37,8 +46,7 @@ class Files(AgentTest):
         return agent
 
     def on_disk(self):
-        return {str(path.relative_to(self.out / "..data")): path.read_text()
-                for path in (self.out / "..data").rglob("*") if path.is_file()}
+        return scan(self.out)
 
     def await_reloads(self, values):
         eventually(lambda: len(self.reloads.read_text()) >= len(values)
@@ -48,73 +56,192 @@ class Files(AgentTest):
     def ctl(self, *words):
         return holdfastctl("--endpoints", self.member.client, *words)
 
-    def test_each_change_is_swapped_in_and_reloaded_once(self):
-        self.files.update(mode="0640", keep_previous="2s")
-        self.start_agent(**NO_GUARDS)
-        (self.out / "mine").write_text("")
-        self.assertEqual((self.out / "sub/b").stat().st_mode & 0o777, 0o640)
-        self.assertEqual(self.out.stat().st_mode & 0o777, 0o750)
+    def watch(self, directory):
+        """Returns a function that returns the changes in the directory so far, as (mask, name)."""
+        libc = ctypes.CDLL(None)
+        events = self.enterContext(open(libc.inotify_init1(os.O_NONBLOCK), "rb"))
+        masks = IN_MODIFY | IN_MOVED_TO | IN_CREATE | IN_DELETE
+        self.assertGreater(libc.inotify_add_watch(events.fileno(), bytes(directory), masks), 0)
+
+        def changes():
+            found, rest = [], events.read() or b""
+            while rest:
+                _, mask, _, size = struct.unpack_from("iIII", rest)
+                found.append((mask, rest[16:16 + size].rstrip(b"\0").decode()))
+                rest = rest[16 + size:]
+            return found
+
+        return changes
+
+    def await_problem(self, agent, text):
+        eventually(lambda: text in fetch(agent.address, "/readyz").text)
+
+    def test_each_change_is_written_and_reloaded_once(self):
+        self.files["keep_previous"] = "2s"  # A setting of 1.0.0, without effect.
+        self.start_agent()
         self.store.put("/config/a", "1")
         self.store.put("/config/a", "2")
         self.await_reloads("12")
         self.store.delete("/config/sub/b")
         self.await_reloads("122")
         self.assertEqual(self.on_disk(), {"a": "2"})
-        eventually(lambda: sorted(name.split("-")[0] for name in os.listdir(self.out))
-                   == ["..data", "..version", "a", "mine"])
+        self.assertEqual(sorted(os.listdir(self.out)), [OWN_PATHS, "a", "sub"])
 
-    def test_only_unchanged_files_are_shared_with_the_previous_version(self):
+    def test_the_mode_shuts_out_other_users_until_it_is_changed(self):
+        paths = [self.out / name for name in ("", "sub", "sub/b", OWN_PATHS)]
+        self.start_agent().stop()
+        self.assertEqual(modes(*paths), [0o750, 0o750, 0o640, 0o640])
+        subdirectory = (self.out / "sub").stat().st_ino
+        for mode, reloads, expected in (("0644", "11", [0o755, 0o755, 0o644, 0o644]),
+                                        ("0600", "111", [0o700, 0o700, 0o600, 0o600])):
+            agent = self.agent(prefix(files=self.files | {"mode": mode}))
+            self.await_reloads(reloads)
+            self.assertEqual(modes(*paths), expected)
+            agent.stop()
+        self.assertEqual((self.out / "sub").stat().st_ino, subdirectory)
+
+    def test_directories_that_others_have_created_keep_their_modes(self):
+        (self.out / "sub").mkdir(parents=True)
+        self.out.chmod(0o750)
+        (self.out / "sub").chmod(0o711)
+        self.start_agent().stop()
+        self.agent(prefix(files=self.files | {"mode": "0644"}))
+        self.await_reloads("11")
+        self.assertEqual(modes(self.out, self.out / "sub", self.out / "sub/b"), [0o750, 0o711, 0o644])
+
+    def test_a_watcher_sees_one_rename_for_each_changed_file(self):
         self.files["check"] = [self.script("scribble", 'echo check >> "$1"/sub/b'), "{}"]
         self.start_agent()
-        changed, unchanged = (self.enterContext(open(self.out / name)) for name in ("a", "sub/b"))
-        self.store.put("/config/a", "2")
+        top, below = self.watch(self.out), self.watch(self.out / "sub")
+        reader = self.enterContext(open(self.out / "a"))
+        change_files(self.store, FIRST, FIRST | {"a": "2", "sub/added": "2"})
         self.await_reloads("12")
-        self.assertEqual((self.out / "sub/b").stat().st_ino, os.fstat(unchanged.fileno()).st_ino)
-        self.assertEqual(changed.read(), "1")
-        # Unlinking the old file notifies programs that watch it.
-        eventually(lambda: os.fstat(changed.fileno()).st_nlink == 0)
+        self.assertEqual(below(), [(IN_MOVED_TO, "added")])
+        # The kernel names a file of O_TMPFILE by its inode.
+        self.assertEqual([change for change in top() if not change[1].startswith(("..", "#"))],
+                         [(IN_MOVED_TO, "a")])
+        self.assertEqual(reader.read(), "1")
 
-    def test_the_previous_version_stays_readable_after_its_watchers_are_notified(self):
-        self.files.update(mode="0660", keep_previous="1h")
-        if os.geteuid() == 0:
-            self.files.update(owner=4711, group=4712)
-        agent = self.start_agent()
-        previous = (self.out / "..data").resolve()
-        watched = self.enterContext(open(self.out / "a"))
-        self.store.put("/config/a", "2")
-        eventually(lambda: os.fstat(watched.fileno()).st_nlink == 0)
-        agent.reload()
-        agent.await_predecessors()
-        self.assertEqual([(previous / name).read_text() for name in ("a", "sub/b")], ["1", "1"])
-        old, new = (previous / "a").stat(), (self.out / "a").stat()
-        self.assertEqual((old.st_mode, old.st_uid, old.st_gid),
-                         (new.st_mode, new.st_uid, new.st_gid))
-        self.assertEqual(old.st_mtime_ns, os.fstat(watched.fileno()).st_mtime_ns)
-        self.store.put("/config/a", "3")
-        self.await_reloads("123")
-        self.assertFalse(previous.exists())
-
-    def test_a_watcher_of_a_subdirectory_is_notified_of_an_added_file(self):
-        self.files["keep_previous"] = "1h"
+    def test_an_emptied_subdirectory_stays_for_those_who_have_it_open(self):
         self.start_agent()
-        previous, libc = (self.out / "sub").resolve(), ctypes.CDLL(None)
-        events = self.enterContext(open(libc.inotify_init(), "rb"))
-        self.assertGreater(libc.inotify_add_watch(events.fileno(), bytes(previous), IN_DELETE), 0)
-        self.store.put("/config/sub/added", "1")
-        self.assertTrue(select.select([events], [], [], PATIENCE)[0])
-        self.assertEqual(os.listdir(previous), ["b"])
+        below = self.watch(self.out / "sub")
+        self.store.delete("/config/sub/b")
+        self.await_reloads("11")
+        self.store.put("/config/sub/c", "1")
+        self.await_reloads("111")
+        self.assertEqual(below(), [(IN_DELETE, "b"), (IN_MOVED_TO, "c")])
 
-    def test_a_previous_version_with_other_permissions_is_not_kept(self):
+    def test_a_key_turns_from_a_file_into_a_directory_and_back(self):
+        agent, before = self.start_agent(), FIRST
+        for files in ({"sub": "2"}, {"sub/x/y": "3", "sub/z": "3"}, {"sub/x": "4"}, {"sub": "5"}):
+            change_files(self.store, before, before := files | {"a": "1"})
+            eventually(lambda: self.on_disk() == before)
+        self.assertEqual(agent.warnings(), [])
+
+    def test_files_of_others_stay_and_are_never_replaced(self):
+        agent = self.start_agent()
+        foreign = {"mine": "0", "sub/mine": "0"}
+        for path, text in foreign.items():
+            (self.out / path).write_text(text)
+        before = FIRST
+        for files, obstacle in (({"mine": "2"}, "mine"), ({"mine/x": "2", "sub/b": "2"}, "mine"),
+                                ({"sub": "2"}, "sub/mine")):
+            revision = change_files(self.store, before, before := files | {"a": "2"})
+            eventually(lambda: agent.client().local("/config/a").revision == revision)
+            self.await_problem(agent, f"out/{obstacle} is in the way")
+            self.assertEqual(self.on_disk(), FIRST | foreign)
+        change_files(self.store, before, {"a": "3"})
+        self.await_reloads("13")
+        self.assertEqual(self.on_disk(), {"a": "3"} | foreign)
+
+    def test_links_in_the_place_of_its_own_files_are_not_followed(self):
+        agent = self.start_agent()
+        agent.stop()
+        elsewhere = (self.out / "sub").rename(self.folder / "elsewhere")
+        (self.out / "sub").symlink_to(elsewhere)
+        (self.out / "a").unlink()
+        (self.out / "a").symlink_to(elsewhere / "b")
+        self.await_problem(agent.start(), "sub is in the way")
+        change_files(self.store, FIRST, {"a": "2"})
+        self.await_reloads("12")
+        self.assertEqual(self.on_disk(), {"a": "2", "sub": f"-> {elsewhere}"})
+        self.assertEqual(scan(elsewhere), {"b": "1"})
+
+    def test_a_damaged_list_is_not_obeyed_and_a_deleted_one_is_written_again(self):
+        agent = self.start_agent()
+        (self.folder / "outside").touch()
+        with open(self.out / OWN_PATHS, "a") as own_paths:
+            own_paths.write("../outside\0")
+        self.await_problem(agent, "is damaged")
+        (self.out / OWN_PATHS).unlink()
+        self.await_reloads("11")
+        self.store.delete("/config/sub/b")
+        self.await_reloads("111")
+        self.assertEqual(self.on_disk(), {"a": "1"})
+        self.assertTrue((self.folder / "outside").exists())
+
+    @needs_mounts
+    def test_the_directory_may_be_a_mount_point_and_a_full_one_keeps_all_old_files(self):
+        self.out.mkdir()
+        agent = self.new_agent(prefix(files=self.files))
+        mount = """'mount -t tmpfs -o size=256k none out && exec "$@"'"""
+        agent.install(self.script("mounted", f'exec {shlex.join(UNSHARE)} sh -c {mount} sh {AGENT} "$@"'))
+        self.out = Path(f"/proc/{agent.start().pid}/root{self.out}")
+        self.await_reloads("1")
+        self.store.put_all({"/config/a": "2", "/config/sub/b": "x" * 300_000})
+        self.await_problem(agent, "No space left")
+        eventually(lambda: self.on_disk() == FIRST)
+        self.store.put("/config/sub/b", "2")
+        self.await_reloads("12")
+        self.assertEqual(self.on_disk(), {"a": "2", "sub/b": "2"})
+
+    def test_the_copy_for_the_check_is_elsewhere_and_does_not_outlast_a_crash(self):
+        self.files["mode"] = "0644"
+        self.files["check"] = [self.script("slow-check", """test -e slow || exit 0
+            echo "$1" > part && mv part copy; while [ -e slow ]; do sleep 0.01; done"""), "{}"]
+        agent = self.start_agent()
+        (self.folder / "slow").touch()
+        self.addCleanup((self.folder / "slow").unlink, missing_ok=True)
+        self.store.put("/config/a", "2")
+        copy = Path(eventually((self.folder / "copy").read_text, tolerate=FileNotFoundError).strip())
+        self.assertEqual((scan(copy), modes(copy)), (FIRST | {"a": "2"}, [0o750]))
+        self.assertEqual(self.on_disk(), FIRST)
+        agent.kill()
+        (self.folder / "slow").unlink()
+        agent.start()
+        self.await_reloads("12")
+        agent.stop()
+        self.assertEqual(list(self.folder.glob("holdfast-check-*")), [])
+
+    @needs_root
+    def test_a_check_may_run_as_the_owner_of_the_files(self):
+        as_owner = ["setpriv", "--reuid=4711", "--regid=4711", "--clear-groups"]
+        self.files.update(owner=4711, check=[*as_owner, "cat", "{}/sub/b"])
+        agent = self.new_agent(prefix(files=self.files))
+        del agent.environment["TMPDIR"]  # Other users cannot enter the test's own directory.
+        agent.start()
+        self.await_reloads("1")
+        agent.stop()
+
+    def test_a_daemon_that_the_reload_has_started_outlives_the_agent_and_can_write(self):
+        # It stays in the command's process group, and keeps the command's output.
+        daemon = self.script("daemon", "read word < orders && echo $word && echo $word >&2 && touch alive")
+        self.files["reload"] = [self.script("start", f'timeout --foreground {PATIENCE} {daemon} & '
+                                                     'cat "$1"/a >> reloads'), "{}"]
+        os.mkfifo(self.folder / "orders")
+        orders = self.enterContext(open(self.folder / "orders", "r+b", buffering=0))
         self.start_agent().stop()
-        changes = [{"mode": "0640"}]
-        if os.geteuid() == 0:
-            changes += [{"group": 4711}, {"owner": 4711}]
-        for change in changes:
-            previous = (self.out / "..data").resolve()
-            self.files.update(change, keep_previous="1h")
-            agent = self.agent(prefix(files=self.files))
-            eventually(lambda: not previous.exists())
-            agent.stop()
+        orders.write(b"speak\n")
+        eventually((self.folder / "alive").exists)
+
+    def test_an_edit_is_undone_during_a_steady_stream_of_changes(self):
+        del self.files["check"]
+        self.start_agent()
+        numbers = iter(range(1 << 30))
+        with Loops(lambda: self.store.put("/config/a", str(next(numbers))), pace=0.1) as loops:
+            loops.await_progress(2)
+            (self.out / "sub/b").write_text("9")
+            loops.until(lambda: (self.out / "sub/b").read_text() == "1")
 
     def test_files_that_are_edited_or_deleted_are_restored(self):
         agent = self.start_agent()
@@ -130,7 +257,7 @@ class Files(AgentTest):
         agent = self.agent(prefix(files=self.files))
         eventually(lambda: "keeps changing them" in fetch(agent.address, "/readyz").text)
 
-    @unittest.skipUnless(os.geteuid() == 0, "only root can give files away")
+    @needs_root
     def test_the_owner_and_the_group_can_be_set(self):
         self.files.update(owner="nobody", group=4711, mode="0640")
         agent = self.start_agent()
@@ -146,8 +273,11 @@ class Files(AgentTest):
         self.agent(prefix(files=self.files))
         self.await_reloads("11")
         self.assertEqual((self.out / "sub/b").stat().st_gid, 4712, "as the setgid bit asks")
+        self.store.put("/config/sub/later/c", "1")
+        self.await_reloads("111")
+        self.assertEqual({path.stat().st_gid for path in self.out.rglob("*")}, {4712})
 
-    @unittest.skipUnless(os.geteuid() == 0, "only root can give files away")
+    @needs_root
     def test_a_group_can_be_added_and_removed_later(self):
         reloads = ""
         for fields, group, mode in (({"mode": "0600"}, 0, 0o700),
@@ -160,7 +290,7 @@ class Files(AgentTest):
             agent.stop()
 
     def test_an_edited_file_is_removed_with_its_key(self):
-        agent = self.start_agent(**NO_GUARDS)
+        agent = self.start_agent()
         agent.stop()
         run("sed", "-i", "s/1/2/", self.out / "a")
         self.store.delete("/config/a")
@@ -214,24 +344,18 @@ class Files(AgentTest):
             self.assertEqual((now.st_uid, now.st_gid, now.st_mode & 0o777, "1" in file.read_text()),
                              (4711, 4712, 0o640, True))
 
-    def test_a_reader_never_sees_half_of_a_change(self):
+    def test_a_scan_never_finds_a_part_of_a_file(self):
         del self.files["check"]
         self.start_agent()
-        numbers, seen = iter(range(1 << 30)), set()
+        size, numbers, seen = 100_000, iter(range(1 << 30)), set()
 
         def read():
-            version = (self.out / "..data").resolve()
-            try:
-                a, b = ((version / name).read_text() for name in ("a", "sub/b"))
-            except FileNotFoundError:  # Two newer versions have been written since.
-                return
-            self.assertEqual(a, b)
-            seen.add(a)
+            for path, text in scan(self.out).items():
+                if text.startswith("large") or not text:
+                    self.assertEqual(len(text), size, path)
+                    seen.add(text.strip())
 
-        def write():
-            self.store.put_all(dict.fromkeys(("/config/a", "/config/sub/b"), str(next(numbers))))
-
-        with Loops(read, write) as loops:
+        with Loops(read, lambda: self.store.put("/config/sub/b", f"large {next(numbers)}".ljust(size))) as loops:
             loops.until(lambda: len(seen) > 20)
 
     def test_a_failed_check_keeps_the_old_files_and_is_reported(self):
@@ -375,6 +499,12 @@ class Files(AgentTest):
                 ([prefix(name, files=self.files) for name in ("/a/", "/b/")], "overlaps")):
             done = run("holdfast-agent", "--check-config", "--config", self.new_agent(*prefixes).file)
             self.assertRegex(done.stderr, r"json:\d+: .*" + cause)
+
+    def test_a_check_without_a_place_for_its_copy_is_found_before_the_start(self):
+        done = run("env", f"TMPDIR={self.folder}/missing", "holdfast-agent", "--check-config",
+                   "--config", self.new_agent(prefix(files=self.files)).file)
+        self.assertEqual(done.returncode, 2)
+        self.assertIn("set TMPDIR", done.stderr)
 
 
 if __name__ == "__main__":
