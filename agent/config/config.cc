@@ -240,6 +240,13 @@ PrefixConfig ParsePrefixConfig(ConfigFields& fields, const PrefixOptions& prefix
       (settings.check.empty() || settings.check[0].empty())) {
     fields.Fail("check", R"(must name a program, such as ["/usr/local/bin/check-config"])");
   }
+  const auto names_files = [](std::string_view word) {
+    return word == "{}" || word.contains("{}/");
+  };
+  if (std::ranges::any_of(settings.check, names_files)) {
+    fields.Fail("check", R"(gets JSON on standard input, and no directory for "{}": move it into )"
+                         R"("files", whose check gets one)");
+  }
   settings.strict = ParseEitherOr(fields, "linearizable", "or-stale", "strict");
   fields.Fixed(
       "leased", prefix.policy.rule() == Policy::Rule::kFailClosed ? "fresh" : "keep",

@@ -495,6 +495,7 @@ class Files(AgentTest):
                 ([prefix(files={"directory": "/o", "reload": "nginx -s reload"})], "list of strings"),
                 ([prefix(files={"directory": "/o", "relaod": []})], "files.relaod is unknown"),
                 ([prefix(files={"directory": "/o", "owner": "no-such-user"})], "files.owner must be"),
+                ([prefix(check=self.files["check"])], 'check gets JSON on standard input.*"files"'),
                 ([prefix(files=self.files, policy="fail-closed", max_age="1m")], "fail-static"),
                 ([prefix(name, files=self.files) for name in ("/a/", "/b/")], "overlaps")):
             done = run("holdfast-agent", "--check-config", "--config", self.new_agent(*prefixes).file)
