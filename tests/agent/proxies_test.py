@@ -8,15 +8,14 @@ proxies_test.py BUILD_DIR SOURCE_DIR [TEST...]
 import contextlib
 import http.server
 import json
-import os
 import re
-import shutil
 import socket
 import threading
 
-from agent.agents import AGENT, BUILD, Loops, main
+from agent.agents import AGENT, Loops, main
 from agent.calls import connect, fetch
 from agent.languages_test import PASSWORD, WithAccounts, basic
+from agent.proxies import NGINX, NGINX_TEMP_PATHS, TRAEFIK, TRAEFIK_FLAGS
 from deploy.service_manager import Service
 from harness.scratch import open_log
 from harness.waiting import eventually
@@ -144,25 +143,23 @@ class Recipe:
 
 
 class Nginx(Recipe, WithAccounts):
-    program = shutil.which("nginx", path="/usr/sbin:/usr/bin")
+    program = NGINX
     language, status_without_agent = "nginx", 503
 
     def command(self, recipe):
         locations = recipe.replace("127.0.0.1:8080", self.application).replace(
             "location / {", "location / { client_max_body_size 20m;")
-        paths = "".join(f"{kind}_temp_path temp;"
-                        for kind in ("client_body", "proxy", "fastcgi", "uwsgi", "scgi"))
         file = self.folder / f"{self.front}.conf"
         # Many sites allow underscores, and the recipe must not depend on their absence.
         file.write_text(f"""
             daemon off; master_process off; pid nginx.pid; error_log stderr; events {{}}
-            http {{ access_log off; underscores_in_headers on; {paths}
+            http {{ access_log off; underscores_in_headers on; {NGINX_TEMP_PATHS}
               server {{ listen {self.front}; {locations} }} }}""")
         return [self.program, "-p", self.folder, "-c", file, "-e", "stderr"]
 
 
 class Traefik(Recipe, WithAccounts):
-    program = shutil.which("traefik", path=f"{BUILD}/tools:{os.environ['PATH']}")
+    program = TRAEFIK
     language, status_without_agent = "yaml", 500
 
     def command(self, recipe):
@@ -174,8 +171,7 @@ class Traefik(Recipe, WithAccounts):
     app: {{loadBalancer: {{servers: [{{url: "http://{self.application}"}}]}}}}
 """)
         return [self.program, f"--entrypoints.web.address={self.front}",
-                f"--providers.file.filename={file}", "--log.filepath=/dev/stderr",
-                "--global.checknewversion=false", "--global.sendanonymoususage=false"]
+                f"--providers.file.filename={file}", *TRAEFIK_FLAGS]
 
 
 if __name__ == "__main__":
