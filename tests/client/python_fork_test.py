@@ -254,13 +254,26 @@ client.on_change("/c/", callback); begun.get()
 in_child(lambda: print(done.get() == os.getpid()))"""), [str(wait == 0)])
 
     def test_an_idle_child_follows_the_store_whichever_module_has_forked_it(self):
-        self.python(self.preamble() + """
+        self.python(self.preamble("policy='latest'") + """
 def idle():
     while client._session.own_client() is None: time.sleep(0.01)
 context = multiprocessing.get_context("fork")
 with context.Pool(1) as pool: pool.apply(idle)
 (job := context.Process(target=idle)).start(); job.join()
 in_child(idle)""")
+
+    def test_with_probation_an_idle_child_follows_the_store_once_its_parent_has_ended(self):
+        self.assertEqual(self.python(self.preamble() + """
+parent = os.getpid()
+ready, tell = os.pipe()
+if os.fork() > 0:
+    os.read(ready, 1); sys.exit()
+while client._session._reopen_at == float("inf"): time.sleep(0.01)
+first = client._session._reopen_at
+while client._session._reopen_at == first: time.sleep(0.01)  # It has put the opening off.
+print(client._session.own_client() is None, flush=True); os.write(tell, b"x")
+while client._session.own_client() is None: time.sleep(0.01)
+print(os.getppid() != parent)"""), ["True", "True"])
 
     def test_a_child_without_a_cache_keeps_the_revocations_of_a_rejected_update(self):
         fields = "memory_only=True, policy='fail-closed', max_age='1h'"

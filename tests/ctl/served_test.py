@@ -102,12 +102,12 @@ class Served(Changes):
         self.assertEqual(self.ctl("del /c/needed"), "1\n")
         self.assertRegex(self.said, r"^holdfastctl: warning: .*\(shop at .* cannot start .* key /c/needed.*\n$")
         self.assertEqual(self.told("del /c/needed"), "")
-        deletion = self.json("del /c/x/ --prefix")
-        self.assertEqual(deletion["deleted"], 1)
-        self.assertRegex(self.said, r"^holdfastctl: warning: .* key /c/x/limit .* get its default.*\n$")
-        query = json.dumps({"write": {"ranges": [{"key": b64("/c/x/limit"), "deletes": True}], "deleted_keys": 1,
+        self.assertEqual(self.told("del /c/x/ --prefix"), "", "it has a default")
+        self.ctl("put /c/needed 4 --wait-served")
+        deletion = self.json("del /c/needed")
+        query = json.dumps({"write": {"ranges": [{"key": b64("/c/needed"), "deletes": True}], "deleted_keys": 1,
                                       "revision": deletion["header"]["revision"], "prompt": True}})
-        eventually(lambda: b64("/c/x/limit") in str(http(self.members[0].url, "POST", "/v3/holdfast/overview", query)),
+        eventually(lambda: b64("/c/needed") in str(http(self.members[0].url, "POST", "/v3/holdfast/overview", query)),
                    "the key in another member's response")
 
     def test_only_root_learns_which_service_has_a_live_value(self) -> None:
