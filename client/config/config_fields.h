@@ -126,7 +126,7 @@ class ConfigFields {
     Exclude(name);
     fixed_.push_back(name);
     if (value != nullptr && *value != only)
-      Fail(name, fmt::format("can only be {}, so remove it: {}", only.dump(), behavior));
+      Fail(name, fmt::format("can only be {}, so remove it; {}", only.dump(), behavior));
   }
 
   bool Has(const char* name) const { return object_.is_object() && object_.contains(name); }
