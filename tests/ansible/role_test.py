@@ -175,6 +175,19 @@ class Life(Operator):
         self.assertEqual(self.starts(), before)
         self.assertIn("edge", [one["service"] for one in json.loads(self.ctl("doctor -w json"))["outlook"]])
 
+    def test_1_what_leaves_the_inventory_is_denied(self):
+        wider = copy.deepcopy(self.inventory)
+        services = wider["all"]["vars"]["holdfast_services"]
+        services["edge"]["write"], services["job"] = ["/jobs/"], {"write": ["/jobs/"]}
+        self.play(inventory=wider)
+        puts = [f"holdfastctl --service-dir prod/clients/{name} put /jobs/1 done" for name in ("edge", "job")]
+        for put in puts:
+            self.admin.run(put)
+        self.play()
+        for put in puts:
+            self.assertIn("permission denied", self.admin.attempt(put).stdout)
+        self.assertEqual(self.ctl("user list").split(), ["edge", "root"])
+
     def test_2_certificates_are_renewed_without_a_restart(self):
         a = self.members[0]
         certificate = a.root / "etc/holdfast/agent/client.crt"

@@ -10,11 +10,12 @@ import time
 from pathlib import Path
 
 import cluster
-from cluster import Cluster, holdfastctl
+from cluster import Cluster
 from directory import Directory
 from plan import make_plan
 from problem import Json, Problem
 from releases import check_releases
+from services import Services
 
 TLS_RELOAD_SECONDS_MAX = 15
 
@@ -76,13 +77,8 @@ def main(command: str, name: str = "") -> None:
         Cluster(Path(given["dir"])).await_ready(name, given["wait_seconds"])
     elif command == "spare":
         Cluster(Path(given["dir"])).await_spare(name)
-    elif command == "service":
-        options = [f"--{kind}={prefix}" for kind, prefixes in given["services"][name].items()
-                   for prefix in prefixes]
-        options.append(f"--days={given['certificate_days']}")
-        result = holdfastctl("-w", "json", "service", "add", given["dir"], name, *options)
-        if json.loads(result)["changed"]:
-            print(f"changed the service {name}")
+    elif command == "services":
+        Services(given).apply()
     elif command == "limits":
         set_limits(given)
     elif command == "doctor":

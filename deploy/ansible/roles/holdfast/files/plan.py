@@ -101,8 +101,8 @@ def agent_settings(host: str, variables: Json, services: Json) -> Json:
                 f"{host}: with your own `listen`, give a listener `identity: agent` instead of "
                 "setting holdfast_agent_writes.")
         listener["identity"] = "agent"
-    # The agent does not get the directory's file `prefixes`, which follows the service's
-    # permissions. It would go on serving a prefix that was removed from the inventory.
+    # The agent does not get the directory's file `prefixes`, which would also keep a mirror of a
+    # prefix that the inventory has moved from `read` to `write`.
     policies: dict[str, Json] = {prefix: {} for prefix in services[name].get("read", [])}
     policies |= dict.fromkeys(services[name].get("accounts", []), ACCOUNTS_POLICY)
     return {"service_dir": "/etc/holdfast/agent",

@@ -1,8 +1,7 @@
-- name: Add each service's user, role and certificate
+- name: Make the services' users, roles and certificates match the inventory
   ansible.builtin.shell:
-    cmd: "{{ hf_admin }} service {{ item | quote }}"
+    cmd: "{{ hf_admin }} services"
     stdin: "{{ hf_plan_json | string }}"
-  loop: "{{ hf_plan.services | list }}"
   vars: {ansible_become: false}
-  register: hf_added
-  changed_when: hf_added.stdout != ''
+  register: hf_services
+  changed_when: hf_services.stdout != ''
