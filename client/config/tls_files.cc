@@ -1,5 +1,6 @@
 #include "client/config/tls_files.h"
 
+#include <algorithm>
 #include <filesystem>
 #include <set>
 #include <string_view>
@@ -89,6 +90,10 @@ absl::StatusOr<std::vector<OwnedCertificate>> CertificatesIn(const FileBytes& by
     return absl::InvalidArgumentError("it is truncated or corrupt; copy it again");
   }
   if (!all.empty()) return all;
+  if (text->contains("BEGIN TRUSTED CERTIFICATE")) {
+    return absl::InvalidArgumentError(
+        "it holds a TRUSTED CERTIFICATE; convert it: openssl x509 -in OLD -out NEW");
+  }
   return absl::InvalidArgumentError(
       text->find("PRIVATE KEY-----") != std::string::npos
           ? "it holds a key and no certificate; are the files swapped?"
@@ -146,17 +151,21 @@ absl::Status ParseTlsRoots(const TlsOptions& files, const FileBytes& ca, TlsMate
 absl::Status ParseTlsIdentity(const TlsOptions& files, const FileBytes& cert, const FileBytes& key,
                               TlsMaterial& into) {
   if (files.cert_file.empty()) return absl::OkStatus();
-  const auto chain = CertificatesIn(cert);
+  auto chain = CertificatesIn(cert);
   if (!chain.ok()) return TlsFileError("certificate", files.cert_file, chain.status());
   const absl::StatusOr<OwnedKey> secret = PrivateKeyIn(key);
   if (!secret.ok()) return TlsFileError("key", files.key_file, secret.status());
-  X509* const own = chain->front().get();
-  if (X509_check_private_key(own, secret->get()) != 1) {
+  const auto leaf = std::ranges::find_if(*chain, [&secret](const OwnedCertificate& one) {
+    return X509_check_private_key(one.get(), secret->get()) == 1;
+  });
+  if (leaf == chain->end()) {
     return TlsFileError("key", files.key_file,
-                        absl::InvalidArgumentError(fmt::format(
-                            "it is not the key of the first certificate in {}; replace both",
-                            base::EscapeForMessage(files.cert_file))));
+                        absl::InvalidArgumentError(
+                            fmt::format("it is not the key of any certificate in {}; replace both",
+                                        base::EscapeForMessage(files.cert_file))));
   }
+  std::rotate(chain->begin(), leaf, leaf + 1);  // Some tools write the CA first.
+  X509* const own = chain->front().get();
   if (EVP_PKEY_get_security_bits(secret->get()) < kSecurityBitsMin) {
     return TlsFileError(
         "key", files.key_file,

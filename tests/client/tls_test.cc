@@ -80,6 +80,16 @@ TEST_F(TlsFilesTest, CommonVariantsOfAFileAreReadAlike) {
   EXPECT_EQ(ERR_peek_error(), 0U);
 }
 
+TEST_F(TlsFilesTest, TheOwnCertificateMayComeLastInItsChain) {
+  const std::string own = ContentOf(own_.cert_file);
+  const std::string ca = ContentOf(tls_.ca_file);
+  ReplaceContent(tls_.cert_file, ca + own);
+  const auto state = TlsFiles(tls_).Read();
+  ASSERT_EQ(state.problem, absl::OkStatus());
+  EXPECT_THAT(state.material->identity->chain, testing::StartsWith(own));
+  EXPECT_EQ(ERR_peek_error(), 0U);
+}
+
 TEST_F(TlsFilesTest, ABadFileNamesItsCauseAndLeavesTheLastValidOnes) {
   TlsFiles files(tls_);
   const auto good = files.Read().material;
@@ -88,6 +98,8 @@ TEST_F(TlsFilesTest, ABadFileNamesItsCauseAndLeavesTheLastValidOnes) {
   const std::vector<std::array<std::string, 3>> cases = {
       {tls_.ca_file, "", "it is empty"},
       {tls_.ca_file, cert + cert.substr(0, 200), "truncated"},
+      {tls_.ca_file, absl::StrReplaceAll(cert, {{"CERTIFICATE", "TRUSTED CERTIFICATE"}}),
+       "openssl x509"},
       {tls_.ca_file, "<html>", "holds no certificate"},
       {tls_.ca_file, std::string(base::kPemFileBytesMax + 1, 'x'), "larger than"},
       {tls_.cert_file, std::string("\xFF\xFE-\0-\0", 6), "UTF-16"},

@@ -376,6 +376,16 @@ TEST_F(Handshakes, AnUnusableFileIsReportedWithItsCause) {
   EXPECT_THAT(OpenError(), HasSubstr("--key-file=(PEM content instead of a file name)"));
 }
 
+TEST_F(Handshakes, ACertificateWithTrustSettingsIsReportedWithItsCure) {
+  const auto chain = TlsFile("cert-file", server_.cert_file).Certificates();
+  ASSERT_TRUE(chain.ok()) << chain.status();
+  ASSERT_EQ(X509_add1_trust_object(chain->front().get(), OBJ_nid2obj(NID_server_auth)), 1);
+  options_.cert_file = File("");
+  PEM_write_bio_X509_AUX(openssl::Owned<BIO>(BIO_new_file(options_.cert_file.c_str(), "w")).get(),
+                         chain->front().get());
+  EXPECT_THAT(OpenError(), AllOf(HasSubstr("TRUSTED CERTIFICATE"), HasSubstr("openssl x509")));
+}
+
 TEST_F(Handshakes, LikelyMistakesAreWarnedOf) {
   Open();
   EXPECT_THAT(context_->Warnings(), ElementsAre());

@@ -145,6 +145,11 @@ absl::StatusOr<std::vector<openssl::Owned<T>>> TlsFile::DecodeObjects(std::strin
     const bool whole = absl::Base64Unescape(base::ToAbsl(block.base64), &der) &&
                        AppendDecoded(der, decode, &objects);
     OPENSSL_cleanse(der.data(), der.size());
+    if (!whole && block.label == "TRUSTED CERTIFICATE") {
+      return MakeError(
+          "has a 'TRUSTED CERTIFICATE', whose trust settings holdfastd does not apply: convert it "
+          "with `openssl x509 -in FILE -out NEW-FILE`");
+    }
     if (!whole) {
       return MakeError(fmt::format("has a block '{}' that is damaged, or is not a {} for TLS",
                                    base::Printable(block.label), what));
