@@ -53,7 +53,8 @@ void AwaitTerminationDelays(pid_t self) {
   }
 }
 
-// Only what is safe in a signal handler: atomics, futex, getpid, poll, unlink, sigaction, raise.
+// Only what is safe in a signal handler: atomics, futex, getpid, poll, unlink, sigaction, raise
+// and _exit.
 void OnTermination(int signal) {
   // A handler of the service has replaced this one, and calls it as its predecessor.
   struct sigaction installed = {};
@@ -61,6 +62,10 @@ void OnTermination(int signal) {
   const int saved = errno;
   AwaitTerminationDelays(getpid());
   RemovedAtTermination::RemoveAll();
+  // The kernel would drop the raised signal in a container's first process, which would then go on
+  // with clients that have signed off. It gets the code that a shell reports for the signal.
+  constexpr int kSignalExitBase = 128;
+  if (getpid() == 1) _exit(kSignalExitBase + signal);
   struct sigaction action = {};
   action.sa_handler = SIG_DFL;
   sigaction(signal, &action, nullptr);

@@ -5,11 +5,12 @@ python_sessions_test.py BUILD_DIR SOURCE_DIR [TEST...]     (built: holdfastd, ho
 """
 
 import signal
+import subprocess
 import sys
 import unittest
 
 from harness.waiting import PATIENCE, eventually
-from python_programs import Base
+from python_programs import PYTHON, Base
 
 TERMINATE = f"os.kill(os.getpid(), 15); time.sleep({PATIENCE})"
 
@@ -32,6 +33,15 @@ def beat(*unused): client.put("/jobs/beat", "x", deadline={PATIENCE})
             with self.subTest(end):
                 self.run_job(f"beat(); {end}", status)
                 self.await_leaked(0)
+
+    @unittest.skipIf(subprocess.run(["unshare", "--pid", "--fork", "true"]).returncode, "it needs root, for namespaces")
+    def test_the_first_process_of_a_container_ends_too(self) -> None:
+        job = f"""import holdfast, os, time
+client = holdfast.Client(endpoints=["{self.member.client}"])
+client.put("/jobs/beat", "x", deadline={PATIENCE}); {TERMINATE}"""
+        done = subprocess.run(["unshare", "--pid", "--kill-child", PYTHON, "-c", job], timeout=2 * PATIENCE)
+        self.assertEqual(done.returncode, 128 + signal.SIGTERM)
+        self.await_leaked(0)
 
     def test_forked_workers_close_theirs(self) -> None:
         self.run_job(f"""beat()
