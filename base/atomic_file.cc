@@ -50,8 +50,9 @@ absl::Status FileWasTakenOver(const std::string& temporary) {
 absl::Status RemoveLeftoverFile(const std::string& name, const AtomicFileOptions& options) {
   OwnedFd old;
   if (options.is_exclusive) {
+    // NFS grants an exclusive lock only on a descriptor that is open for writing.
     old = OwnedFd(
-        openat(options.directory, name.c_str(), O_RDONLY | O_NOFOLLOW | O_NONBLOCK | O_CLOEXEC));
+        openat(options.directory, name.c_str(), O_RDWR | O_NOFOLLOW | O_NONBLOCK | O_CLOEXEC));
     if (!old.valid() && errno == ENOENT) return absl::OkStatus();
     if (old.valid() && !LockFileName(old.get(), options.directory, name)) return FileIsBusy(name);
   }
