@@ -20,6 +20,12 @@ namespace: {{ quote (first .).Release.Namespace }}
         "app.kubernetes.io/instance" (include "holdfast.name" (first .)) | toJson }}
 {{- end }}
 
+{{/* The label by which the ServiceMonitor finds the members. It cannot use the label `instance`,
+     which Argo CD overwrites on a Service with the name of its application. */}}
+{{- define "holdfast.scraped" -}}
+{{ dict "holdfast/members-of" (include "holdfast.name" .) | toJson }}
+{{- end }}
+
 {{/* The domain of the members' names. */}}
 {{- define "holdfast.peers" -}}
 {{ include "holdfast.name" . }}-peers.{{ .Release.Namespace }}.svc

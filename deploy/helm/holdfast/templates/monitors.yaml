@@ -8,8 +8,8 @@ metadata:
   {{- include "holdfast.metadata" (list . "") | nindent 2 }}
   labels: {{ $settings.labels | default dict | toJson }}
 spec:
-  # Only the Service of the members' names has this port. It lists unready members too.
-  selector: {matchLabels: {{ include "holdfast.labels" (list . "member") }}}
+  # Only the Service of the members' names has this label. It lists unready members too.
+  selector: {matchLabels: {{ include "holdfast.scraped" . }}}
   endpoints:
     - port: metrics
       {{- with $settings.interval }}

@@ -5,7 +5,7 @@ apiVersion: v1
 kind: Service
 metadata:
   {{- include "holdfast.metadata" (list . "-peers") | nindent 2 }}
-  labels: {{ $labels }}
+  labels: {{ merge (fromJson $labels) (include "holdfast.scraped" . | fromJson) | toJson }}
 spec:
   clusterIP: None
   publishNotReadyAddresses: true
