@@ -1,5 +1,5 @@
 # An agent on every node: kubectl apply -n NAMESPACE -f agent-daemonset.yaml
-# Set the image name and the prefixes first. docs/run/agent.md explains how a pod reaches the agent.
+# Set the image name, endpoints and prefixes first. docs/run/agent.md says how pods reach the agent.
 # Its hostPath volumes need a namespace with the Pod Security Standard "privileged".
 
 # Agents read this at startup. To apply a change: kubectl rollout restart daemonset/holdfast-agent
@@ -11,9 +11,8 @@ metadata:
 data:
   agent.json: |
     {
-      // The members of holdfast.yaml. From another namespace, use
-      // holdfast-0.holdfast-peers.NAMESPACE.svc:2379
-      "endpoints": ["holdfast-0.holdfast-peers:2379", "holdfast-1.holdfast-peers:2379", "holdfast-2.holdfast-peers:2379"],
+      // Set these to the client addresses of your members.
+      "endpoints": ["10.0.0.1:2379", "10.0.0.2:2379", "10.0.0.3:2379"],
       "listen": [
         // For pods that mount the directory and are in group 2479.
         {"address": "unix:/run/holdfast-agent/agent.sock", "mode": "0660"},

@@ -9,9 +9,8 @@ metadata:
 data:
   agent.json: |
     {
-      // The members of holdfast.yaml. From another namespace, use
-      // holdfast-0.holdfast-peers.NAMESPACE.svc:2379
-      "endpoints": ["holdfast-0.holdfast-peers:2379", "holdfast-1.holdfast-peers:2379", "holdfast-2.holdfast-peers:2379"],
+      // Set these to the client addresses of your members.
+      "endpoints": ["10.0.0.1:2379", "10.0.0.2:2379", "10.0.0.3:2379"],
       "listen": [
         // The pod is a single service, so it uses the agent's permissions and needs no login.
         {"address": "127.0.0.1:2379", "identity": "agent", "readers": "anybody"},

@@ -329,16 +329,11 @@ class Kubernetes(WithAMember):
         self.assertNotIn("\nholdfast_build_info", page)
 
     def test_names_users_and_volumes_fit(self) -> None:
-        members = deployed.manifests(SOURCE)["StatefulSet", "holdfast"]["spec"]
-        member = members["template"]["spec"]["containers"][0]
         [(uid, gid)] = re.findall(r"--uid (\d+) --gid (\d+) .* holdfast-agent\b", text_of("deploy/Containerfile"))
         for pod in (DAEMON_SET, SIDECAR):
             with self.subTest(pod.owner["kind"]):
-                settings = parsed(pod.settings)
-                self.assertEqual(settings["endpoints"], [f"holdfast-{number}.{members['serviceName']}:2379"
-                                                         for number in range(members["replicas"])])
                 self.assertEqual({container["image"] for container in pod.containers if container["name"] != "service"},
-                                 {member["image"]})
+                                 {DAEMON_SET.agent["image"]})
                 self.assertEqual(pod.owner["spec"]["selector"]["matchLabels"], pod.owner["spec"]["template"]["metadata"]["labels"])
                 context = pod.spec.get("securityContext", {}) | pod.agent["securityContext"]
                 self.assertEqual((context["runAsUser"], context["runAsGroup"]), (int(uid), int(gid)))

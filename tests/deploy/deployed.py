@@ -39,7 +39,7 @@ def metrics_in(query: str) -> set[str]:
     return set(METRIC.findall(re.sub(r'"[^"]*"', '""', query)))
 
 
-def manifests(source: str, name: str = "holdfast.yaml") -> dict[tuple[str, str], dict[str, Any]]:
+def manifests(source: str, name: str) -> dict[tuple[str, str], dict[str, Any]]:
     """Returns the Kubernetes objects of a manifest file, keyed by kind and name."""
     with open(os.path.join(source, "deploy/kubernetes", name), encoding="utf-8") as file:
         return {(part["kind"], part["metadata"]["name"]): part for part in yaml.safe_load_all(file)}

@@ -174,8 +174,13 @@ class Values(unittest.TestCase):
         members, agents = objects["ServiceMonitor", "kv"], objects["PodMonitor", "kv-agent"]["spec"]
         self.assertEqual(members["metadata"]["labels"], {"release": "prometheus"})
         [of_members], [of_agents] = members["spec"]["endpoints"], agents["podMetricsEndpoints"]
+
+        def selected(labels: dict) -> bool:
+            """Argo CD's label tracking writes the application's name into every object."""
+            return members["spec"]["selector"]["matchLabels"].items() <= (labels | {"app.kubernetes.io/instance": "app"}).items()
+
         self.assertEqual([(name, port["port"]) for (kind, name), one in objects.items() if kind == "Service" for port in one["spec"]["ports"]
-                          if one["metadata"]["labels"] == members["spec"]["selector"]["matchLabels"] and port["name"] == of_members["port"]],
+                          if selected(one["metadata"]["labels"]) and port["name"] == of_members["port"]],
                          [("kv-peers", 2381)])
         pod = objects["DaemonSet", "kv-agent"]["spec"]["template"]
         self.assertEqual(pod["metadata"]["labels"], agents["selector"]["matchLabels"])
@@ -219,13 +224,12 @@ class Manifests(WithApiServer):
         release = tomllib.loads((SOURCE / "tests/last_release/differences.toml").read_text())["release"]
         self.sh("kubectl create namespace privileged")
         eventually(lambda: self.api.status_of("/api/v1/namespaces/privileged/serviceaccounts/default") == 200)
-        for name, namespace in (("holdfast", "default"), ("agent-sidecar", "default"), ("agent-daemonset", "privileged")):
+        for name, namespace in (("agent-sidecar", "default"), ("agent-daemonset", "privileged")):
             path = f"deploy/kubernetes/{name}.yaml"
             new = (SOURCE / path).read_text()
             for text in (subprocess.check_output(["git", "-C", SOURCE, "show", f"{release}:{path}"], text=True), new):
                 self.sh(f"kubectl apply --validate=strict -n {namespace} -f -", given=text)
-        eventually(lambda: sorted(pod["metadata"]["name"].split("-")[0] for pod in self.api.call("GET", "/api/v1/pods")["items"])
-                   [-4:] == ["example", "holdfast", "holdfast", "holdfast"])
+        eventually(lambda: any(pod["metadata"]["name"].startswith("example-") for pod in self.api.call("GET", "/api/v1/pods")["items"]))
         agent = {"metadata": {"name": "agent"}, "spec": list(yaml.safe_load_all(new))[-1]["spec"]["template"]["spec"]}
         eventually(lambda: self.api.call("GET", "/api/v1/namespaces/privileged/resourcequotas/holdfast-agent")["status"])
         self.api.call("POST", "/api/v1/namespaces/privileged/pods", agent)
