@@ -1,7 +1,8 @@
 # What a member is told, and its directory. It is apart because the man pages link it.
 add_library(holdfast_server_config STATIC
   config/compaction_policy.cc config/config.cc config/config_file.cc config/data_dir.cc
-  config/flag_table.cc config/flags.cc config/memory_monitor.cc config/store_memory.cc)
+  config/etcd_flags.cc config/flag_table.cc config/flags.cc config/jwt_options.cc
+  config/memory_monitor.cc config/store_memory.cc)
 target_link_libraries(holdfast_server_config
   PUBLIC holdfast_wire holdfast_damage holdfast_protocol
   PRIVATE CLI11::CLI11 nlohmann_json::nlohmann_json tomlplusplus::tomlplusplus)

@@ -14,6 +14,7 @@
 #include "base/strings.h"
 #include "server/auth/auth.h"
 #include "server/auth/call_audit.h"
+#include "server/auth/jwt_tokens.h"
 #include "server/auth/operator_files.h"
 #include "server/changes/changes_service.h"
 #include "server/concurrency/coordination.h"
@@ -141,8 +142,9 @@ class ServerImpl : public Server {
 
 absl::Status ServerImpl::StartAll(const std::optional<RestorePlan>& restore) {
   AddressFile::Load(config_.data_dir);
-  // A port that is taken, or a bad certificate, shows before the disk is touched.
+  // A port that is taken, or a bad certificate or key, shows before the disk is touched.
   if (absl::Status status = CheckPorts(); !status.ok()) return status;
+  if (const auto jwt = JwtTokens::Open(config_.auth_token); !jwt.ok()) return jwt.status();
   absl::StatusOr<std::unique_ptr<MemberTls>> tls = MemberTls::Open(runtime_, config_);
   if (!tls.ok()) return tls.status();
   tls_ = *std::move(tls);

@@ -49,8 +49,7 @@ void WritePageAndCompletion(const std::filesystem::path& dir, const CLI::App& ap
 
 void WriteAll(const std::filesystem::path& dir) {
   CLI::App holdfastd;
-  server::GivenFlags flags;
-  server::Declare(holdfastd, flags);
+  server::Declare(holdfastd);
   WritePageAndCompletion(
       dir, holdfastd,
       {.section = 8,

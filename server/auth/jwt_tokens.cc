@@ -8,7 +8,6 @@
 
 #include <algorithm>
 #include <cerrno>
-#include <map>
 #include <nlohmann/json.hpp>
 #include <system_error>
 
@@ -19,11 +18,11 @@
 #include "base/strings.h"
 #include "base/user_text.h"
 #include "server/auth/operator_files.h"
+#include "server/config/jwt_options.h"
 
 namespace holdfast::server {
 namespace {
 
-constexpr absl::Duration kJwtTtlMax = absl::Hours(24 * 365 * 100);
 // Every JSON parser represents integers up to this value exactly.
 constexpr double kExactNumberMax = 0x1p53;
 constexpr const char* kIncarnationClaim = "holdfast_incarnation";  // In hexadecimal.
@@ -32,34 +31,9 @@ absl::Status BadFlag(std::string_view why) {
   return absl::InvalidArgumentError(fmt::format("--auth-token: {}", why));
 }
 
-// An option that is not given has an empty value.
-using JwtOptions = std::map<std::string_view, std::string_view>;
-
-// Errors identify an option by its position, because an operator may have put a secret among them.
-absl::StatusOr<JwtOptions> OptionsIn(const std::vector<std::string_view>& items) {
-  JwtOptions options = {{"pub-key", ""}, {"priv-key", ""}, {"sign-method", ""}, {"ttl", ""}};
-  for (size_t i = 1; i < items.size(); ++i) {
-    const size_t equals = items[i].find('=');
-    if (equals == std::string_view::npos) {
-      return BadFlag(fmt::format("option {} is not NAME=VALUE", i));
-    }
-    const auto option = options.find(base::Trim(items[i].substr(0, equals)));
-    if (option == options.end()) {  // etcd also ignores unknown options.
-      LOG_WARN(
-          "--auth-token: ignoring option {}, which is not pub-key, priv-key, sign-method or ttl",
-          i);
-      continue;
-    }
-    if (!option->second.empty()) return BadFlag(fmt::format("{} is given twice", option->first));
-    option->second = base::Trim(items[i].substr(equals + 1));
-  }
-  return options;
-}
-
 // Returns an empty secret if the option is not set. Errors omit the path, because it may be the
 // secret itself, given by mistake.
-absl::StatusOr<base::Secret> ReadKeyFile(const JwtOptions& options, std::string_view name) {
-  const std::string path(options.at(name));
+absl::StatusOr<base::Secret> ReadKeyFile(const std::string& path, std::string_view name) {
   if (path.empty()) return base::Secret();
   // O_NONBLOCK keeps a pipe without a writer from blocking the member.
   const int fd = open(path.c_str(), O_RDONLY | O_CLOEXEC | O_NONBLOCK);
@@ -106,29 +80,19 @@ std::optional<double> NumberIn(const nlohmann::json& claims, const char* name) {
 
 absl::StatusOr<std::unique_ptr<JwtTokens>> JwtTokens::Open(std::string_view auth_token_flag) {
   if (base::Trim(auth_token_flag).empty()) return nullptr;
-  const std::vector<std::string_view> items = base::SplitCommaList(auth_token_flag);
-  const std::string_view kind = items.empty() ? "" : items.front();
-  if (kind == "simple") return nullptr;
-  if (kind != "jwt") return BadFlag("write simple, or jwt,priv-key=FILE,sign-method=METHOD");
-  const absl::StatusOr<JwtOptions> options = OptionsIn(items);
-  if (!options.ok()) return options.status();
-  const std::string_view method = options->at("sign-method");
-  if (method.empty()) return BadFlag("specify the signing method, such as sign-method=RS256");
+  const absl::StatusOr<std::optional<JwtOptions>> parsed = ParseAuthToken(auth_token_flag);
+  if (!parsed.ok()) return BadFlag(base::Message(parsed.status()));
+  const std::optional<JwtOptions>& options = *parsed;
+  if (!options.has_value()) return nullptr;
+  const int64_t ttl_s = absl::ToInt64Seconds(absl::Ceil(options->ttl, absl::Seconds(1)));
 
-  absl::Duration ttl;
-  if (const std::string_view text = options->at("ttl"); !text.empty()) {
-    if (!base::ParseDuration(text, &ttl) || ttl < absl::ZeroDuration() || ttl > kJwtTtlMax) {
-      return BadFlag(fmt::format("ttl={} is not a valid duration: write 30s, 10m or 24h",
-                                 base::EscapeForMessage(text)));
-    }
-  }
-  const int64_t ttl_s = absl::ToInt64Seconds(absl::Ceil(ttl, absl::Seconds(1)));
-
-  const absl::StatusOr<base::Secret> public_key = ReadKeyFile(*options, "pub-key");
+  const absl::StatusOr<base::Secret> public_key = ReadKeyFile(options->public_key_file, "pub-key");
   if (!public_key.ok()) return public_key.status();
-  const absl::StatusOr<base::Secret> private_key = ReadKeyFile(*options, "priv-key");
+  const absl::StatusOr<base::Secret> private_key =
+      ReadKeyFile(options->private_key_file, "priv-key");
   if (!private_key.ok()) return private_key.status();
-  absl::StatusOr<base::JwtKey> key = base::JwtKey::Make(method, public_key->Reveal(), *private_key);
+  absl::StatusOr<base::JwtKey> key =
+      base::JwtKey::Make(options->sign_method, public_key->Reveal(), *private_key);
   if (!key.ok()) return BadFlag(base::Message(key.status()));
   return std::make_unique<JwtTokens>(*std::move(key), ttl_s == 0 ? kTtlDefaultSeconds : ttl_s);
 }

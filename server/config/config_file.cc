@@ -9,6 +9,7 @@
 #include <cstring>
 #include <fstream>
 #include <optional>
+#include <ranges>
 
 #include "base/strings.h"
 #include "base/user_text.h"
@@ -98,6 +99,22 @@ std::string InToml(std::string_view line, char separator) {
   return fmt::format("{} = {}", key, TomlValue(value));
 }
 
+// Recognizes a file of variables, such as /etc/default/etcd. One with quoted values is valid TOML.
+absl::Status CheckHasNoVariables(const std::string& path, std::string_view text) {
+  int number = 0;
+  for (const auto part : std::views::split(text, '\n')) {
+    ++number;
+    std::string_view line = base::Trim(std::string_view(part));
+    if (line.starts_with("export ")) line = base::Trim(line.substr(line.find(' ')));
+    if (!line.starts_with("ETCD_") && !line.starts_with(kVariablePrefix)) continue;
+    const std::string toml = InToml(line.substr(line.find('_') + 1), '=');
+    return absl::InvalidArgumentError(fmt::format(
+        "{} line {} sets an environment variable, but holdfastd reads TOML: write {}", path, number,
+        toml.empty() ? "each setting with the name of its flag, as in name = \"a\"" : toml));
+  }
+  return absl::OkStatus();
+}
+
 // What to write where the parser stopped, if that is a line that people bring from elsewhere.
 std::string NotToml(const std::string& path, std::string_view text,
                     const toml::parse_error& error) {
@@ -113,7 +130,8 @@ std::string NotToml(const std::string& path, std::string_view text,
   for (size_t at = line; yaml && at <= lines; ++at) {
     if (const std::string toml = InToml(LineOf(text, at), ':'); !toml.empty()) {
       return fmt::format(
-          "{} line {} is YAML, as in etcd's configuration file, but holdfastd reads TOML: write {}",
+          "{} line {} is YAML, as in etcd's configuration file, but holdfastd reads TOML: write "
+          "{}, and omit the settings that have no value",
           path, at, toml);
     }
   }
@@ -134,6 +152,7 @@ absl::StatusOr<std::vector<FileSetting>> ReadConfigFile(const std::string& path)
     return absl::InvalidArgumentError(
         fmt::format("{} line {} is not UTF-8: save the file as UTF-8", path, line));
   }
+  if (absl::Status status = CheckHasNoVariables(path, *text); !status.ok()) return status;
   toml::table table;
   try {
     table = toml::parse(std::string_view(*text), std::string_view(path));

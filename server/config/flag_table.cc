@@ -12,6 +12,7 @@
 #include "base/user_text.h"
 #include "server/config/compaction_policy.h"
 #include "server/config/flags.h"
+#include "server/config/jwt_options.h"
 
 namespace holdfast::server {
 namespace {
@@ -216,13 +217,9 @@ absl::Status SetBool(std::string_view text, bool* out) {
   return SetChoice(text, kBooleanChoices, out);
 }
 
-// Validates only the token type. The options name files, which are not opened until they are
-// needed.
 absl::Status SetAuthToken(std::string_view text, std::string* out) {
-  const std::string_view kind = base::Trim(text.substr(0, text.find(',')));
-  if (kind == "simple") return SetText(kind, out);
-  if (kind == "jwt") return SetText(text, out);
-  return InvalidFlagValue("write simple, or jwt,priv-key=FILE,sign-method=METHOD");
+  const absl::Status status = ParseAuthToken(text).status();
+  return status.ok() ? SetText(text, out) : status;
 }
 
 // etcd's flag is in seconds.
@@ -243,11 +240,6 @@ absl::Status SetBcryptCost(std::string_view text, int* out) {
       base::ParseInteger<int64_t>(text, base::kBcryptCostMin, base::kBcryptCostMax);
   if (cost.ok()) *out = static_cast<int>(*cost);
   return cost.status();
-}
-
-constexpr Flag Lenient(Flag flag) {
-  flag.lenient = true;
-  return flag;
 }
 
 constexpr Flag NeedsClientTls(Flag flag) {
@@ -442,12 +434,12 @@ constexpr Flag kFlags[] = {
     {"log-level", "LEVEL", "Minimum level to log: debug, info, warn or error (default: info)",
      [](std::string_view v, Config* c) { return SetChoice(v, kLogLevels, &c->log_level); },
      NamesOf<kLogLevels>},
-    Lenient({"log-format", "FORMAT", "Format of the log: console or json (default: console)",
-             [](std::string_view v, Config* c) { return SetChoice(v, kLogFormats, &c->logs_json); },
-             NamesOf<kLogFormats>}),
-    Lenient({"warning-unary-request-duration", "DURATION",
-             "Log requests that take longer than this, with their caller; 0 for none (default: 1s)",
-             [](std::string_view v, Config* c) { return SetDuration(v, &c->slow_request); }}),
+    {"log-format", "FORMAT", "Format of the log: console or json (default: console)",
+     [](std::string_view v, Config* c) { return SetChoice(v, kLogFormats, &c->logs_json); },
+     NamesOf<kLogFormats>},
+    {"warning-unary-request-duration", "DURATION",
+     "Log requests that take longer than this, with their caller; 0 for none (default: 1s)",
+     [](std::string_view v, Config* c) { return SetDuration(v, &c->slow_request); }},
     {"repair", "MODE",
      "What to do when this member's data is damaged: auto replaces the member and copies the data "
      "from the others; manual logs instructions and exits (default: auto)",
@@ -466,18 +458,17 @@ constexpr Flag kFlags[] = {
      "false)",
      [](std::string_view v, Config* c) { return SetBool(v, &c->force_new_cluster); },
      NamesOf<kBooleanChoices>},
-    Lenient({"auth-token", kList,
-             "Type of token that a login returns: simple, or as in etcd "
-             "jwt,pub-key=FILE,priv-key=FILE,sign-method=RS256,ttl=5m (default: simple)",
-             [](std::string_view v, Config* c) { return SetAuthToken(v, &c->auth_token); }}),
-    Lenient({"auth-token-ttl", "SECONDS",
-             "Seconds after its last use at which a simple token expires, counted only while the "
-             "cluster has a leader (default: 86400)",
-             [](std::string_view v, Config* c) { return SetTokenTtl(v, &c->auth_token_ttl); }}),
-    Lenient(
-        {"bcrypt-cost", "N",
-         "bcrypt cost for new passwords, 4 to 31; each step doubles the hashing time (default: 10)",
-         [](std::string_view v, Config* c) { return SetBcryptCost(v, &c->bcrypt_cost); }}),
+    {"auth-token", kList,
+     "Type of token that a login returns: simple, or as in etcd "
+     "jwt,pub-key=FILE,priv-key=FILE,sign-method=RS256,ttl=5m (default: simple)",
+     [](std::string_view v, Config* c) { return SetAuthToken(v, &c->auth_token); }},
+    {"auth-token-ttl", "SECONDS",
+     "Seconds after its last use at which a simple token expires, counted only while the "
+     "cluster has a leader (default: 86400)",
+     [](std::string_view v, Config* c) { return SetTokenTtl(v, &c->auth_token_ttl); }},
+    {"bcrypt-cost", "N",
+     "bcrypt cost for new passwords, 4 to 31; each step doubles the hashing time (default: 10)",
+     [](std::string_view v, Config* c) { return SetBcryptCost(v, &c->bcrypt_cost); }},
     {"password-min-length", "N",
      "Minimum number of characters in a new password, up to 72 (default: 0)",
      [](std::string_view v, Config* c) {
@@ -499,7 +490,7 @@ constexpr Flag kFlags[] = {
     NeedsClientTls(
         {"cert-file", kFile,
          "Server certificate for https:// URLs, followed by its intermediates. The flags from "
-         "here to --auto-tls apply only if this member listens on an https:// URL",
+         "here to --auto-tls require that this member listens on an https:// URL",
          [](std::string_view v, Config* c) { return SetText(v, &c->client_tls.cert_file); }}),
     NeedsClientTls(
         {"key-file", kFile, "Unencrypted private key for --cert-file",
@@ -531,18 +522,15 @@ constexpr Flag kFlags[] = {
          "(default: false)",
          [](std::string_view v, Config* c) { return SetBool(v, &c->auto_tls); },
          NamesOf<kBooleanChoices>}),
-    Lenient({"cors", kList,
-             "Origins of web pages that may call this member, or * for all (default: none)",
-             [](std::string_view v, Config* c) { return SetEach(v, OriginIn, &c->cors); }}),
-    Lenient({"host-whitelist", kList,
-             "Additional host names accepted in plain HTTP requests, or * for all (default: none)",
-             [](std::string_view v, Config* c) {
-               return SetEach(v, HostOrAllIn, &c->host_whitelist);
-             }}),
+    {"cors", kList, "Origins of web pages that may call this member, or * for all (default: none)",
+     [](std::string_view v, Config* c) { return SetEach(v, OriginIn, &c->cors); }},
+    {"host-whitelist", kList,
+     "Additional host names accepted in plain HTTP requests, or * for all (default: none)",
+     [](std::string_view v, Config* c) { return SetEach(v, HostOrAllIn, &c->host_whitelist); }},
     NeedsPeerTls(
         {"peer-cert-file", kFile,
          "Certificate presented to other members, followed by its intermediates. The flags "
-         "from here to --peer-auto-tls apply only with an https:// peer URL",
+         "from here to --peer-auto-tls require an https:// peer URL",
          [](std::string_view v, Config* c) { return SetText(v, &c->peer_tls.cert_file); }}),
     NeedsPeerTls({"peer-key-file", kFile, "Unencrypted private key for --peer-cert-file",
                   [](std::string_view v, Config* c) { return SetText(v, &c->peer_tls.key_file); }}),
@@ -610,51 +598,40 @@ constexpr Flag kFlags[] = {
                  }}),
 };
 
-// A name that ends in '-' matches every flag that begins with it.
-constexpr std::string_view kEtcdOnly[] = {
-    "wal-dir",
-    "strict-reconfig-check",
-    "pre-vote",
-    "grpc-keepalive-",
-    "max-concurrent-streams",
-    "peer-skip-client-san-verification",
-    "client-cert-file",
-    "client-key-file",
-    "logger",
-    "log-outputs",
-    "enable-v2",
-    "experimental-",
-    "max-snapshots",
-    "max-wals",
-    "enable-pprof",
-    "backend-batch-limit",
-    "backend-batch-interval",
-    "socket-",
-    "initial-election-tick-advance",
-    "discovery",
-    "discovery-",
-    "max-learners",
-    "log-rotation-",
-    "enable-log-rotation",
-    "enable-grpc-gateway",
-    "v2-deprecation",
-    "snapshot-catchup-entries",
-    "warning-",
-    "compact-hash-check-",
-    "compaction-batch-limit",
-    "compaction-sleep-interval",
-    "corrupt-check-time",
-    "feature-gates",
-    "memory-mlock",
-    "enable-distributed-tracing",
-    "distributed-tracing-",
-    "backend-bbolt-freelist-type",
-    "bootstrap-defrag-threshold-megabytes",
-    "downgrade-check-time",
-    "raft-read-timeout",
-    "raft-write-timeout",
-    "unsafe-no-fsync",
+// A flag that is missing here gets the strict treatment, so forgetting one does no harm.
+constexpr std::string_view kTuningFlags[] = {
+    "auto-compaction-mode",
+    "auto-compaction-retention",
+    "cache-bytes",
+    "client-transport",
+    "cpu-scheduling",
+    "disk-reserve-bytes",
+    "election-timeout",
+    "experimental-watch-progress-notify-interval",
+    "heartbeat-interval",
+    "history-bytes",
+    "leader-priority",
+    "log-bytes",
+    "log-format",
+    "log-level",
+    "max-client-connections",
+    "max-request-bytes",
+    "max-txn-ops",
+    "metrics",
+    "mirror-loads",
+    "mirror-rate-bytes",
+    "quota-backend-bytes",
+    "session-ttl",
+    "site",
+    "snapshot-count",
+    "snapshot-rate-bytes",
+    "store-memory-bytes",
+    "warning-unary-request-duration",
+    "watch-progress-notify-interval",
 };
+static_assert(std::ranges::all_of(kTuningFlags, [](std::string_view name) {
+  return std::ranges::contains(kFlags, name, &Flag::name);
+}));
 
 }  // namespace
 
@@ -678,11 +655,11 @@ bool NeedsTls(std::string_view name) {
   return flag != nullptr && (flag->needs_tls.clients || flag->needs_tls.peers);
 }
 
-bool HasNoEffect(std::string_view name) {
-  // Some flags that begin with `experimental-` do have an effect here.
-  return !IsKnownFlag(name) && std::ranges::any_of(kEtcdOnly, [name](std::string_view item) {
-    return item.ends_with('-') ? name.starts_with(item) : name == item;
-  });
+bool IsTuningFlag(std::string_view name) { return std::ranges::contains(kTuningFlags, name); }
+
+std::optional<bool> BooleanIn(std::string_view text) {
+  bool truth = false;
+  return SetBool(text, &truth).ok() ? std::optional(truth) : std::nullopt;
 }
 
 std::string_view Unquoted(std::string_view text) {

@@ -4,6 +4,7 @@
 // This file has only pure functions and constants.
 #pragma once
 
+#include <optional>
 #include <string>
 #include <string_view>
 #include <vector>
@@ -37,9 +38,6 @@ struct Flag {
   // The flag takes effect only if the member has an https:// URL of one of these kinds. If none is
   // set, it always takes effect.
   TlsSides needs_tls = {};
-  // If true, an invalid value only causes a warning, and the default applies. Earlier releases
-  // accepted and ignored these flags, so existing service files may have any value for them.
-  bool lenient = false;
 
   // A boolean flag may be given without a value.
   bool IsBoolean() const;
@@ -57,9 +55,12 @@ const Flag* FindFlag(std::string_view name);
 bool IsKnownFlag(std::string_view name);
 // Returns whether the flag has an effect only with an https:// URL (TLS T1, T10).
 bool NeedsTls(std::string_view name);
-// Returns true for flags of etcd that can safely be ignored, because what they ask for is either
-// always the case here or not implemented yet.
-bool HasNoEffect(std::string_view name);
+// Returns whether `name` is one of holdfastd's flags that decide neither access, nor membership,
+// nor the place of the data.
+bool IsTuningFlag(std::string_view name);
+
+// Reads a value as a boolean flag does. Returns nullopt if it is neither true nor false.
+std::optional<bool> BooleanIn(std::string_view text);
 
 // Strips surrounding whitespace and quotes. The quotes are still there if a value comes from a file
 // that no shell has parsed.

@@ -1,6 +1,7 @@
 #include "server/config/flags.h"
 
 #include <fmt/format.h>
+#include <fmt/ranges.h>
 
 #include <CLI/CLI.hpp>
 #include <algorithm>
@@ -14,6 +15,7 @@
 #include "base/version.h"
 #include "server/config/config_file.h"
 #include "server/config/data_dir.h"
+#include "server/config/etcd_flags.h"
 #include "server/config/flag_table.h"
 #include "wire/etcd/api_version.h"
 
@@ -26,57 +28,67 @@ constexpr std::string_view kForceFlag = "force-new-cluster";
 constexpr std::string_view kKubernetesVariable = "KUBERNETES_SERVICE_HOST=";
 constexpr std::string_view kDefaultPrefix = "HOLDFAST_DEFAULT_";
 
-// Variables with our prefix that others set: the build script, users of holdfastctl, and a
-// container orchestrator for a service that is called holdfast.
+// Variables with our prefix that are meant for the build script, the tests, holdfastctl, the
+// library, the agent or a check program. A name that ends in '_' matches every variable that begins
+// with it.
 constexpr std::string_view kForeignVariables[] = {
-    "HOLDFAST_BUILD_DIR",     "HOLDFAST_CMAKE_ARGS",   "HOLDFAST_ENDPOINTS",
-    "HOLDFAST_KILLS",         "HOLDFAST_SEEDS",        "HOLDFAST_OLD_SERVER",
-    "HOLDFAST_SEED",          "HOLDFAST_SERVICE_HOST", "HOLDFAST_SERVICE_PORT",
-    "HOLDFAST_SERVICE_PORT_", "HOLDFAST_PORT",         "HOLDFAST_PORT_",
-    "HOLDFAST_CACERT",        "HOLDFAST_CERT",         "HOLDFAST_KEY",
-    "HOLDFAST_USER",          "HOLDFAST_PASSWORD",     "HOLDFAST_PASSWORD_FILE",
-    "HOLDFAST_TOKEN_FILE",    "HOLDFAST_LIBRARY",      "HOLDFAST_WERROR",
-    "HOLDFAST_CACHE_DIR",     "HOLDFAST_OLD_RELEASES",
+    "HOLDFAST_AGENT_",        "HOLDFAST_BUILD_DIR",  "HOLDFAST_CACERT",
+    "HOLDFAST_CACHE_DIR",     "HOLDFAST_CERT",       "HOLDFAST_CHECK_DIR",
+    "HOLDFAST_CHECK_PREFIX",  "HOLDFAST_CMAKE_ARGS", "HOLDFAST_ENDPOINTS",
+    "HOLDFAST_KEY",           "HOLDFAST_KILLS",      "HOLDFAST_LIBRARY",
+    "HOLDFAST_OLD_RELEASES",  "HOLDFAST_OLD_SERVER", "HOLDFAST_PASSWORD",
+    "HOLDFAST_PASSWORD_FILE", "HOLDFAST_SEED",       "HOLDFAST_SEEDS",
+    "HOLDFAST_TOKEN_FILE",    "HOLDFAST_USER",       "HOLDFAST_WERROR",
 };
 
-bool IsForeign(std::string_view variable) {
-  return std::ranges::any_of(kForeignVariables, [variable](std::string_view item) {
-    return item.ends_with('_') ? variable.starts_with(item) : variable == item;
-  });
+// For a Service named holdfast or holdfast-web, Kubernetes sets NAME_SERVICE_HOST,
+// NAME_SERVICE_PORT*, NAME_PORT=tcp://... and NAME_PORT_2379_TCP*. A person's HOLDFAST_PORT=2379 is
+// none of these.
+bool DescribesService(std::string_view variable, std::string_view value) {
+  const auto is_of = [&](std::string_view scheme, std::string_view protocol) {
+    return (variable.ends_with("_PORT") && value.starts_with(scheme)) ||
+           (variable.contains("_PORT_") && variable.contains(protocol));
+  };
+  return variable.ends_with("_SERVICE_HOST") || variable.contains("_SERVICE_PORT") ||
+         is_of("tcp://", "_TCP") || is_of("udp://", "_UDP") || is_of("sctp://", "_SCTP");
 }
 
-// Units copied from etcd hold flags of TLS, in any form, beside plain URLs. So all is read without
-// them first, and once more with those of the sides that have an https:// URL (TLS T1, T10).
-bool IsSkipped(std::string_view name, TlsSides tls) {
-  if (!NeedsTls(name)) return HasNoEffect(name);
-  const TlsSides needs = FindFlag(name)->needs_tls;
-  return !(needs.clients && tls.clients) && !(needs.peers && tls.peers);
-}
-
-std::string WhySkipped(std::string_view name) {
-  std::string why = fmt::format("{} is a flag of etcd that has no effect here", name);
-  if (!NeedsTls(name)) return why;
-  const TlsSides needs = FindFlag(name)->needs_tls;
-  if (!needs.clients) return why + " without an https:// peer URL";
-  return why + " without an https:// URL to listen on" + (needs.peers ? "" : " for clients");
-}
-
-bool IsLenient(std::string_view name) {
-  const Flag* flag = FindFlag(name);
-  return flag != nullptr && flag->lenient;
-}
-
-// For messages. Its name invites people to give --auth-token a secret.
-std::string Shown(std::string_view flag, std::string_view value) {
-  return flag == "auth-token" ? "..." : base::EscapeForMessage(value);
+bool IsForeign(std::string_view variable, std::string_view value) {
+  return DescribesService(variable, value) ||
+         std::ranges::any_of(kForeignVariables, [variable](std::string_view item) {
+           return item.ends_with('_') ? variable.starts_with(item) : variable == item;
+         });
 }
 
 struct Setting {
   std::string value;
   std::string origin;  // "--name=x", "HOLDFAST_NAME=x", "x.toml line 3: name = x"
 };
-// By flag. Later layers replace earlier ones.
+// By flag, including those that only etcd has. Later layers replace earlier ones.
 using Settings = std::map<std::string, Setting, std::less<>>;
+
+// `place` and `equals` are what stands before the value. Messages omit a value that may be a
+// secret: the name of --auth-token invites one, etcd's discovery has tokens and passwords, and a
+// key may be pasted in place of its file's name.
+Setting MakeSetting(std::string_view flag, std::string_view place, std::string_view equals,
+                    std::string_view value) {
+  const bool is_shown = IsKnownFlag(flag) && flag != "auth-token" && !value.contains("-----BEGIN");
+  return {.value = std::string(value),
+          .origin = is_shown ? fmt::format("{}{}{}", place, equals, base::EscapeForMessage(value))
+                             : std::string(place)};
+}
+
+// Mistakes are collected, so that one attempt shows all that an etcd configuration has to lose.
+struct SettingsReport {
+  std::vector<std::string> mistakes;
+  std::vector<std::string> warnings;
+
+  void Refuse(const Setting& setting, std::string_view why) {
+    mistakes.push_back(fmt::format("{}: {}", setting.origin, why));
+  }
+};
+
+constexpr std::string_view kEmptyValue = "the value is empty: fill it in, or remove the setting";
 
 // A token of the command line as a flag: without its one or two dashes and its "=value".
 // A negative number is none.
@@ -87,47 +99,36 @@ std::optional<std::string_view> FlagNameOf(std::string_view arg) {
   return arg.substr(0, arg.find('='));
 }
 
-// What CLI11 gets to see: etcd-only flags are gone (with a warning), -name has become --name as Go
-// programs allow, and "--name value" is one token, so that any value is taken as it is.
-absl::StatusOr<std::vector<std::string>> Normalize(const std::vector<std::string>& args,
-                                                   TlsSides tls,
-                                                   std::vector<std::string>* warnings) {
-  std::vector<std::string> normal;
+// Moves the settings into `settings`, and returns the other arguments. As in Go, a flag may have
+// one dash, and its value may be the next argument.
+absl::StatusOr<std::vector<std::string>> TakeSettings(const std::vector<std::string>& args,
+                                                      Settings* settings) {
+  std::vector<std::string> others;
   for (size_t i = 0; i < args.size(); ++i) {
-    const std::optional<std::string_view> name = FlagNameOf(args[i]);
-    const bool joined = args[i].find('=') != std::string::npos;
-    const bool value_follows = !joined && i + 1 < args.size() && !args[i + 1].starts_with('-');
-    if (name.has_value() && IsSkipped(*name, tls)) {
-      warnings->push_back("--" + WhySkipped(*name));
-      if (value_follows) ++i;
-    } else if (name.has_value() && IsLenient(*name)) {
-      std::string value = joined ? args[i].substr(args[i].find('=') + 1) : "";
-      if (value_follows) value = args[++i];
-      // Behind a bare '=' CLI11 would take the next flag for the value.
-      normal.push_back(fmt::format("--{}={}", *name, value.empty() ? " " : value));
-    } else if (name.has_value() && IsKnownFlag(*name)) {
-      if (args[i].find('=') + 1 == args[i].size()) {
-        return absl::InvalidArgumentError(fmt::format("--{}=: the value is empty", *name));
-      }
-      if (!joined && FindFlag(*name) != nullptr && FindFlag(*name)->IsBoolean() &&
-          !(value_follows && NeedsTls(*name))) {
-        normal.push_back("--" + std::string(*name) + "=true");
-        continue;
-      }
-      if (!joined &&
-          (i + 1 == args.size() || args[i + 1].empty() || FlagNameOf(args[i + 1]).has_value())) {
-        return absl::InvalidArgumentError(
-            fmt::format("--{0} needs a value: --{0}={1}", *name,
-                        FindFlag(*name) ? FindFlag(*name)->value : "FILE"));
-      }
-      normal.push_back("--" + std::string(*name) + "=" +
-                       (joined ? args[i].substr(args[i].find('=') + 1) : args[i + 1]));
-      if (!joined) ++i;
-    } else {
-      normal.push_back(args[i] == "-version" ? "--version" : args[i]);
+    const std::string name(FlagNameOf(args[i]).value_or(""));
+    if (!IsKnownFlag(name) && !IsEtcdOnlyFlag(name)) {
+      others.push_back(args[i] == "-version" ? "--version" : args[i]);
+      continue;
     }
+    const Flag* const flag = FindFlag(name);
+    const bool is_last = i + 1 == args.size();
+    const bool word_follows = !is_last && !args[i + 1].starts_with('-');
+    std::string value = "true";
+    if (const size_t equals = args[i].find('='); equals != std::string::npos) {
+      value = args[i].substr(equals + 1);
+    } else if (!IsKnownFlag(name)) {
+      if (word_follows) value = args[++i];
+    } else if (flag != nullptr && flag->IsBoolean()) {
+      if (word_follows && NeedsTls(name)) value = args[++i];
+    } else if (is_last || FlagNameOf(args[i + 1]).has_value()) {
+      return absl::InvalidArgumentError(fmt::format("--{0} needs a value: --{0}={1}", name,
+                                                    flag != nullptr ? flag->value : "FILE"));
+    } else {
+      value = args[++i];
+    }
+    (*settings)[name] = MakeSetting(name, "--" + name, "=", value);
   }
-  return normal;
+  return others;
 }
 
 absl::Status UnknownArgument(const std::string& arg) {
@@ -155,23 +156,20 @@ absl::Status UnknownArgument(const std::string& arg) {
 
 struct FromFlags {
   Settings settings;
-  std::string config_file;
   std::string print;
   bool only_checks = false;
 };
 
-absl::StatusOr<FromFlags> ReadFlags(const std::vector<std::string>& args, TlsSides tls,
-                                    std::vector<std::string>* warnings) {
-  absl::StatusOr<std::vector<std::string>> normal = Normalize(args, tls, warnings);
-  if (!normal.ok()) return normal.status();
+absl::StatusOr<FromFlags> ReadFlags(const std::vector<std::string>& args) {
+  FromFlags result;
+  absl::StatusOr<std::vector<std::string>> others = TakeSettings(args, &result.settings);
+  if (!others.ok()) return others.status();
 
   CLI::App app;
-  GivenFlags given;
-  Declare(app, given);
-  FromFlags result;
+  Declare(app);
   try {
-    std::ranges::reverse(*normal);  // CLI11 takes them from the back
-    app.parse(*normal);
+    std::ranges::reverse(*others);  // CLI11 takes them from the back
+    app.parse(*others);
   } catch (const CLI::CallForHelp&) {
     base::HelpText::UseFor(app);
     result.print = app.help();
@@ -183,132 +181,135 @@ absl::StatusOr<FromFlags> ReadFlags(const std::vector<std::string>& args, TlsSid
     return UnknownArgument(unknown.front());
   }
   result.only_checks = app.count("--check-config") > 0;
-  if (given.version) {
+  if (app.count("--version") > 0) {
     result.print =
         fmt::format("holdfastd {}\netcd Version: {}\n", base::Version(), kEtcdApiVersion);
   }
-  for (auto& [name, value] : given.values) {
-    if (app.count("--" + std::string(name)) == 0) continue;
-    result.settings[std::string(name)] = {value, fmt::format("--{}={}", name, Shown(name, value))};
-  }
-  result.config_file = std::move(given.config_file);
   return result;
 }
 
-// What looks like a setting and is none: variables of etcd, and ours in small letters.
-void WarnOfIgnored(std::string_view variable, std::vector<std::string>* warnings) {
-  const std::string upper = absl::AsciiStrToUpper(base::ToAbsl(variable));
-  const bool etcd = variable.starts_with(kEtcdPrefix);
-  if (!etcd && !upper.starts_with(kVariablePrefix)) return;
-  const std::string flag =
-      NormalizeFlagName(variable.substr(etcd ? kEtcdPrefix.size() : kVariablePrefix.size()));
-  if (IsKnownFlag(flag)) {
-    warnings->push_back(
-        fmt::format("the environment variable {} has no effect: holdfastd reads {}{}", variable,
-                    kVariablePrefix, VariableOf(flag)));
-  } else if (etcd && HasNoEffect(flag)) {
-    warnings->push_back(fmt::format(
-        "the environment variable {} has no effect: holdfastd has no setting for it", variable));
+// Scripts unset a variable for a child by making it empty. But it may also be empty by mistake, and
+// the default is then safe only for a flag that tunes.
+bool IsUnset(std::string_view flag, std::string_view value) {
+  return IsTuningFlag(flag) && Unquoted(value).empty();
+}
+
+// The layers of settings that the environment holds, from the strongest to the weakest.
+struct FromEnvironment {
+  Settings variables;
+  Settings defaults;  // The image has its settings here.
+  Settings of_etcd;   // ETCD_ variables of the flags that only etcd has.
+};
+
+// Handles a variable that would be a setting under its right name: etcd's, or ours in small
+// letters.
+void ReportMisnamed(std::string_view variable, std::string_view flag, SettingsReport* report) {
+  const std::string right = fmt::format("{}{}", kVariablePrefix, VariableOf(flag));
+  if (IsTuningFlag(flag)) {
+    report->warnings.push_back(fmt::format(
+        "the environment variable {} has no effect: holdfastd reads {}", variable, right));
+  } else {
+    report->mistakes.push_back(
+        fmt::format("holdfastd does not read the environment variable {}: rename it to {}, or "
+                    "unset it if it is meant for another program",
+                    variable, right));
   }
 }
 
-// An empty variable counts as not set: that is how scripts unset one for a child.
-absl::StatusOr<Settings> ReadEnvironment(const std::vector<std::string>& environment, TlsSides tls,
-                                         std::vector<std::string>* warnings) {
-  Settings settings;
-  for (const std::string& entry : environment) {
-    const size_t equals = entry.find('=');
-    if (equals == std::string::npos || equals + 1 == entry.size()) continue;
-    const std::string variable = entry.substr(0, equals);
-    const std::string value = entry.substr(equals + 1);
-    if (variable.starts_with(kDefaultPrefix)) continue;
-    if (!variable.starts_with(kVariablePrefix)) {
-      WarnOfIgnored(variable, warnings);
-      continue;
-    }
-    const std::string flag = NormalizeFlagName(variable.substr(kVariablePrefix.size()));
-    if (IsSkipped(flag, tls)) {
-      warnings->push_back(fmt::format("{}: --{}", variable, WhySkipped(flag)));
-    } else if (IsKnownFlag(flag) &&
-               variable == fmt::format("{}{}", kVariablePrefix, VariableOf(flag))) {
-      const bool text = FindFlag(flag) == nullptr || FindFlag(flag)->IsText();
-      if (!text && Unquoted(value).empty()) continue;
-      settings[flag] = {value, fmt::format("{}={}", variable, Shown(flag, value))};
-    } else if (IsLenient(flag)) {
-      WarnOfIgnored(variable, warnings);
-    } else if (!IsForeign(variable)) {
-      return absl::InvalidArgumentError(
-          fmt::format("the environment variable {} is unknown (it would be the flag --{}): {}",
-                      base::EscapeForMessage(variable), base::EscapeForMessage(flag),
-                      UnknownFlagHint(flag, "--")));
-    }
-  }
-  return settings;
-}
-
-// The weakest layer, in which the image has its settings. The ordinary variable hides a default
-// even if it is empty.
-absl::StatusOr<Settings> ReadDefaults(const std::vector<std::string>& environment) {
-  Settings defaults;
-  for (const std::string& entry : environment) {
-    if (!entry.starts_with(kDefaultPrefix)) continue;
-    const size_t equals = entry.find('=');
-    const std::string name = entry.substr(0, equals).substr(kDefaultPrefix.size());
-    const std::string flag = NormalizeFlagName(name);
-    if (FindFlag(flag) == nullptr || NeedsTls(flag)) {
-      return absl::InvalidArgumentError(fmt::format("{}{} names no setting that takes a default",
-                                                    kDefaultPrefix, base::EscapeForMessage(name)));
-    }
-    const std::string value = entry.substr(equals + 1);
-    if (!value.empty() &&
-        std::ranges::count(environment, fmt::format("{}{}=", kVariablePrefix, name)) == 0)
-      defaults[flag] = {value, fmt::format("{}{}={}", kDefaultPrefix, name, Shown(flag, value))};
-  }
-  return defaults;
-}
-
-// The image of 0.14.0 ignored the file's data-dir. Its members must not start again without data.
-void KeepDataInDefaultDirectory(const Settings& defaults, Settings* file,
-                                std::vector<std::string>* warnings) {
-  const auto old = defaults.find("data-dir");
-  const auto named = file->find("data-dir");
-  if (old == defaults.end() || named == file->end() || !DataDir::IsInUse(old->second.value) ||
-      DataDir::IsInUse(named->second.value))
+void ReadVariable(std::string_view variable, std::string_view value, FromEnvironment* layers,
+                  SettingsReport* report) {
+  const auto add = [&](const std::string& flag, Settings* layer) {
+    if (!IsUnset(flag, value)) (*layer)[flag] = MakeSetting(flag, variable, "=", value);
+  };
+  if (variable.starts_with(kDefaultPrefix)) {
+    const std::string flag = NormalizeFlagName(variable.substr(kDefaultPrefix.size()));
+    if (FindFlag(flag) != nullptr && !NeedsTls(flag)) return add(flag, &layers->defaults);
+    report->mistakes.push_back(
+        fmt::format("{} names no setting that takes a default", base::EscapeForMessage(variable)));
     return;
-  warnings->push_back(fmt::format("{} has no effect until you move the data there from {}",
-                                  named->second.origin, old->second.origin));
-  file->erase(named);
+  }
+  const std::string prefix = NormalizeFlagName(variable.substr(0, variable.find('_') + 1));
+  const std::string flag = NormalizeFlagName(variable.substr(prefix.size()));
+  if (variable.starts_with(kVariablePrefix)) {
+    if (IsForeign(variable, value)) return;
+    if (variable.ends_with(VariableOf(flag)) && (IsKnownFlag(flag) || IsEtcdOnlyFlag(flag))) {
+      return add(flag, &layers->variables);
+    }
+    report->mistakes.push_back(
+        fmt::format("the environment variable {} is unknown (it would be the flag --{}): {}",
+                    base::EscapeForMessage(variable), base::EscapeForMessage(flag),
+                    UnknownFlagHint(flag, "--")));
+    return;
+  }
+  // etcd ignores an empty variable too. Many programs have ETCD_ variables that are no flags.
+  const bool is_etcds = variable.starts_with(kEtcdPrefix) && !Unquoted(value).empty();
+  if (!is_etcds && prefix != NormalizeFlagName(kVariablePrefix)) return;
+  if (IsKnownFlag(flag)) ReportMisnamed(variable, flag, report);
+  if (IsEtcdOnlyFlag(flag)) add(flag, &layers->of_etcd);
 }
 
-absl::StatusOr<Settings> ReadFile(const std::string& path, TlsSides tls,
-                                  std::vector<std::string>* warnings) {
+FromEnvironment ReadEnvironment(const std::vector<std::string>& environment,
+                                SettingsReport* report) {
+  FromEnvironment layers;
+  for (const std::string_view entry : environment) {
+    const size_t equals = entry.find('=');
+    if (equals == std::string_view::npos) continue;
+    ReadVariable(entry.substr(0, equals), entry.substr(equals + 1), &layers, report);
+  }
+  return layers;
+}
+
+absl::StatusOr<Settings> ReadFile(const std::string& path, SettingsReport* report) {
   absl::StatusOr<std::vector<FileSetting>> file = ReadConfigFile(path);
   if (!file.ok()) return file.status();
   if (file->empty()) {
-    warnings->push_back(fmt::format("the configuration file {} sets nothing", path));
+    report->warnings.push_back(fmt::format("the configuration file {} sets nothing", path));
   }
   Settings settings;
-  for (FileSetting& setting : *file) {
-    if (IsSkipped(setting.key, tls)) {
-      warnings->push_back(
-          fmt::format("{} line {}: {}", path, setting.line, WhySkipped(setting.key)));
-      continue;
+  for (const FileSetting& one : *file) {
+    const Flag* const flag = FindFlag(one.key);
+    const Setting setting = MakeSetting(
+        one.key, fmt::format("{} line {}: {}", path, one.line, one.key), " = ", one.value);
+    if (flag == nullptr && !IsEtcdOnlyFlag(one.key)) {
+      report->mistakes.push_back(fmt::format("{} line {}: the key '{}' is unknown: {}", path,
+                                             one.line, base::EscapeForMessage(one.key),
+                                             UnknownFlagHint(one.key, "")));
+    } else if (flag != nullptr && one.items > 1 && !flag->IsList()) {
+      report->Refuse(setting, "it takes one value, and not a list");
+    } else {
+      settings[one.key] = setting;
     }
-    const Flag* flag = FindFlag(setting.key);
-    if (flag == nullptr) {
-      return absl::InvalidArgumentError(
-          fmt::format("{} line {}: the key '{}' is unknown: {}", path, setting.line,
-                      base::EscapeForMessage(setting.key), UnknownFlagHint(setting.key, "")));
-    }
-    std::string origin = fmt::format("{} line {}: {} = {}", path, setting.line, setting.key,
-                                     Shown(setting.key, setting.value));
-    if (setting.items > 1 && !flag->IsList() && !flag->lenient) {
-      return absl::InvalidArgumentError(
-          fmt::format("{}: it takes one value, and not a list", origin));
-    }
-    settings[setting.key] = {std::move(setting.value), std::move(origin)};
   }
   return settings;
+}
+
+// The image of 0.14.0 ignored the file's data-dir. Its members must not start again without data.
+void CheckDataIsNotLeftBehind(const Settings& defaults, const Settings& file,
+                              SettingsReport* report) {
+  const auto old = defaults.find("data-dir");
+  const auto named = file.find("data-dir");
+  if (old == defaults.end() || named == file.end() || !DataDir::IsInUse(old->second.value) ||
+      DataDir::IsInUse(named->second.value))
+    return;
+  report->Refuse(named->second,
+                 fmt::format("this directory has no data, but {} has: move the data, "
+                             "or set data-dir to where it is",
+                             old->second.origin));
+}
+
+// Adds the file to `settings`, which has the flags and the variables.
+absl::Status AddFile(const std::string& path, const Settings& defaults, Settings* settings,
+                     SettingsReport* report) {
+  absl::StatusOr<Settings> file = ReadFile(path, report);
+  if (!file.ok()) return file.status();
+  if (!settings->contains("data-dir")) CheckDataIsNotLeftBehind(defaults, *file, report);
+  settings->merge(*file);
+  for (const auto& [name, hidden] : *file) {
+    const Setting& used = settings->at(name);
+    if (used.origin.starts_with(kVariablePrefix) && used.value != hidden.value)
+      report->warnings.push_back(fmt::format("{} overrides {}", used.origin, hidden.origin));
+  }
+  return absl::OkStatus();
 }
 
 // What names a store or makes ids must not hold by accident what nobody can see: "data\r" beside
@@ -345,25 +346,69 @@ absl::Status CheckFounding(const Settings& settings, const Config& config,
   return absl::OkStatus();
 }
 
-absl::Status Assign(const Settings& settings, Config* config, std::vector<std::string>* warnings) {
-  for (const Flag& flag : Flags()) {
-    const auto it = settings.find(flag.name);
-    if (it == settings.end()) continue;
-    const Setting& setting = it->second;
-    const std::string_view value =
-        flag.IsText() ? std::string_view(setting.value) : Unquoted(setting.value);
-    absl::Status status =
-        value.empty() ? absl::InvalidArgumentError("the value is empty") : flag.set(value, config);
-    if (!status.ok() && flag.lenient) {
-      warnings->push_back(
-          fmt::format("{}: {}; using the default instead", setting.origin, base::Message(status)));
-    } else if (!status.ok()) {
-      return absl::InvalidArgumentError(
-          fmt::format("{}: {}", setting.origin, base::Message(status)));
+void Obey(const Flag& flag, const Setting& setting, Config* config, SettingsReport* report) {
+  const std::string_view value =
+      flag.IsText() ? std::string_view(setting.value) : Unquoted(setting.value);
+  if (value.empty()) return report->Refuse(setting, kEmptyValue);
+  if (const absl::Status status = flag.set(value, config); !status.ok())
+    report->Refuse(setting, base::Message(status));
+}
+
+// Handles a flag of TLS for ports that are all plain (TLS T1, T10).
+void ReportWithoutTls(const Flag& flag, const Setting& setting, SettingsReport* report) {
+  const std::string_view value = Unquoted(setting.value);
+  if (value.empty() || (flag.IsBoolean() && BooleanIn(value) == false)) return;
+  if (flag.needs_tls.clients && flag.needs_tls.peers) {
+    // Versions, suites and validities only say how TLS works where it is on.
+    report->warnings.push_back(
+        fmt::format("{} has no effect without an https:// URL", setting.origin));
+    return;
+  }
+  report->Refuse(setting, fmt::format("it would protect nothing, because no {0} URL is https://: "
+                                      "write https:// in --listen-{0}-urls, or remove the setting",
+                                      flag.needs_tls.clients ? "client" : "peer"));
+}
+
+// Obeys or refuses each setting. Only one that tunes may be left with a warning.
+void Assign(const Settings& settings, Config* config, SettingsReport* report) {
+  const size_t earlier_mistakes = report->mistakes.size();
+  for (const auto& [name, setting] : settings) {
+    if (const Flag* const flag = FindFlag(name); flag != nullptr && !NeedsTls(name))
+      Obey(*flag, setting, config, report);
+  }
+  // A URL that could not be read may be an https:// URL.
+  const bool knows_urls = report->mistakes.size() == earlier_mistakes;
+  for (const auto& [name, setting] : settings) {
+    if (NeedsTls(name)) {
+      const Flag& flag = *FindFlag(name);
+      if ((flag.needs_tls.clients && config->ServesTls()) ||
+          (flag.needs_tls.peers && config->HasPeerTls())) {
+        Obey(flag, setting, config, report);
+      } else if (knows_urls) {
+        ReportWithoutTls(flag, setting, report);
+      }
+    } else if (IsEtcdTuningFlag(name)) {
+      report->warnings.push_back(
+          fmt::format("{} tunes etcd, and has no effect here", setting.origin));
+    } else if (const std::string_view why = WhyEtcdFlagIsRefused(name, Unquoted(setting.value));
+               !why.empty()) {
+      report->Refuse(setting, why);
     }
   }
-  if (absl::Status status = config->Complete(); !status.ok()) return status;
-  return config->Validate();
+}
+
+// Only the operator may open the store to the network without a login. The image's default may not.
+void CheckDefaultIsNotOpen(const Settings& settings, const Config& config, SettingsReport* report) {
+  const auto urls = settings.find("listen-client-urls");
+  if (urls == settings.end() || !urls->second.origin.starts_with(kDefaultPrefix) ||
+      settings.contains("root-password-file") ||
+      std::ranges::all_of(config.listen_client_urls, &Url::IsLoopback))
+    return;
+  report->Refuse(urls->second,
+                 fmt::format("anybody who reaches this port could read and write every key: set "
+                             "HOLDFAST_ROOT_PASSWORD_FILE to require a login, or "
+                             "HOLDFAST_LISTEN_CLIENT_URLS={} to listen there anyway",
+                             urls->second.value));
 }
 
 void WarnOfEvenCluster(const Config& config, std::vector<std::string>* warnings) {
@@ -392,62 +437,46 @@ void WarnOfOtherScheme(const Config& config, std::vector<std::string>* warnings)
   }
 }
 
-absl::StatusOr<CommandLine> ReadAll(const std::vector<std::string>& args,
-                                    const std::vector<std::string>& environment, TlsSides tls) {
+absl::StatusOr<CommandLine> ReadAll(Settings settings,
+                                    const std::vector<std::string>& environment) {
   CommandLine line;
-  absl::StatusOr<FromFlags> flags = ReadFlags(args, tls, &line.warnings);
-  if (!flags.ok()) return flags.status();
-  if (!flags->print.empty()) {
-    line.print = std::move(flags->print);
-    return line;
-  }
-  absl::StatusOr<Settings> variables = ReadEnvironment(environment, tls, &line.warnings);
-  if (!variables.ok()) return variables.status();
-  absl::StatusOr<Settings> defaults = ReadDefaults(environment);
-  if (!defaults.ok()) return defaults.status();
-  std::string path = flags->config_file;
-  if (const auto it = variables->find(kConfigFileFlag); path.empty() && it != variables->end()) {
-    path = it->second.value;
-  }
+  Config& config = line.config;
+  SettingsReport report;
+  FromEnvironment layers = ReadEnvironment(environment, &report);
   // merge() keeps what is there: the strongest layer comes first.
-  Settings settings = std::move(flags->settings);
-  settings.merge(*variables);
+  settings.merge(layers.variables);
   const bool has_force_outside_file = settings.contains(kForceFlag);
-  if (!path.empty()) {
-    absl::StatusOr<Settings> file = ReadFile(path, tls, &line.warnings);
-    if (!file.ok()) return file.status();
-    if (!settings.contains("data-dir"))
-      KeepDataInDefaultDirectory(*defaults, &*file, &line.warnings);
-    settings.merge(*file);
-    for (const auto& [name, hidden] : *file) {
-      const Setting& used = settings[name];
-      if (used.origin.starts_with(kVariablePrefix) && used.value != hidden.value)
-        line.warnings.push_back(fmt::format("{} overrides {}", used.origin, hidden.origin));
-    }
+  if (const auto file = settings.find(kConfigFileFlag); file != settings.end()) {
+    config.config_file = file->second.value;
+    const absl::Status status =
+        config.config_file.empty()
+            ? absl::InvalidArgumentError(fmt::format("{}: {}", file->second.origin, kEmptyValue))
+            : AddFile(config.config_file, layers.defaults, &settings, &report);
+    if (!status.ok()) return status;
   }
-  settings.merge(*defaults);
-  if (absl::Status status = Assign(settings, &line.config, &line.warnings); !status.ok()) {
-    return status;
+  settings.merge(layers.defaults);
+  settings.merge(layers.of_etcd);
+  Assign(settings, &config, &report);
+  CheckDefaultIsNotOpen(settings, config, &report);
+  if (!report.mistakes.empty()) {
+    return absl::InvalidArgumentError(fmt::format("{}", fmt::join(report.mistakes, "\n")));
   }
-  if (absl::Status status = CheckFounding(settings, line.config, &line.warnings); !status.ok()) {
-    return status;
-  }
-  line.config.config_file = path;
-  if (has_force_outside_file) line.config.force_outside_file = line.config.force_new_cluster;
-  line.config.is_in_kubernetes = std::ranges::any_of(
+  line.warnings = std::move(report.warnings);
+  absl::Status status = config.Complete();
+  if (status.ok()) status = config.Validate();
+  if (status.ok()) status = CheckFounding(settings, config, &line.warnings);
+  if (!status.ok()) return status;
+  if (has_force_outside_file) config.force_outside_file = config.force_new_cluster;
+  config.is_in_kubernetes = std::ranges::any_of(
       environment, [](const std::string& one) { return one.starts_with(kKubernetesVariable); });
-  WarnOfEvenCluster(line.config, &line.warnings);
-  WarnOfOtherScheme(line.config, &line.warnings);
-  if (flags->only_checks) {
-    for (const std::string& warning : line.warnings) line.print += "warning: " + warning + "\n";
-    line.print += "The settings are valid.\n";
-  }
+  WarnOfEvenCluster(config, &line.warnings);
+  WarnOfOtherScheme(config, &line.warnings);
   return line;
 }
 
 }  // namespace
 
-void Declare(CLI::App& app, GivenFlags& given) {
+void Declare(CLI::App& app) {
   app.name("holdfastd");
   app.description(
       "Runs one member of a Holdfast cluster: a replicated key-value store with the etcd v3 API.\n"
@@ -457,20 +486,18 @@ void Declare(CLI::App& app, GivenFlags& given) {
       "BYTES accepts a unit: K, M, G or T, also written as KiB or KB. All are powers of 1024.");
   app.allow_extras();
   for (const Flag& flag : Flags()) {
-    CLI::Option* option = app.add_option("--" + std::string(flag.name), given.values[flag.name],
-                                         std::string(flag.help))
+    CLI::Option* option = app.add_option("--" + std::string(flag.name))
+                              ->description(std::string(flag.help))
                               ->type_name(std::string(flag.value));
     if (flag.IsBoolean()) option->expected(0, 1);
-    option->multi_option_policy(CLI::MultiOptionPolicy::TakeLast);
   }
-  app.add_option("--" + std::string(kConfigFileFlag), given.config_file,
-                 "TOML file with settings, named like these flags")
-      ->type_name("FILE")
-      ->multi_option_policy(CLI::MultiOptionPolicy::TakeLast);
+  app.add_option("--" + std::string(kConfigFileFlag))
+      ->description("TOML file with settings, named like these flags")
+      ->type_name("FILE");
   app.add_flag("--check-config")
       ->description("Validate the settings and exit")
       ->disable_flag_override();
-  app.add_flag("--version", given.version, "Print the version and the etcd API version");
+  app.add_flag("--version")->description("Print the version and the etcd API version");
 }
 
 bool SettingsForceNewCluster(const Config& config) {
@@ -488,11 +515,16 @@ bool SettingsForceNewCluster(const Config& config) {
 
 absl::StatusOr<CommandLine> ParseCommandLine(const std::vector<std::string>& args,
                                              const std::vector<std::string>& environment) {
-  absl::StatusOr<CommandLine> line = ReadAll(args, environment, {});
-  if (!line.ok()) return line;
-  const TlsSides tls = {.clients = line->config.ServesTls(), .peers = line->config.HasPeerTls()};
-  if (!tls.clients && !tls.peers) return line;
-  return ReadAll(args, environment, tls);
+  absl::StatusOr<FromFlags> flags = ReadFlags(args);
+  if (!flags.ok()) return flags.status();
+  if (!flags->print.empty())
+    return CommandLine{.config = {}, .warnings = {}, .print = flags->print};
+  absl::StatusOr<CommandLine> line = ReadAll(std::move(flags->settings), environment);
+  if (line.ok() && flags->only_checks) {
+    for (const std::string& warning : line->warnings) line->print += "warning: " + warning + "\n";
+    line->print += "The settings are valid.\n";
+  }
+  return line;
 }
 
 }  // namespace holdfast::server

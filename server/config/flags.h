@@ -3,9 +3,11 @@
 // One table of flags serves all three: the environment variable of --some-flag is
 // HOLDFAST_SOME_FLAG, the file's key is some-flag. One parser reads a value wherever it came from,
 // and its error says where that was.
+//
+// A setting that decides access, membership or the place of the data is obeyed or refused. Only one
+// that tunes may be accepted without effect.
 #pragma once
 
-#include <map>
 #include <string>
 #include <string_view>
 #include <vector>
@@ -21,23 +23,17 @@ namespace holdfast::server {
 
 struct CommandLine {
   Config config;  // complete and valid, unless there is something to print
-  // To be logged: etcd's flags that mean nothing here.
+  // To be logged: for example, etcd's settings for tuning that have no effect here.
   std::vector<std::string> warnings;
   // Not empty (--help, --version): print it and leave.
   std::string print;
 };
 
-// What stood on the command line, as it was written.
-struct GivenFlags {
-  std::map<std::string_view, std::string> values;  // by Flag::name
-  std::string config_file;
-  bool version = false;
-};
-// Every flag; what is parsed goes into `given`, which must outlive `app`.
-void Declare(CLI::App& app, GivenFlags& given);
+// Declares every flag, for --help, the man page and the completion.
+void Declare(CLI::App& app);
 
 // `args` without the program's name; `environment` as KEY=VALUE.
-// InvalidArgument: a text for the user; nothing was started.
+// InvalidArgument: a text for the user, with a line for each mistake; nothing was started.
 absl::StatusOr<CommandLine> ParseCommandLine(const std::vector<std::string>& args,
                                              const std::vector<std::string>& environment);
 

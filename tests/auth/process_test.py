@@ -18,6 +18,7 @@ from pathlib import Path
 
 import grpc
 from auth.judge_doors import ApiClient, GrpcCluster, Refusal, load_api, request_of
+from harness.programs import NEW
 from harness.waiting import PATIENCE, eventually
 from tls.manual import FUNCTIONS, commands
 
@@ -200,6 +201,12 @@ class Auth(OneMember):
         self.shell("export HOLDFAST_USER=root:hush-root; holdfastctl auth end-tokens --all; holdfastctl put a again")
         with self.refused(BAD_TOKEN):
             root.ask("Put", key=b"a")
+
+    def test_a_member_does_not_start_without_its_jwt_key(self):
+        [member] = self.new_cluster("a", "--auth-token=jwt,priv-key=key,sign-method=HS256")
+        member.launch(NEW)
+        self.assertEqual(member.exit_code(), 1)
+        self.assertIn("cannot read the file that priv-key names", member.log)
 
     def test_jwt_keys_are_reloaded_and_an_unusable_file_changes_nothing(self):
         Path("key").write_text("a" * 64)

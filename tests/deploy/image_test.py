@@ -4,6 +4,7 @@
 image_test.py BUILD_DIR SOURCE_DIR [TEST...]     (built: holdfastd)
 """
 
+import subprocess
 import sys
 import unittest
 
@@ -41,22 +42,35 @@ class Image(unittest.TestCase):
         self.assert_uses(f"https://{self.other}", "data")
         self.assertIn("HOLDFAST_DATA_DIR=data overrides file line 1", self.member.log)
 
-    def test_an_empty_variable_removes_a_default(self) -> None:
-        self.start("--name=a", HOLDFAST_DATA_DIR="")
-        self.assert_uses(f"http://{self.default}", "a.holdfast")
+    def assert_refuses(self, words: str) -> None:
+        self.assertEqual(self.member.exit_code(), 2)
+        self.assertIn(words, self.member.log)
+
+    def test_an_empty_variable_does_not_move_the_data_off_the_volume(self) -> None:
+        self.start(HOLDFAST_DATA_DIR="")
+        self.assert_refuses("HOLDFAST_DATA_DIR=: the value is empty")
 
     def test_data_in_the_default_directory_is_not_left_behind(self) -> None:
         self.start()
         self.assert_uses(f"http://{self.default}", "data")
         self.start("--config-file=file")
-        self.assert_uses(f"https://{self.other}", "data")
-        self.assertIn("until you move the data", self.member.log)
+        self.assert_refuses("move the data")
+        (self.folder / "data").rename(self.folder / "own")
+        self.start("--config-file=file")
+        self.assert_uses(f"https://{self.other}", "own")
+
+    def test_it_listens_on_all_addresses_only_with_a_root_password_or_when_told_to(self) -> None:
+        for variables, code in (({}, 2), ({"HOLDFAST_ROOT_PASSWORD_FILE": ""}, 2), ({"HOLDFAST_LISTEN_CLIENT_URLS": ""}, 2),
+                                ({"HOLDFAST_ROOT_PASSWORD_FILE": "password"}, 0), ({"HOLDFAST_CONFIG_FILE": "file"}, 0),
+                                ({"HOLDFAST_LISTEN_CLIENT_URLS": "http://0.0.0.0:2379"}, 0)):
+            image = {name: value.replace("/var/lib/holdfast/", "") for name, value in image_variables(sys.argv[2]).items()}
+            done = subprocess.run([NEW, "--check-config"], env=image | variables, cwd=self.folder, capture_output=True, text=True)
+            self.assertEqual(done.returncode, code, (variables, done.stderr))
 
     def test_a_wrong_default_is_named(self) -> None:
         for name in ("HOLDFAST_DEFAULT_NAEM", "HOLDFAST_DEFAULT_CACHE_BYTES", "HOLDFAST_DEFAULT_CERT_FILE"):
             self.start(**{name: "x"})
-            self.assertEqual(self.member.exit_code(), 2)
-            self.assertIn(name, self.member.log)
+            self.assert_refuses(name)
 
 
 if __name__ == "__main__":

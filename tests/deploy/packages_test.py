@@ -400,6 +400,7 @@ class Packages(unittest.TestCase):
                 self.assertIn(word, ("FROM", "VOLUME", "EXPOSE"))
         self.assertTrue(os.path.getsize(machine.path("/etc/ssl/certs/ca-certificates.crt")))
         uid, gid = user.split(":")
+        self.assertEqual(machine.run("getent", "group", "holdfast").split(":")[2], gid)
         environment = {name: value.replace("0.0.0.0", address(0)) for name, value in environment.items()}
         environment["HOLDFAST_LISTEN_PEER_URLS"] = f"http://{address(0)}:2380"
         member = Server(f"{address(0)}:2379")

@@ -132,7 +132,7 @@ TEST_F(Jwt, AnAlteredTokenIsNeitherAcceptedNorCached) {
 }
 
 TEST_F(Jwt, ACachedTokenIsStillCheckedForItsValidityPeriod) {
-  const auto tokens = Open(" sign-method = hs256 , priv-key=@HS256.key, ttl=1m, colour=red,");
+  const auto tokens = Open(" sign-method = hs256 , priv-key=@HS256.key, ttl=1m,");
   const std::string token = tokens->Sign("ann", 1, 100).value();
   EXPECT_TRUE(tokens->Verify(token, 159));
   EXPECT_FALSE(tokens->Verify(token, 160));

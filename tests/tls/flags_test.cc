@@ -14,31 +14,44 @@ using TlsFlags = TlsFixture;
 
 constexpr char kHttps[] = "--listen-client-urls=https://localhost:1";
 
-TEST_F(TlsFlags, WithoutHttpsEachIsIgnoredWithAWarning) {
-  const auto expect_skipped = [](const std::vector<std::string>& args,
-                                 const std::vector<std::string>& environment = {}) {
-    const absl::StatusOr<CommandLine> line = ParseCommandLine(args, environment);
-    ASSERT_TRUE(line.ok()) << line.status();
-    EXPECT_THAT(line->warnings, ElementsAre(HasSubstr("a flag of etcd that has no effect here")));
-  };
+TEST_F(TlsFlags, WithoutHttpsEachIsRefusedUnlessItAsksForNothing) {
   const std::string file = dir_ + "/holdfastd.toml";
-  for (const std::string name :
-       {"cert-file", "key-file", "trusted-ca-file", "client-cert-auth", "auto-tls", "cipher-suites",
-        "client-crl-file", "tls-min-version", "peer-cert-file", "peer-auto-tls",
-        "peer-client-cert-auth", "peer-cert-allowed-cn"}) {
-    const std::string flag = "--" + name;
-    expect_skipped({flag});
-    expect_skipped({"-" + name, "--name=a"});
-    for (const char* value : {"", "true", ",, \x01"}) {
-      expect_skipped({flag, value});
-      expect_skipped({absl::StrCat(flag, "=", value)});
-    }
-    expect_skipped({}, {absl::StrCat("HOLDFAST_", VariableOf(name), "=,,")});
-    for (const char* value : {" = ''", " = []", " = ['a', 'b']", " = 7"}) {
-      test::ReplaceContent(file, name + value);
-      expect_skipped({"--config-file", file});
-    }
+  for (const Flag& flag : Flags()) {
+    if (flag.needs_tls.clients == flag.needs_tls.peers) continue;
+    const std::string name(flag.name);
+    // TLS on the other port does not count.
+    const std::string other = flag.needs_tls.peers ? kHttps : "--listen-peer-urls=https://h:2";
+    const auto from_each_source = [&](const std::string& value) {
+      test::ReplaceContent(file, absl::StrCat(name, " = '", value, "'"));
+      return std::vector{
+          ParseCommandLine({other, "--" + name, value}, {}),
+          ParseCommandLine({}, {absl::StrCat("HOLDFAST_", VariableOf(name), "=", value)}),
+          ParseCommandLine({"--config-file", file}, {})};
+    };
+    for (const auto& line : from_each_source("true"))
+      EXPECT_THAT(line.status().ToString(), HasSubstr("would protect nothing")) << name;
+    for (const auto& line : from_each_source(flag.IsBoolean() ? "false" : ""))
+      EXPECT_EQ(line.status(), absl::OkStatus());
   }
+}
+
+TEST_F(TlsFlags, TheRefusalOfAPastedKeyDoesNotRepeatIt) {
+  const auto line =
+      ParseCommandLine({}, {"HOLDFAST_KEY_FILE=" + test::ContentOf(server_.key_file)});
+  EXPECT_THAT(line.status().ToString(), HasSubstr("HOLDFAST_KEY_FILE: it would protect nothing"));
+}
+
+TEST_F(TlsFlags, WithoutHttpsTheVersionsAndSuitesAreWarnedOf) {
+  const auto line = ParseCommandLine({"--tls-min-version=TLS1.3", "--cipher-suites=A"}, {});
+  ASSERT_TRUE(line.ok()) << line.status();
+  EXPECT_THAT(line->warnings,
+              ElementsAre(HasSubstr("--cipher-suites"), HasSubstr("--tls-min-version")));
+}
+
+TEST_F(TlsFlags, AMistypedHttpsUrlIsTheOnlyError) {
+  EXPECT_THAT(
+      ParseCommandLine({"--listen-client-urls=https://h", "--auto-tls"}, {}).status().ToString(),
+      testing::AllOf(HasSubstr("no port"), testing::Not(HasSubstr("auto-tls"))));
 }
 
 TEST_F(TlsFlags, ApplyIfAnyListenUrlUsesHttps) {
@@ -50,11 +63,10 @@ TEST_F(TlsFlags, ApplyIfAnyListenUrlUsesHttps) {
     const absl::StatusOr<CommandLine> line = ParseCommandLine(
         {"--config-file", file, "--cert-file=c", "--trusted-ca-file", "a", "--client-cert-auth",
          "true", "--auto-tls", "--client-crl-file=r", "--client-cert-allowed-hostname=X, ::1",
-         "--tls-min-version=tls1.3", "--cipher-suites=A,B", "--self-signed-cert-validity=3",
-         "--peer-auto-tls"},
+         "--tls-min-version=tls1.3", "--cipher-suites=A,B", "--self-signed-cert-validity=3"},
         {"HOLDFAST_KEY_FILE=k\r", "HOLDFAST_CACERT=x", "HOLDFAST_CERT=x", "HOLDFAST_KEY=x"});
     ASSERT_TRUE(line.ok()) << line.status();
-    EXPECT_THAT(line->warnings, ElementsAre(HasSubstr("--peer-auto-tls")));
+    EXPECT_THAT(line->warnings, testing::IsEmpty());
     const TlsOptions& tls = line->config.client_tls;
     EXPECT_THAT(std::tie(tls.cert_file, tls.key_file, tls.trusted_ca_file, tls.client_cert_auth,
                          tls.crl_file, tls.allowed_hostnames, tls.min_version, tls.max_version,
@@ -67,18 +79,13 @@ TEST_F(TlsFlags, ApplyIfAnyListenUrlUsesHttps) {
   }
 }
 
-// Earlier releases ignored these flags on a member without TLS, so existing service units may
-// contain them in any form.
-TEST_F(TlsFlags, AMistakeInTheRulesForBrowsersIsAWarningAndAllowsNothing) {
+TEST_F(TlsFlags, AMistakeInTheRulesForBrowsersIsRejected) {
   const std::pair<const char*, const char*> cases[] = {
       {"--host-whitelist=b,a:80", "without scheme and port"},
       {"--cors=*,example.org", "is not an origin"},
       {"--cors=", "cors"}};
   for (const auto& [flag, cause] : cases) {
-    const absl::StatusOr<CommandLine> line = ParseCommandLine({flag}, {});
-    ASSERT_TRUE(line.ok()) << line.status();
-    EXPECT_THAT(line->warnings, ElementsAre(HasSubstr(cause)));
-    EXPECT_TRUE(line->config.cors.empty() && line->config.host_whitelist.empty()) << flag;
+    EXPECT_THAT(ParseCommandLine({flag}, {}).status().ToString(), HasSubstr(cause));
   }
 }
 
@@ -116,7 +123,7 @@ TEST_F(TlsFlags, AnAdvertisedSchemeThatNobodyListensOnIsWarnedOf) {
               ElementsAre(HasSubstr("has this member at http://h:1")));
 }
 
-TEST_F(TlsFlags, AnHttpsPeerUrlEnablesThePeerFlagsButNotTheClientFlags) {
+TEST_F(TlsFlags, AnHttpsPeerUrlEnablesThePeerFlags) {
   const std::string file = dir_ + "/holdfastd.toml";
   test::ReplaceContent(file, "peer-cert-allowed-cn = ['Member A', 'b']");
   for (const char* url :
@@ -126,7 +133,7 @@ TEST_F(TlsFlags, AnHttpsPeerUrlEnablesThePeerFlagsButNotTheClientFlags) {
         {url, "--config-file", file, "--peer-cert-file=c", "--peer-trusted-ca-file=a",
          "--peer-client-cert-auth", "--peer-client-cert-file=dc", "--peer-client-key-file=dk",
          "--peer-crl-file=r", "--peer-cert-allowed-hostname=X",
-         "--peer-skip-client-san-verification", "--client-cert-auth=maybe"},
+         "--peer-skip-client-san-verification"},
         {"HOLDFAST_PEER_KEY_FILE=k\r"});
     ASSERT_TRUE(line.ok()) << line.status();
     const TlsOptions& tls = line->config.peer_tls;

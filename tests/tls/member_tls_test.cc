@@ -83,9 +83,7 @@ class TlsOfMember : public TlsFixture {
 };
 
 TEST_F(TlsOfMember, WithoutHttpsNothingIsOpenedOrMade) {
-  ASSERT_TRUE(Start({"--listen-client-urls=http://localhost:1", "--auto-tls",
-                     "--trusted-ca-file=/nowhere", "--cors=http://a", "--peer-auto-tls"})
-                  .ok());
+  ASSERT_TRUE(Start({"--listen-client-urls=http://localhost:1", "--cors=http://a"}).ok());
   EXPECT_EQ(tls_->context(), nullptr);
   EXPECT_EQ(tls_->peer_connecting(), nullptr);
   EXPECT_FALSE(std::filesystem::exists(data_));
@@ -166,6 +164,7 @@ TEST_F(TlsOfMember, AutoTlsBootstrapsNoMemberAndWritesToNoForeignDirectory) {
 
 TEST_F(TlsOfMember, UnprotectedPortsAreReportedInMetrics) {
   const auto open = [this](std::vector<std::string> args) {
+    args.insert(args.begin(), "--listen-metrics-urls=https://localhost:3");  // For the files.
     StartWithFiles(std::move(args));
     return std::pair(Metric("holdfast_exposed{what=\"clients_without_auth\"}"),
                      Metric("holdfast_exposed{what=\"plain_peers\"}"));

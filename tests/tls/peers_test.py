@@ -22,6 +22,7 @@ from peers.under_load import LARGE, ClusterUnderLoad, main
 from tls.manual import FUNCTIONS, ISSUE_PEER, NEW_MEMBER_CA, REVOKE
 
 SHORT_LIFE = 4  # In seconds.
+NO_FILES = ["--peer-cert-file=", "--peer-key-file=", "--peer-trusted-ca-file="]  # They override earlier flags.
 
 
 class Peers(ClusterUnderLoad):
@@ -59,7 +60,8 @@ class Peers(ClusterUnderLoad):
         member = super().new_member(name)
         member.peer = member.peer.replace("http", self.scheme)
         self.issue(name)
-        member.flags += ["--peer-auto-tls"] if self.auto else self.files_of(name)
+        if self.scheme == "https":
+            member.flags += ["--peer-auto-tls"] if self.auto else self.files_of(name)
         return member
 
     def await_peer_connections(self) -> None:
@@ -102,6 +104,7 @@ class Peers(ClusterUnderLoad):
         urls = {member: f"{scheme}://{self.address()}" for member in self.members}
         for member in self.rng.sample(self.members, 3):
             member.listen = f"{member.peer},{urls[member]}"
+            member.flags += self.files_of(member.name)
             self.restart(member)
         for member in self.rng.sample(self.members, 3):
             self.shell(f"holdfastctl --endpoints {self.rng.choice(self.members).client} --timeout {PATIENCE}s "
@@ -112,7 +115,7 @@ class Peers(ClusterUnderLoad):
         self.await_peer_connections()
         for member in self.rng.sample(self.members, 3):
             member.listen = None
-            member.flags += [self.initial_cluster_flag(), "--initial-cluster-state=existing"]
+            member.flags += [self.initial_cluster_flag(), "--initial-cluster-state=existing", *(NO_FILES if scheme == "http" else ())]
             self.restart(member)
 
 
@@ -214,7 +217,7 @@ class BadCertificates(Peers):
                 (self.files_of("elsewhere"), "needs 127.0.0.1 in subjectAltName", "mismatch"),
                 (self.files_of("ended"), "ended.crt expired at", "certificate has expired"),
                 ([flag.replace("https", "http") for flag in (
-                    self.initial_cluster_flag(), f"--listen-peer-urls={c.peer}", f"--initial-advertise-peer-urls={c.peer}")],
+                    self.initial_cluster_flag(), f"--listen-peer-urls={c.peer}", f"--initial-advertise-peer-urls={c.peer}")] + NO_FILES,
                  "this member has no TLS for its peers", "")):
             c.stop()
             since = len(a.log), len(b.log)
@@ -240,7 +243,7 @@ class BadCertificates(Peers):
         c.stop()
         foreign = self.files_of("other/a")
         plain = [flag.replace("https", "http") for flag in (
-            self.initial_cluster_flag(), f"--listen-peer-urls={c.peer}", f"--initial-advertise-peer-urls={c.peer}")]
+            self.initial_cluster_flag(), f"--listen-peer-urls={c.peer}", f"--initial-advertise-peer-urls={c.peer}")] + NO_FILES
         for start, words in (("--force-new-cluster", "cannot be queried"),
                              (f"--data-dir={self.folder}/empty", "none can be asked")):
             for flags in (foreign, [f"--peer-trusted-ca-file={self.folder}/other/ca.crt"], plain):

@@ -141,7 +141,7 @@ class Tls(unittest.TestCase):
         self.assertIn(b'"events"', bob.readline())
 
     def test_a_member_moves_to_https_and_its_peers_do_not(self) -> None:
-        before = self.start(f"{SERVE} --listen-client-urls {HTTP} --key-file nowhere")
+        before = self.start(f"holdfastd --name a --listen-client-urls {HTTP}")
         self.assertIn(" 200", self.curl(f"-H 'Host: any' {before.urls()[0]}{PUT}"))
         before.stop()
         plain, url = self.start(f"{SERVE} --listen-client-urls {HTTP},{HTTPS}").urls()

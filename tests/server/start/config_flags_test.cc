@@ -3,14 +3,17 @@
 #include <gtest/gtest.h>
 #include <unistd.h>
 
+#include <algorithm>
 #include <fstream>
 #include <iterator>
 #include <regex>
 #include <string>
+#include <tuple>
 #include <vector>
 
 #include "base/strings.h"
 #include "base/version.h"
+#include "server/config/flag_table.h"
 #include "server/config/flags.h"
 #include "tests/source_path.h"
 
@@ -21,6 +24,7 @@ using ::testing::AllOf;
 using ::testing::ElementsAre;
 using ::testing::HasSubstr;
 using ::testing::IsEmpty;
+using ::testing::Not;
 using Args = std::vector<std::string>;
 
 Config Parsed(const Args& args, const Args& environment = {}) {
@@ -196,16 +200,76 @@ TEST(ConfigFlags, HelpNamesEveryFlagAndVersionHasBothNumbers) {
             std::string("holdfastd ") + base::Version() + "\netcd Version: 3.5.24\n");
 }
 
-TEST(ConfigFlags, EtcdsHarmlessFlagsAreWarnedAbout) {
-  absl::StatusOr<CommandLine> line = ParseCommandLine(
-      {"--logger=zap", "--log-outputs", "stderr", "--pre-vote", "--experimental-peer-skip-x",
-       "true", "--grpc-keepalive-min-time=5s", "--client-cert-auth", "--name", "a"},
-      {"HOLDFAST_ENABLE_V2=true"});
+TEST(ConfigOfEtcd, FlagsForTuningAreWarnedAbout) {
+  absl::StatusOr<CommandLine> line =
+      ParseCommandLine({"--logger=zap", "--log-outputs", "stderr", "--pre-vote",
+                        "--experimental-initial-corrupt-check", "true",
+                        "--feature-gates=InitialCorruptCheck=true", "--name", "a"},
+                       {"HOLDFAST_MAX_WALS=5"});
   ASSERT_TRUE(line.ok()) << line.status();
   EXPECT_EQ(line->config.name, "a");
-  EXPECT_EQ(line->warnings.size(), 7u);
-  EXPECT_THAT(line->warnings[0], HasSubstr("--logger"));
-  EXPECT_THAT(line->warnings[6], HasSubstr("HOLDFAST_ENABLE_V2"));
+  EXPECT_THAT(line->warnings, testing::UnorderedElementsAre(
+                                  HasSubstr("--logger"), HasSubstr("--log-outputs"),
+                                  HasSubstr("--pre-vote"), HasSubstr("corrupt-check"),
+                                  HasSubstr("--feature-gates"), HasSubstr("HOLDFAST_MAX_WALS")));
+}
+
+TEST(ConfigOfEtcd, ADecisiveFlagIsAcceptedOnlyIfItAsksForWhatAMemberDoes) {
+  const std::tuple<std::string, std::string, std::string> cases[] = {
+      {"wal-dir", "", "/wal"},
+      {"discovery", "", "https://discovery.example/hunter2"},
+      {"discovery-srv", "", "example.org"},
+      {"discovery-token", "", "hunter2"},
+      {"proxy", "off", "on"},
+      {"enable-v2", "0", "true"},
+      {"enable-grpc-gateway", "TRUE", "false"},
+      {"client-cert-file", "", "a.crt"},
+      {"experimental-peer-skip-client-san-verification", "true", "false"}};
+  for (const auto& [name, obeyed, refused] : cases) {
+    const auto from_each_source = [&name](const std::string& value) {
+      const TemporaryFile file(name + " = '" + value + "'");
+      return std::vector{ParseCommandLine({"--" + name + "=" + value}, {}),
+                         ParseCommandLine({"-" + name, value}, {}),
+                         ParseCommandLine({}, {"HOLDFAST_" + VariableOf(name) + "=" + value}),
+                         ParseCommandLine({}, {"ETCD_" + VariableOf(name) + "=" + value}),
+                         ParseCommandLine({"--config-file", file.path()}, {})};
+    };
+    for (const auto& line : from_each_source(obeyed)) EXPECT_EQ(line.status(), absl::OkStatus());
+    for (const auto& line : from_each_source(refused)) {
+      EXPECT_THAT(line.status().ToString(),
+                  AllOf(HasSubstr("remove it"), Not(HasSubstr("hunter2"))))
+          << name;
+    }
+  }
+}
+
+TEST(ConfigOfEtcd, ATypoInADecisiveFlagIsNotTakenForTuning) {
+  for (const char* flag : {"--discovery-svr=example.org", "--experimental-client-cert-auth=true"})
+    EXPECT_THAT(ErrorOf({flag}), HasSubstr("is an unknown flag"));
+}
+
+TEST(ConfigOfEtcd, OneErrorNamesEveryVariableThatHasToBeRenamed) {
+  EXPECT_THAT(ErrorOf({}, {"ETCD_NAME=x", "ETCD_DATA_DIR=/x", "ETCD_CLIENT_CERT_AUTH=true",
+                           "ETCD_CONFIG_FILE=/x", "holdfast_root_password_file=/x"}),
+              AllOf(HasSubstr("ETCD_NAME: rename it to HOLDFAST_NAME"),
+                    HasSubstr("HOLDFAST_DATA_DIR"), HasSubstr("HOLDFAST_CLIENT_CERT_AUTH"),
+                    HasSubstr("HOLDFAST_CONFIG_FILE"), HasSubstr("HOLDFAST_ROOT_PASSWORD_FILE")));
+}
+
+TEST(ConfigOfEtcd, ItsUsualFileWorksWithoutTheLinesThatOneErrorNames) {
+  const std::string usual =
+      "wal-dir = ''\ndiscovery = ''\ndiscovery-fallback = 'proxy'\ndiscovery-proxy = ''\n"
+      "discovery-srv = ''\nstrict-reconfig-check = false\nenable-pprof = true\nproxy = 'off'\n"
+      "proxy-failure-wait = 5000\nproxy-read-timeout = 0\ncert-file = ''\nclient-cert-auth = "
+      "false\n"
+      "peer-auto-tls = false\nself-signed-cert-validity = 1\nlog-outputs = ['stderr']\n"
+      "tls-min-version = 'TLS1.2'\n";
+  EXPECT_EQ(Parsed({"--config-file", TemporaryFile(usual).path()}).name, "default");
+  const std::string error = ErrorOf(
+      {"--config-file", TemporaryFile("data-dir = ''\ninitial-cluster = ''\n" + usual).path()});
+  EXPECT_THAT(error, AllOf(HasSubstr("line 1: data-dir"), HasSubstr("line 2: initial-cluster"),
+                           HasSubstr("remove the setting")));
+  EXPECT_EQ(std::ranges::count(error, '\n'), 1);
 }
 
 TEST(ConfigFlags, AnEvenClusterIsWarnedAbout) {
@@ -235,12 +299,35 @@ TEST(ConfigPrecedence, TheFileMayBeNamedInTheEnvironment) {
 }
 
 TEST(ConfigEnvironment, WhatOthersSetIsLeftAlone) {
-  EXPECT_EQ(
-      Parsed({}, {"HOLDFAST_SERVICE_HOST=10.0.0.1", "HOLDFAST_PORT_2379_TCP=tcp://10.0.0.1",
-                  "HOLDFAST_BUILD_DIR=build", "HOLDFAST_CACHE_DIR=/c", "HOLDFAST_OLD_RELEASES=/r",
-                  "HOLDFAST_ENDPOINTS=a:2379", "HOLDFAST_NAME=", "NAME=x"})
-          .name,
-      "default");
+  const absl::StatusOr<CommandLine> line = ParseCommandLine(
+      {}, {"HOLDFAST_SERVICE_HOST=10.0.0.1", "HOLDFAST_SERVICE_PORT_CLIENT=2379",
+           "HOLDFAST_PORT=tcp://10.0.0.1:2379", "HOLDFAST_PORT_2379_TCP_ADDR=10.0.0.1",
+           "HOLDFAST_NAME_PORT=udp://10.0.0.2:53", "HOLDFAST_NAME_SERVICE_HOST=10.0.0.2",
+           "HOLDFAST_BUILD_DIR=build", "HOLDFAST_CACHE_DIR=/c", "HOLDFAST_OLD_RELEASES=/r",
+           "HOLDFAST_ENDPOINTS=a:2379", "HOLDFAST_USER=", "HOLDFAST_CHECK_DIR=/c",
+           "HOLDFAST_AGENT_STANDS_IN_FOR=1", "ETCDCTL_API=3", "ETCD_VERSION=3.5",
+           "ETCD_NAME=", "ETCD_PORT_2379_TCP=tcp://10.0.0.1:2379", "NAME=x"});
+  ASSERT_TRUE(line.ok()) << line.status();
+  EXPECT_EQ(line->config.name, "default");
+  EXPECT_THAT(line->warnings, IsEmpty());
+  for (const char* mistake : {"HOLDFAST_PORT=2379", "HOLDFAST_DATADIR=", "HOLDFAST_data_dir=/x"})
+    EXPECT_THAT(ErrorOf({}, {mistake}), HasSubstr("is unknown"));
+}
+
+TEST(ConfigEnvironment, OnlyAVariableForTuningMayBeEmpty) {
+  const Args tls = {"HOLDFAST_DEFAULT_LISTEN_CLIENT_URLS=https://localhost:1",
+                    "HOLDFAST_DEFAULT_LISTEN_PEER_URLS=https://localhost:2"};
+  for (const std::string_view flag : FlagNames()) {
+    Args environment = tls;
+    environment.push_back("HOLDFAST_" + VariableOf(flag) + "=");
+    if (IsTuningFlag(flag)) {
+      EXPECT_EQ(ParseCommandLine({}, environment).status(), absl::OkStatus());
+    } else {
+      EXPECT_THAT(ErrorOf({}, environment), HasSubstr(environment.back() + ": the value is empty"));
+    }
+  }
+  EXPECT_THAT(ErrorOf({}, {"HOLDFAST_ROOT_PASSWORD_FILE=\"\"\r"}), HasSubstr("the value is empty"));
+  EXPECT_EQ(Parsed({"--data-dir=/d"}, {"HOLDFAST_DATA_DIR="}).data_dir, "/d");
 }
 
 // The members that `./dev up` and the tests start inherit what a developer or CI has set.

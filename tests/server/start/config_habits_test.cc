@@ -135,12 +135,12 @@ TEST_F(ConfigHabits, NumbersAndWordsMayBeTypedAsUsual) {
 TEST_F(ConfigHabits, AnEnvironmentFileMayHaveQuotesAndWindowsLineEnds) {
   const CommandLine line = Read(
       {}, {"HOLDFAST_NAME=a\r", "HOLDFAST_LISTEN_CLIENT_URLS=\"http://h:1\"\r",
-           "HOLDFAST_MAX_TXN_OPS='5'", "HOLDFAST_LOG_LEVEL=\"error\"\r", "HOLDFAST_REPAIR=\r"});
+           "HOLDFAST_MAX_TXN_OPS='5'", "HOLDFAST_LOG_LEVEL=\"error\"\r", "HOLDFAST_LOG_FORMAT=\r"});
   EXPECT_EQ(line.config.name, "a");
   EXPECT_THAT(ToStrings(line.config.listen_client_urls), ElementsAre("http://h:1"));
   EXPECT_EQ(line.config.max_txn_ops, 5u);
   EXPECT_EQ(line.config.log_level, "error");
-  EXPECT_EQ(line.config.repair, RepairMode::kAuto);
+  EXPECT_FALSE(line.config.logs_json);
   EXPECT_THAT(line.warnings, IsEmpty());
   // The quotes are kept, because existing members may have such a name.
   const CommandLine quoted = Read({}, {"HOLDFAST_NAME=\"a\""});
@@ -191,18 +191,16 @@ TEST_F(ConfigHabits, ATokenWithStrayCharactersBootstrapsNoCluster) {
   EXPECT_EQ(Read({"--initial-cluster-token=my token"}).config.initial_cluster_token, "my token");
 }
 
-TEST_F(ConfigHabits, VariablesThatHaveNoEffectCauseWarnings) {
+TEST_F(ConfigHabits, VariablesForTuningThatHaveNoEffectCauseWarnings) {
   const CommandLine line =
-      Read({}, {"ETCD_NAME=x", "ETCD_DATA_DIR=/x", "ETCD_ENABLE_PPROF=true", "ETCDCTL_API=3",
-                "ETCD_VERSION=3.5", "ETCD_PORT_2379_TCP=tcp://10.0.0.1:2379",
-                "ETCD_LOG_LEVEL=", "holdfast_log_level=debug"});
-  EXPECT_EQ(line.config.name, "default");
+      Read({}, {"ETCD_SNAPSHOT_COUNT=5", "holdfast_log_level=debug", "ETCD_ENABLE_PPROF=true"});
+  EXPECT_EQ(line.config.snapshot_count, Config().snapshot_count);
   EXPECT_EQ(line.config.log_level, "info");
-  EXPECT_THAT(line.warnings,
-              ElementsAre(AllOf(HasSubstr("ETCD_NAME"), HasSubstr("HOLDFAST_NAME")),
-                          AllOf(HasSubstr("ETCD_DATA_DIR"), HasSubstr("HOLDFAST_DATA_DIR")),
-                          AllOf(HasSubstr("ETCD_ENABLE_PPROF"), HasSubstr("no setting")),
-                          AllOf(HasSubstr("holdfast_log_level"), HasSubstr("HOLDFAST_LOG_LEVEL"))));
+  EXPECT_THAT(
+      line.warnings,
+      ElementsAre(AllOf(HasSubstr("ETCD_SNAPSHOT_COUNT"), HasSubstr("HOLDFAST_SNAPSHOT_COUNT")),
+                  AllOf(HasSubstr("holdfast_log_level"), HasSubstr("HOLDFAST_LOG_LEVEL")),
+                  AllOf(HasSubstr("ETCD_ENABLE_PPROF"), HasSubstr("no effect"))));
 }
 
 TEST_F(ConfigHabits, TheFileMayComeFromAnotherEditor) {
@@ -228,6 +226,11 @@ TEST_F(ConfigHabits, InvalidTomlIsReportedWithTheCorrectedLine) {
       {"listen-client-urls = [\n  http://h:1\n]\nname = \"a\"\n", "line 2 is not TOML: Error"},
       {"snapshot-count: 10000\n", "write snapshot-count = 10000"},
       {"data-dir: '/var/lib/etcd'\n", "write data-dir = \"/var/lib/etcd\""},
+      {"# etcd\nETCD_DATA_DIR=/d\n",
+       "line 2 sets an environment variable, but holdfastd reads TOML: write data-dir = \"/d\""},
+      {"ETCD_NAME=\"a\"\r\n", "write name = \"a\""},
+      {"export HOLDFAST_NAME=a\n", "write name = \"a\""},
+      {"ETCD_OPTS=\n", "write each setting with the name of its flag"},
       {"name = a\n", "line 1 is not TOML: write name = \"a\""},
       {"max-txn-ops = 5\nquota-backend-bytes = 8GiB\n",
        "line 2 is not TOML: write quota-backend-bytes = \"8GiB\""},

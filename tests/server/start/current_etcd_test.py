@@ -20,7 +20,7 @@ IGNORED = ("--enable-distributed-tracing --distributed-tracing-address=localhost
 
 class Logs(AgentTest):
     def test_ignored_flags_are_warnings_in_json(self):
-        self.start_store(1, "--log-format=json", '--warning-unary-request-duration=a"\\\t\udcff', *IGNORED)
+        self.start_store(1, "--log-format=json", '--warning-a"\\\t\udcff=1', *IGNORED)
         self.member.stop()
         lines = [json.loads(line) for line in self.member.log.splitlines()]
         for line in lines:
