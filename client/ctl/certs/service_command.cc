@@ -271,8 +271,10 @@ ExitCode AddService(const Common& common, const ServiceArgs& args, Io io) {
   if (status.ok() && is_new) status = directory->IssueClient(args.name);
   if (!status.ok()) return Complain(status, io.err);
   if (common.json) {
+    // A service whose directory had no record names its prefixes itself, and needs no new copy.
+    const bool mirrors_others = has_new_prefixes && *recorded != ServicePrefixes();
     const nlohmann::json result = {{"service_dir", path},
-                                   {"changed", is_new || account.has_changed || has_new_prefixes}};
+                                   {"changed", is_new || account.has_changed || mirrors_others}};
     io.out << result.dump(-1, ' ', false, nlohmann::json::error_handler_t::replace) << "\n";
   } else if (is_new) {
     io.out << path << ": copy this directory to the service, and set service_dir to it\n";
