@@ -197,7 +197,7 @@ class Codes(Plain):
         for attempt in (lambda: client.put(KEY, "x"), lambda: client.get("/elsewhere"), client.lease):
             with self.refused("FAILED_PRECONDITION", NOT_SENT):
                 attempt()
-        self.assertEqual(fetch(agent.address, "/v3/kv/put", {"key": "aw=="}).status, 400)
+        self.assertEqual(fetch(agent.address, "/v3/kv/put", {"key": "aw=="}).status, 503)
         # Holdfast's own programs know what the usual code means.
         own = run("holdfastctl", f"--endpoints={agent.address}", "--timeout=2s", "put", KEY, "x")
         direct = run("holdfastctl", f"--endpoints={self.member.client}", "--timeout=2s", "put", KEY, "x")

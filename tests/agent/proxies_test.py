@@ -38,9 +38,11 @@ class Application(http.server.BaseHTTPRequestHandler):
                 name = re.sub(r"\W", "_", header.upper())
                 seen[name] = f"{seen[name]},{value}" if name in seen else value
         size = len(self.rfile.read(int(self.headers.get("Content-Length", 0))))
+        body = json.dumps({"identity": seen, "size": size}).encode()
         self.send_response(500 if self.path == "/broken" else 200)
+        self.send_header("Content-Length", str(len(body)))
         self.end_headers()
-        self.wfile.write(json.dumps({"identity": seen, "size": size}).encode())
+        self.wfile.write(body)
 
     do_POST = do_GET
 
