@@ -31,7 +31,7 @@ class TlsOfMember : public TlsFixture {
     return tls.status();
   }
   void StartWithFiles(std::vector<std::string> args = {}) {
-    args.insert(args.end(), {"--cert-file", server_.cert_file, "--key-file", server_.key_file});
+    args.insert(args.begin(), {"--cert-file", server_.cert_file, "--key-file", server_.key_file});
     CHECK_OK(Start(std::move(args)));
   }
   // Starts with TLS on the peer port, and returns what the start logs.
@@ -296,8 +296,9 @@ TEST_F(TlsOfMember, ClientsThatCouldActAsPeersAreWarnedOf) {
 
 TEST_F(TlsOfMember, PeerFilesAreKeptFreshWithoutTlsForClients) {
   const test::Credentials own = ca_.Expired("peer");
-  EXPECT_THAT(StartAsPeer(own, {"--listen-client-urls=http://localhost:1"}),
-              HasSubstr("peer.crt expired at"));
+  EXPECT_THAT(
+      StartAsPeer(own, {"--listen-client-urls=http://localhost:1", "--cert-file=", "--key-file="}),
+      HasSubstr("peer.crt expired at"));
   EXPECT_EQ(CheckRequest("POST", "strange").status, 0);
   ca_.Server("peer");
   EXPECT_THAT(LogOfRefreshIn({}), HasSubstr("peer.crt has changed"));

@@ -22,7 +22,8 @@ from peers.under_load import LARGE, ClusterUnderLoad, main
 from tls.manual import FUNCTIONS, ISSUE_PEER, NEW_MEMBER_CA, REVOKE
 
 SHORT_LIFE = 4  # In seconds.
-NO_FILES = ["--peer-cert-file=", "--peer-key-file=", "--peer-trusted-ca-file="]  # They override earlier flags.
+# These override the flags of a member that had TLS.
+NO_TLS = [f"--peer-{name}=" for name in ("cert-file", "key-file", "trusted-ca-file", "cert-allowed-cn", "cert-allowed-hostname")]
 
 
 class Peers(ClusterUnderLoad):
@@ -115,7 +116,7 @@ class Peers(ClusterUnderLoad):
         self.await_peer_connections()
         for member in self.rng.sample(self.members, 3):
             member.listen = None
-            member.flags += [self.initial_cluster_flag(), "--initial-cluster-state=existing", *(NO_FILES if scheme == "http" else ())]
+            member.flags += [self.initial_cluster_flag(), "--initial-cluster-state=existing", *(NO_TLS if scheme == "http" else ())]
             self.restart(member)
 
 
@@ -217,7 +218,7 @@ class BadCertificates(Peers):
                 (self.files_of("elsewhere"), "needs 127.0.0.1 in subjectAltName", "mismatch"),
                 (self.files_of("ended"), "ended.crt expired at", "certificate has expired"),
                 ([flag.replace("https", "http") for flag in (
-                    self.initial_cluster_flag(), f"--listen-peer-urls={c.peer}", f"--initial-advertise-peer-urls={c.peer}")] + NO_FILES,
+                    self.initial_cluster_flag(), f"--listen-peer-urls={c.peer}", f"--initial-advertise-peer-urls={c.peer}")] + NO_TLS,
                  "this member has no TLS for its peers", "")):
             c.stop()
             since = len(a.log), len(b.log)
@@ -243,7 +244,7 @@ class BadCertificates(Peers):
         c.stop()
         foreign = self.files_of("other/a")
         plain = [flag.replace("https", "http") for flag in (
-            self.initial_cluster_flag(), f"--listen-peer-urls={c.peer}", f"--initial-advertise-peer-urls={c.peer}")] + NO_FILES
+            self.initial_cluster_flag(), f"--listen-peer-urls={c.peer}", f"--initial-advertise-peer-urls={c.peer}")] + NO_TLS
         for start, words in (("--force-new-cluster", "cannot be queried"),
                              (f"--data-dir={self.folder}/empty", "none can be asked")):
             for flags in (foreign, [f"--peer-trusted-ca-file={self.folder}/other/ca.crt"], plain):

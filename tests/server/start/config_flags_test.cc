@@ -323,7 +323,8 @@ TEST(ConfigEnvironment, OnlyAVariableForTuningMayBeEmpty) {
     if (IsTuningFlag(flag)) {
       EXPECT_EQ(ParseCommandLine({}, environment).status(), absl::OkStatus());
     } else {
-      EXPECT_THAT(ErrorOf({}, environment), HasSubstr(environment.back() + ": the value is empty"));
+      EXPECT_THAT(ErrorOf({}, environment),
+                  AllOf(HasSubstr(VariableOf(flag)), HasSubstr("the value is empty")));
     }
   }
   EXPECT_THAT(ErrorOf({}, {"HOLDFAST_ROOT_PASSWORD_FILE=\"\"\r"}), HasSubstr("the value is empty"));
