@@ -105,7 +105,8 @@ absl::StatusOr<pid_t> StartServer(const std::string& binary, std::vector<std::st
     const bool replaced = std::ranges::any_of(variables, [inherited](const std::string& given) {
       return inherited.starts_with(given.substr(0, given.find('=') + 1));
     });
-    if (!replaced && !inherited.starts_with("HOLDFAST_")) environment.push_back(*variable);
+    const bool is_setting = inherited.starts_with("HOLDFAST_") || inherited.starts_with("ETCD_");
+    if (!replaced && !is_setting) environment.push_back(*variable);
   }
   for (std::string& variable : variables) environment.push_back(variable.data());
   environment.push_back(nullptr);

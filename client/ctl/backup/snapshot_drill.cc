@@ -65,7 +65,7 @@ class DrillProcess {
   absl::Status Start(base::ChildOptions options) {
     for (const std::string& variable : base::Environment()) {
       if (!variable.starts_with("HOLDFAST_") && !variable.starts_with("ETCDCTL_") &&
-          !variable.starts_with("NOTIFY_SOCKET="))
+          !variable.starts_with("ETCD_") && !variable.starts_with("NOTIFY_SOCKET="))
         options.environment.push_back(variable);
     }
     const auto pid = base::StartChild(options);
