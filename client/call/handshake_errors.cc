@@ -112,7 +112,8 @@ std::optional<std::string> ExplainHandshake(const Endpoint& endpoint, std::strin
   if (files.material == nullptr) return fmt::format("did not connect: {}", problem);
   if (!in_handshake) return std::nullopt;
   if (HasTimedOut(message)) {
-    return "the TLS handshake timed out: the server is down or unreachable, or something is very slow";
+    return "the TLS handshake timed out: the server is down or unreachable, or something is very "
+           "slow";
   }
   const std::optional<std::string> cause = LikelyCause(endpoint, *files.material, message);
   if (!cause.has_value() && Mentions(message, {kNoSettings}))
