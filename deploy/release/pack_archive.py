@@ -12,7 +12,7 @@ from pathlib import Path
 
 from bundle import bundle, patchelf, private_name
 from elf import Elf, newest_needed
-from origins import LIST, packages_of, write_licenses
+from origins import LIST, conda_prefix, packages_of, write_licenses
 
 SOURCE = Path(__file__).resolve().parents[2]
 # The files of the build, by their directory in the archive.
@@ -88,7 +88,10 @@ def add_programs(top: Path, build: Path, sysroot: Path, triplet: str) -> list[Pa
     def find(name: str) -> Path:
         if name == CXX_LIBRARY:  # The compiler's is newer than Debian's.
             compiler = cached(build, "CMAKE_CXX_COMPILER")
-            return Path(run(compiler, f"-print-file-name={name}").strip())
+            linked = Path(run(compiler, f"-print-file-name={name}").strip()).resolve()
+            # conda's native compiler has it again in the package that has its license.
+            prefix = conda_prefix(linked)
+            return prefix / "lib" / name if prefix and sysroot == Path("/") else linked
         return sysroot / "usr/lib" / triplet / name
 
     def prepare(file: Path) -> None:

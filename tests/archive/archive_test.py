@@ -25,7 +25,7 @@ from harness.waiting import PATIENCE, eventually
 
 ARCHIVE, SYSTEM = (Path(path).resolve() for path in sys.argv[1:3])
 PLACE = "srv/any where"
-GLIBC = "libc.so.6 libm.so.6 libpthread.so.0".split()
+GLIBC = "libc.so.6 libdl.so.2 libm.so.6 libpthread.so.0".split()
 
 
 def run(*command):
@@ -230,13 +230,13 @@ class FirstSteps(OnlyGlibc):
         run("cc", self.root / "limits.c", "-o", self.root / "limits", *flags.split())
         (self.root / self.root.relative_to("/")).parent.mkdir(parents=True, exist_ok=True)
         (self.root / self.root.relative_to("/")).symlink_to("/")
-        self.assertRegex(run(*self.shell("/limits")), "^200, at most")
+        self.assertRegex(run(*self.shell("HOLDFAST_CACHE_DIR=cache /limits")), "^200, at most")
 
         run(*self.shell("kill -9 $(cat .cluster/node2.pid .cluster/node3.pid)"))
         self.assertEqual(run(*self.shell("/current/bin/holdfastctl get /config/edge/limits --print-value-only "
                                          "--consistency stale-if-down")), "200")
         self.assertIn("stopped node1", run(*self.shell("/current/cluster down")))
-        self.assertRegex(run(*self.shell("/limits")), "^200, at most")
+        self.assertRegex(run(*self.shell("HOLDFAST_CACHE_DIR=cache /limits")), "^200, at most")
         self.assertEqual(run(*self.shell("/current/cluster up >/dev/null; /current/bin/holdfastctl get "
                                          "/config/edge/limits --print-value-only")), "200")
         run(*self.shell("/current/cluster down --wipe; test ! -e .cluster"))
