@@ -372,7 +372,9 @@ class Packages(unittest.TestCase):
             shutil.copytree(f"{SOURCE}/{folder}", machine.path(f"/src/{folder}"))
         for folder in TOOLCHAIN:
             shutil.copytree(folder, machine.path(folder), symlinks=True)
-        machine.run("/src/tests/client/installed_library_test.sh", "/src", "/usr")
+        # CMake would prefer a compiler under /usr, which a recommended package may have brought.
+        compilers = (f"CC={TOOLCHAIN[0]}/drivers/cc", f"CXX={TOOLCHAIN[0]}/drivers/c++")
+        machine.run("env", *compilers, "/src/tests/client/installed_library_test.sh", "/src", "/usr")
         version = machine.run("pkg-config", "--modversion", "holdfast")
         self.assertEqual(machine.run("python3", "-c", "import holdfast; print(holdfast.version())"), version)
 
