@@ -355,6 +355,8 @@ def call():
     try: client.get("/c/a", deadline=3600)
     except holdfast.Error as error: print(error.code, "fork" in str(error), flush=True)
 client.get("/c/a"); os.kill({self.member.process.pid}, 19)
+tasks = "/proc/{self.member.process.pid}/task"  # The signal takes a moment to stop all threads.
+while any("(stopped)" not in open(f"{{tasks}}/{{one}}/status").read() for one in os.listdir(tasks)): time.sleep(0.001)
 (thread := threading.Thread(target=call)).start()
 while not client._session._opened.calls: time.sleep(0.001)
 if (child := os.fork()) == 0:
