@@ -22,8 +22,9 @@ inline constexpr std::string_view kRespondersStoreText = "; its own id is ";
 // Returns false if `store` cannot descend from `other`. Both must belong to one family.
 bool IsGenerationsAhead(const StoreId& store, const StoreId& other);
 
-// Marks the id of a store that no operator has declared a replacement. The low bits of the
-// incarnation become a hash of the time, so the mark ends when the store gets a new time.
+// Marks an id that binds no client: the provisional id of a replacement, or that of a restore which
+// release 1.0.0 presumed to be one. The low bits of the incarnation become a hash of the time, so
+// the mark ends when the store gets a new time.
 StoreId AsPresumed(StoreId store);
 bool IsPresumed(const StoreId& store);
 

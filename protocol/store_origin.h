@@ -1,5 +1,5 @@
-// Marks a store that was restored at new addresses while its source was down, and that the operator
-// has declared neither a copy nor a replacement (docs/internals/decisions/029-order-of-stores.md).
+// Marks a store that was restored while its source was down, from a plan of release 1.0.0 that
+// declares neither a copy nor a replacement (docs/internals/decisions/029-order-of-stores.md).
 //
 // Such a store has a family of its own, so it stops no member and binds no client. The random bits
 // of its incarnation are a hash of the other bits and of its source's family, so a client of the

@@ -182,7 +182,6 @@ absl::Status Replica::OpenLog() {
       OwnStore::Find(identity_.self, identity_.bootstrap, identity_.joined, *log_, machine_.get());
   if (!own.ok()) return storage::Annotate(own.status(), "cannot read the Raft log");
   own_store_ = *own;
-  waits_for_source_ = identity_.predecessor.presumed && !own->Get().known();
   // A sole voter has its quorum at once.
   if (!own->Get().known() && IsLogOfRestore(log_->recovered()) &&
       identity_.bootstrap.voters.size() > 1) {
@@ -209,14 +208,6 @@ absl::Status Replica::OpenTransport() {
   options.snapshot_dir = data_dir_->snapshot_dir();
   options.disk_id = data_dir_->disk_id();
   options.store = [this] { return store(); };
-  options.presumed_source = [this] {
-    return waits_for_source_ ? identity_.predecessor.store : protocol::StoreId();
-  };
-  options.on_source_is_running = [this] {
-    LOG_ERROR("cannot start: {}", base::Message(RecordSourceIsRunning(options_.config.data_dir)));
-    base::FlushLog();
-    _exit(1);
-  };
   options.history = [this] { return history_->Describe(node_->status().last); };
   options.contradicts = std::bind_front(&HistoryCheck::Contradicts, &*history_);
   options.on_lost_history = [this] {
@@ -316,10 +307,7 @@ uint64_t Replica::OldLogBytes() const {
   return bytes - std::min(bytes, (storage::kSpareSegmentsMax + kTailSegments) * log_segment_bytes_);
 }
 
-protocol::StoreId Replica::store() const {
-  return waits_for_source_ ? protocol::StoreId{.cluster_id = identity_.cluster_id}
-                           : own_store_->Get();
-}
+protocol::StoreId Replica::store() const { return own_store_->Get(); }
 
 Index Replica::IndexOfPermissions() const {
   if (data_dir_->level() == 0) return Index();

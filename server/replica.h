@@ -83,12 +83,6 @@ class Replica {
   // store is one incarnation of the cluster, which lasts until a restore or a forced recovery
   // replaces it.
   protocol::StoreId store() const;
-  // Applies to a member restored from a backup that is only presumed to replace the backup's source
-  // cluster, because the operator has not said so. Returns true from startup until
-  // EndWaitForSource. In that time the member reports no store id to its peers, so it causes no
-  // member of the source cluster to stop.
-  bool waits_for_source() const { return waits_for_source_; }
-  void EndWaitForSource() { waits_for_source_ = false; }
   // Returns the store that this cluster replaces, if it was restored from a backup.
   const Predecessor& predecessor() const { return identity_.predecessor; }
   // Whether the member was added to a running cluster, instead of founding it.
@@ -146,7 +140,6 @@ class Replica {
   uint64_t log_segment_bytes_ = 0;
   Index known_commit_;  // The commit index recovered from the log; only a hint.
   std::optional<OwnStore> own_store_;
-  std::atomic<bool> waits_for_source_ = false;
   std::optional<HistoryCheck> history_;
   std::unique_ptr<raft::FreshnessFile> freshness_file_;
   const std::shared_ptr<PeerTraffic> peer_traffic_ = std::make_shared<PeerTraffic>();

@@ -180,12 +180,6 @@ absl::Status ServerImpl::StartAll(const std::optional<RestorePlan>& restore) {
   if (absl::Status status = OpenPeerPort(); !status.ok()) return status;
   replica_->WaitForReplay();
   if (replica_->data_dir().created() && !restore.has_value()) WaitForFormerPeers();
-  if (replica_->waits_for_source()) {
-    LOG_INFO("waiting {} in case the backup's cluster is running and expects a member here",
-             absl::FormatDuration(kFounderWait));
-    runtime_->Sleep(kFounderWait);
-    replica_->EndWaitForSource();
-  }
   tls_->WarnOfExposures(auth_enabled() || !auth_->CheckSetUp().ok());
   if (absl::Status status = OpenClientPort(); !status.ok()) return status;
   if (config_.batch_scheduling) {

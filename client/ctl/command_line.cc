@@ -353,10 +353,9 @@ void AddSnapshotCommands(CLI::App& app, CommandLine& line) {
   restore->add_flag(
       "--replace-source", args.replace_source,
       "The new cluster replaces the one that the backup is of: that cluster's members "
-      "stop, and clients refuse it. If it reuses a peer URL, a terminal is asked, and elsewhere "
-      "this is presumed");
+      "stop, and clients refuse it. Either this or --copy is required");
   restore->add_flag("--copy", args.copy,
-                    "The new cluster is an independent copy, even if it reuses a peer URL");
+                    "The new cluster is an independent copy, as for a test, and stops no member");
   AddSkipRoomCheck(*restore, args);
   restore->footer(kFooter);
   AddDrillCommand(*snapshot, line);

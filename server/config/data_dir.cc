@@ -223,7 +223,9 @@ absl::StatusOr<MemberFile> ReadMember(const std::string& path) {
       protocol::StoreId::Parse(TextOf(json, "replaces")).value_or(protocol::StoreId());
   predecessor.restored_from =
       protocol::StoreId::Parse(TextOf(json, "restored_from")).value_or(protocol::StoreId());
-  predecessor.presumed = json.value("presumed", nlohmann::json()) == true;
+  // No operator has declared such a replacement, so it becomes a copy.
+  if (json.value("presumed", nlohmann::json()) == true)
+    predecessor.restored_from = std::exchange(predecessor.store, {});
   predecessor.revision_from_clock = json.value("revision_from_clock", nlohmann::json()) == true;
   for (const nlohmann::json& url : json.value("given_up", nlohmann::json::array())) {
     if (url.is_string()) predecessor.given_up.push_back(url.get<std::string>());
@@ -413,7 +415,6 @@ absl::Status DataDir::WriteMember(uint32_t level) {
   if (owner_.predecessor.store.known()) {
     member["replaces"] = owner_.predecessor.store.ToText();
     member["given_up"] = owner_.predecessor.given_up;
-    member["presumed"] = owner_.predecessor.presumed;
   }
   const std::string fresh = fmt::format("{}/{}", path_, kMemberFileNew);
   const std::string final_name = fmt::format("{}/{}", path_, kMemberFile);

@@ -4,7 +4,7 @@
 //   DIR/member.json  {format, cluster_id, member_id, disk_id, name, created, bootstrap}: whose
 //                    directory this is, and the membership it began with; in format 3 also
 //                    {level, joined_at}; in either, if they apply, {store, replaces, given_up,
-//                    presumed}, which earlier releases ignore
+//                    restored_from}, which earlier releases ignore
 //   DIR/log/         the Raft log          (storage/log/segmented_log)
 //   DIR/db/          the state machine     (server/apply/state_machine)
 //   DIR/snap/        snapshots on their way in
@@ -47,7 +47,6 @@ using base::ExplainFileError;
 struct Predecessor {
   protocol::StoreId store = {};
   std::vector<std::string> given_up = {};  // The peer URLs at which its members are to be notified.
-  bool presumed = false;  // The operator has not said so, but has taken one of its peer URLs.
   bool revision_from_clock = false;  // As in the restore's plan. It may be set without a store.
   // Instead of `store`: the source of a copy that its clients may follow (protocol/store_origin.h).
   protocol::StoreId restored_from = {};

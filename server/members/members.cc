@@ -38,11 +38,6 @@ void Members::OnServing(const std::vector<Url>& bound,
   if (!options_.store().known()) {
     const Predecessor& source = options_.predecessor;
     protocol::StoreId store = NewStoreId(member_.runtime, source.store, member_.ids.cluster_id);
-    if (source.presumed) {
-      // The time is all that tells two such ids apart, and a slow clock makes it predictable.
-      if (store.since_ms == source.store.since_ms + 1) store.since_ms += store.incarnation % 1000;
-      store = protocol::AsPresumed(store);
-    }
     if (source.restored_from.known())
       store.incarnation =
           protocol::AsRestoredFrom(store.incarnation, source.restored_from.incarnation);

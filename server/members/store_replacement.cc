@@ -25,8 +25,6 @@ using protocol::kReplacedFile;
 using protocol::Lineage;
 using protocol::StoreId;
 
-constexpr std::string_view kSourceRunningWord = "source-is-running";
-
 // Returns the first word of the marker file, or nullopt if the file does not exist.
 std::optional<std::string> ReadMarkerWord(const std::string& data_dir,
                                           std::string_view name = kReplacedFile) {
@@ -35,15 +33,6 @@ std::optional<std::string> ReadMarkerWord(const std::string& data_dir,
   std::string word;
   std::ifstream(path) >> word;
   return word;
-}
-
-absl::Status SourceIsRunning(const std::string& data_dir) {
-  return absl::FailedPreconditionError(fmt::format(
-      "a backup was restored into {} with the peer URL of a member of the backup's cluster, and "
-      "that cluster is running. To rebuild that member, empty the directory and start it without "
-      "a restore. To test the backup, restore it again with --copy and other URLs. To replace the "
-      "cluster, stop it and restore again with --replace-source",
-      data_dir));
 }
 
 std::string ReplacedAdvice(const std::string& data_dir, const StoreId& own, const StoreId& newer) {
@@ -85,14 +74,6 @@ std::optional<StoreId> ReadReplacedMarker(const std::string& data_dir) {
   return StoreId::Parse(*word).value_or(StoreId());
 }
 
-absl::Status RecordSourceIsRunning(const std::string& data_dir) {
-  // Without the marker, a later start during a network fault would replace the running cluster.
-  const absl::Status written =
-      DataDir::WriteFile(data_dir, kReplacedFile, fmt::format("{}\n", kSourceRunningWord));
-  if (!written.ok()) LOG_ERROR("{}", base::Message(written));
-  return SourceIsRunning(data_dir);
-}
-
 absl::Status RemoveReplacedMarker(const std::string& data_dir) {
   std::error_code error;
   std::filesystem::remove(std::filesystem::path(data_dir) / kReplacedFile, error);
@@ -101,7 +82,6 @@ absl::Status RemoveReplacedMarker(const std::string& data_dir) {
 }
 
 absl::Status CheckNotReplaced(const std::string& data_dir) {
-  if (ReadMarkerWord(data_dir) == kSourceRunningWord) return SourceIsRunning(data_dir);
   const std::optional<StoreId> newer = ReadReplacedMarker(data_dir);
   if (!newer.has_value()) return absl::OkStatus();
   const auto owner = DataDir::ReadOwner(data_dir).value_or(std::nullopt);

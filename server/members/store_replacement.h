@@ -32,14 +32,10 @@
 namespace holdfast::server {
 
 // Returns the store that the marker file names, or nullopt if there is no such file. The id's
-// known() is false if an earlier release or RecordSourceIsRunning wrote the file.
+// known() is false if an earlier release wrote the file.
 std::optional<protocol::StoreId> ReadReplacedMarker(const std::string& data_dir);
 // Removes the marker file durably, for --force-new-cluster. A missing file is not an error.
 absl::Status RemoveReplacedMarker(const std::string& data_dir);
-// Writes the marker file for a member that was restored from a backup, and has then been contacted
-// by the backup's source cluster. It always returns an error for the operator, the same that
-// CheckNotReplaced returns from then on. A failure to write the file is only logged.
-absl::Status RecordSourceIsRunning(const std::string& data_dir);
 // Returns FailedPrecondition, with instructions for the operator, if the marker file exists.
 absl::Status CheckNotReplaced(const std::string& data_dir);
 

@@ -504,7 +504,6 @@ absl::Status PeerTransportImpl::Screen(const raft::v1::Hello& hello, bool dialed
                     .store = own,
                     .membership = status.membership ? *status.membership : kNoMembers,
                     .has_leader = static_cast<bool>(status.leader),
-                    .presumed_source = options_.presumed_source(),
                     .is_in_use = options_.is_in_use()},
                    hello, dialed, contradicts);
   const NodeId peer(hello.from());
@@ -519,9 +518,6 @@ absl::Status PeerTransportImpl::Screen(const raft::v1::Hello& hello, bool dialed
       break;
     case PeerValidation::Consequence::kLostHistory:
       options_.on_lost_history();
-      break;
-    case PeerValidation::Consequence::kSourceIsRunning:
-      options_.on_source_is_running();
       break;
     case PeerValidation::Consequence::kSecondStore: {
       if (!options_.on_second_store) return absl::OkStatus();

@@ -38,9 +38,6 @@ class PeerTransport : public raft::Transport {
     uint64_t disk_id = 0;  // of this member's data directory; 0: unknown
     // The store that this member belongs to, once it knows that; any thread, cheap.
     std::function<protocol::StoreId()> store = [] { return protocol::StoreId(); };
-    // As in Meeting::Self. Any thread, cheap.
-    std::function<protocol::StoreId()> presumed_source = [] { return protocol::StoreId(); };
-    std::function<void()> on_source_is_running = [] {};  // This member must not go on.
     // As in server/members/store_record.h. Neither may block.
     std::function<bool()> is_in_use = [] { return true; };
     std::function<void(const protocol::StoreId& source)> on_contested = [](const auto&) {};

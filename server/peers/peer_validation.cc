@@ -58,12 +58,6 @@ PeerValidation ValidatePeer(const PeerValidation::Self& self, const raft::v1::He
   const bool same_cluster = theirs.cluster_id == self.store.cluster_id;
   const bool is_member = same_cluster && self.membership.Contains(peer);
   const protocol::Lineage lineage = protocol::Compare(theirs, self.store);
-  // An earlier release does not report whether it has a leader.
-  if (!same_cluster && theirs.known() && (hello.led_voters_size() > 0 || !hello.has_history()) &&
-      protocol::Compare(theirs, self.presumed_source) != protocol::Lineage::kUnrelated) {
-    return {absl::FailedPreconditionError("a backup of that cluster was restored at this address"),
-            Consequence::kSourceIsRunning};
-  }
   // A store restored from a backup counts as replacing this one only if it responds where this
   // member expects a peer. An incoming connection from it only shows that an address leads to the
   // wrong place. A presumed replacement gives way in either case.

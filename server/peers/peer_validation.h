@@ -34,8 +34,6 @@ struct PeerValidation {
     // This member acts as the whole cluster, because its disk was wiped or restored to an earlier
     // state.
     kSecondStore,
-    // This member was restored from a backup at the address of a member of a running cluster.
-    kSourceIsRunning,
     kContested,  // This member's store is unused, and the peer's older store has a leader.
   };
   // This member's side of the handshake.
@@ -44,9 +42,6 @@ struct PeerValidation {
     protocol::StoreId store;  // The cluster id is always set.
     const raft::Membership& membership;
     bool has_leader = false;
-    // The source of the backup that this member was restored from. It is set only while the member
-    // waits to see whether that store is still running and connects to it (decision 029).
-    protocol::StoreId presumed_source = {};
     bool is_in_use = true;  // As in server/members/store_record.h.
   };
 

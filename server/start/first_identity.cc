@@ -46,8 +46,7 @@ absl::Status CheckNothingAbove(const std::string& data_dir) {
       data_dir, above.string(), restore ? "a restored backup" : "the data of a member"));
 }
 
-// Returns the store that a restored cluster replaces. The new cluster looks for the source's
-// members to stop them only if the operator has explicitly asked for that (decision 029).
+// Returns the store that a restored cluster replaces (decision 029).
 absl::StatusOr<Predecessor> PredecessorOf(Messenger* messenger, const RestorePlan& plan,
                                           uint64_t cluster_id) {
   if (!plan.source.known()) return Predecessor();
@@ -57,7 +56,7 @@ absl::StatusOr<Predecessor> PredecessorOf(Messenger* messenger, const RestorePla
   };
   const absl::Status down =
       CheckNobodyResponds(messenger, plan.source_urls, plan.source, leads_another_cluster);
-  if (down.ok() && !plan.may_replace) {
+  if (down.ok() && !plan.replaces) {
     LOG_INFO("the store {} is down, so its clients use this copy if they can reach no other",
              plan.source.ToText());
     return Predecessor{.restored_from = plan.source};
@@ -65,13 +64,12 @@ absl::StatusOr<Predecessor> PredecessorOf(Messenger* messenger, const RestorePla
   if (down.ok()) {
     LOG_INFO("this cluster replaces the store {}, whose members stop once this one is in use",
              plan.source.ToText());
-    if (!plan.must_replace) return Predecessor{.store = plan.source, .presumed = true};
     Predecessor predecessor = {.store = plan.source, .given_up = plan.source_urls};
     predecessor.given_up.insert(predecessor.given_up.end(), plan.given_up.begin(),
                                 plan.given_up.end());
     return predecessor;
   }
-  if (plan.must_replace) {
+  if (plan.replaces) {
     return absl::FailedPreconditionError(
         fmt::format("the backup was restored with --replace-source, but its cluster is running: "
                     "{}. Nothing was changed. Stop that cluster, or restore again with --copy",

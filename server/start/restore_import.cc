@@ -94,15 +94,14 @@ absl::StatusOr<RestorePlan> Parse(const nlohmann::json& json) {
   if (base::ImportPasswordHash(plan.root_password_hash).value_or("") != plan.root_password_hash) {
     return absl::DataLossError("its root_password_hash is not a bcrypt hash");
   }
-  plan.may_replace = json.contains("replaces");
-  if (const auto replaces = json.find(plan.may_replace ? "replaces" : "restored_from");
+  if (const auto replaces = json.find(json.contains("replaces") ? "replaces" : "restored_from");
       replaces != json.end()) {
     const auto source = protocol::StoreId::Parse(replaces->at("store").get<std::string>());
     if (!source.has_value()) return absl::DataLossError("the store of its backup is invalid");
     plan.source = *source;
     plan.source_urls = replaces->at("peer_urls").get<std::vector<std::string>>();
     plan.given_up = replaces->at("given_up").get<std::vector<std::string>>();
-    plan.must_replace = replaces->at("required").get<bool>();
+    plan.replaces = replaces->at("required").get<bool>();
   }
   for (const nlohmann::json& item : json.at("files")) {
     RestorePlan::File file;

@@ -9,7 +9,8 @@
 //               files: [{name, bytes, sha256}]}   (bytes: of the frames; sha256: of those, hex)
 //   format 2 adds {without_users, root_password_hash}, and is written only if one of them is asked
 //   in either, if it is to replace its source: replaces: {store, peer_urls, given_up, required}
-//   in either, if it is not, and --copy was not given: restored_from, with the same fields
+//   up to 1.0.0, if the operator had not chosen: restored_from with the same fields, or replaces
+//   with required false. Both make a copy that the source's clients may follow.
 //   in either, after a merge: merged_from: {sha256, rules, attributes}
 //   in either, unless --bump-revision was given: revision_from_clock: true
 //
@@ -82,8 +83,7 @@ struct RestorePlan {
   protocol::StoreId source = {};
   std::vector<std::string> source_urls = {};
   std::vector<std::string> given_up = {};  // by the source
-  bool may_replace = false;
-  bool must_replace = false;         // False: it becomes a copy if the source is running.
+  bool replaces = false;  // False: it is a copy.
   bool revision_from_clock = false;  // The first leader raises the revision beyond the bump.
 };
 

@@ -316,7 +316,7 @@ class Gaps(Watching):
         watch = client.watch("/config/")
         self.kill_store()
         member.data = self.folder / "restored"
-        holdfastctl("snapshot", "restore", backup, "--data-dir", member.data, "--name", member.name, self.initial_cluster_flag(),
+        holdfastctl("snapshot", "restore", "--replace-source", backup, "--data-dir", member.data, "--name", member.name, self.initial_cluster_flag(),
                     "--initial-advertise-peer-urls", member.peer, "--bump-revision=0")
         self.restart_store()
         response = client.get(KEY)

@@ -14,7 +14,7 @@ class Backups(Base):
         for member in self.members:
             member.kill()
         outputs = []
-        self.serve(size, prepare=lambda flags: outputs.append(self.ctl(f"snapshot restore {words} {flags}")))
+        self.serve(size, prepare=lambda flags: outputs.append(self.ctl(f"snapshot restore --copy {words} {flags}")))
         return outputs[0]
 
     def summary(self, words: str) -> tuple:
@@ -26,12 +26,12 @@ class Backups(Base):
         self.serve()
         self.ctl("put key value")
         self.ctl("backup dir")
-        self.assertIn("Keys in the full backup: 1.", self.ctl("snapshot restore dir --data-dir one"))
+        self.assertIn("Keys in the full backup: 1.", self.ctl("snapshot restore --copy dir --data-dir one"))
         self.assertNotIn("WARNING", self.said)
         self.members[0].kill()
         self.serve()
         self.assertIn("backups of another store", self.ctl("backup dir", REFUSED))
-        self.assertIn("Keys in the full backup: 1.", self.ctl("snapshot restore dir --data-dir two"))
+        self.assertIn("Keys in the full backup: 1.", self.ctl("snapshot restore --copy dir --data-dir two"))
 
     def test_a_backup_continues_on_a_file_system_without_locks(self) -> None:
         self.serve()
@@ -42,7 +42,7 @@ class Backups(Base):
             cwd=self.folder, env=ENVIRONMENT, capture_output=True, text=True)
         self.assertEqual(done.returncode, 0, done.stderr)
         self.assertIn("cannot lock dir/LOCK: No locks available", done.stderr)
-        self.assertIn("Keys in the full backup: 1.", self.ctl("snapshot restore dir --data-dir one"))
+        self.assertIn("Keys in the full backup: 1.", self.ctl("snapshot restore --copy dir --data-dir one"))
 
     def test_a_restore_keeps_users_permissions_and_limits_but_no_token(self) -> None:
         self.serve(3)
@@ -80,8 +80,8 @@ class Backups(Base):
         self.ctl(f"{ROOT} snapshot save file")
         for content in (b"\n", b"sesame" * 13, "sesame".encode("utf-16")):
             self.write("pw", content)
-            self.ctl("snapshot restore file --root-password-file pw --data-dir new", USAGE)
-        self.ctl("snapshot restore file --data-dir new")
+            self.ctl("snapshot restore --copy file --root-password-file pw --data-dir new", USAGE)
+        self.ctl("snapshot restore --copy file --data-dir new")
         self.assertEqual(json.loads((self.folder / "new/restore/plan.json").read_text())["format"], 1)
         self.write("pw", "sesame-n\r\n".encode("utf-8-sig"))
         for words, size, users in (("file", 3, "ann\nroot\n"), ("file --without-users", 1, "root\n"),
@@ -90,7 +90,7 @@ class Backups(Base):
             self.assertEqual(self.ctl("--user root:sesame-n user list"), users)
             self.ctl(f"{ROOT} user list", REFUSED)
         self.assertIn("add --root-password-file",
-                      self.ctl("snapshot restore file --without-users --data-dir open", REFUSED))
+                      self.ctl("snapshot restore --copy file --without-users --data-dir open", REFUSED))
         self.assertIn("Auth will be off", self.restore("plain --without-users"))
         self.assertEqual(self.ctl("user list"), "")
 

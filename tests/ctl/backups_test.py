@@ -3,8 +3,6 @@
 
 import base64
 import json
-import os
-import pty
 import re
 import shutil
 import signal
@@ -110,7 +108,7 @@ class Backups(Base):
                 shutil.copy(self.folder / path, self.folder / "few")
             plans = []
             for source in "dir", "few":
-                self.ctl(f"snapshot restore {source} {options} --data-dir new")
+                self.ctl(f"snapshot restore --copy {source} {options} --data-dir new")
                 plans.append(((self.folder / "new/restore/plan.json").read_text(), self.said))
                 shutil.rmtree(self.folder / "new")
             self.assertEqual(plans[0], plans[1])
@@ -122,7 +120,7 @@ class Backups(Base):
         self.serve()
         (self.folder / "new/restore").mkdir(parents=True)
         self.ctl("snapshot save new/restore/backup-00000")
-        self.ctl("snapshot restore new/restore/backup-00000 --data-dir new", code=5)
+        self.ctl("snapshot restore --copy new/restore/backup-00000 --data-dir new", code=5)
         self.ctl("snapshot status new/restore/backup-00000")
 
     def test_a_time_after_the_last_backup_is_reported(self):
@@ -155,19 +153,6 @@ class Backups(Base):
         self.add(learner=True).start()
         eventually(lambda: self.reported() == [True] * 2)
 
-    def test_a_terminal_without_an_answer_counts_as_none(self):
-        self.serve()
-        self.rounds("2")
-        peer = self.members[0].peer
-        keyboard, terminal = pty.openpty()
-        for descriptor in keyboard, terminal:
-            self.addCleanup(os.close, descriptor)
-        process = self.start(f"snapshot restore dir --data-dir new --initial-cluster default={peer} "
-                             f"--initial-advertise-peer-urls {peer}", stdin=terminal)
-        read_until(process.stderr.fileno(), "replace or copy: ")
-        os.write(keyboard, b"\x04")  # The end of the input.
-        self.assertIn(b"only presumed", process.communicate()[0])
-
     def test_the_first_revision_of_a_restore_can_be_read_and_watched(self):
         self.serve()
         self.rounds("old")
@@ -194,7 +179,7 @@ class Backups(Base):
         self.rounds("2", "3", "4")
         self.file("*-inc-*").unlink()
         for options in "", f"--at {self.times()[1]}":
-            self.assertIn("--generation 1", self.ctl(f"snapshot restore dir {options} --data-dir new", REFUSED))
+            self.assertIn("--generation 1", self.ctl(f"snapshot restore --copy dir {options} --data-dir new", REFUSED))
         self.assertEqual(self.restored("--generation 1"), "2")
         self.rounds("")
         self.assertEqual((self.restored(), self.restored("--revision 3")), ("4", "3"))

@@ -65,7 +65,7 @@ class OneMember(Changes):
         self.ctl(f"rollback /a/ --to {good} --dry-run")
         self.assertNotIn("WARNING", self.said)
         self.ctl("snapshot save backup")
-        self.ctl("snapshot restore backup --data-dir restored")
+        self.ctl("snapshot restore --copy backup --data-dir restored")
         self.assertIn("WARNING: accounts revert to the backup", self.said)
 
     def test_a_bad_change_is_found_and_reverted(self) -> None:

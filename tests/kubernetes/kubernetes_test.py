@@ -163,7 +163,7 @@ class Kubernetes(unittest.TestCase):
             member.kill()
             shutil.rmtree(settings["data-dir"])
         for settings in self.store.settings:
-            self.store.ctl("snapshot", "restore", "backup.hfb", "--initial-cluster-token=restored",
+            self.store.ctl("snapshot", "restore", "--replace-source", "backup.hfb", "--initial-cluster-token=restored",
                            *(f"--{name}={settings[name]}"
                              for name in ("name", "data-dir", "initial-cluster", "initial-advertise-peer-urls")))
         self.store.start()

@@ -129,7 +129,7 @@ void LoseAndRestore(LocalCluster& cluster, const std::string& source,
       ASSERT_TRUE(cluster.Kill(i).ok());
     }
     fs::remove_all(cluster.data_dir(i));
-    std::vector<std::string> args = {"snapshot", "restore", source};
+    std::vector<std::string> args = {"snapshot", "restore", "--replace-source", source};
     const std::vector<std::string> flags = RestoreFlags(cluster, i);
     args.insert(args.end(), flags.begin(), flags.end());
     args.insert(args.end(), more.begin(), more.end());
@@ -289,7 +289,7 @@ TEST_F(BackupTest, WhatIsNotABackupIsRefusedBeforeAnythingIsLaidDown) {
     std::ofstream(file, std::ios::binary | std::ios::trunc) << text;
   };
   const auto restore = [&] {
-    return Ctl({}, {"snapshot", "restore", file, "--data-dir", Path("new"), "--name", "default"});
+    return Ctl({}, {"snapshot", "restore", "--copy", file, "--data-dir", Path("new"), "--name", "default"});
   };
   std::string changed = bytes;
   changed[bytes.size() / 2] ^= 1;

@@ -62,13 +62,13 @@ TEST_F(CtlFilesTest, ABackupIsRestoredFromAPipeOntoAFreshDisk) {
     EXPECT_THAT(compressed.err, HasSubstr("`gzip -dc FILE | holdfastctl snapshot")) << command;
   }
   ExpectSuccess(
-      "mkdir -p disk/lost+found; ctl snapshot restore whole --data-dir file; "
-      "gzip -dc whole.gz | ctl snapshot restore - --data-dir disk; "
+      "mkdir -p disk/lost+found; ctl snapshot restore --copy whole --data-dir file; "
+      "gzip -dc whole.gz | ctl snapshot restore --copy - --data-dir disk; "
       "diff -r file/restore disk/restore");
   // After a failed restore, another one into the same directory must work.
-  EXPECT_EQ(shell_->Run("head -c 500 whole | ctl snapshot restore - --data-dir no").exit_code, 5);
+  EXPECT_EQ(shell_->Run("head -c 500 whole | ctl snapshot restore --copy - --data-dir no").exit_code, 5);
   ExpectSuccess(
-      "test ! -e no; mkfifo p; cat whole >p & ctl snapshot restore p --data-dir no "
+      "test ! -e no; mkfifo p; cat whole >p & ctl snapshot restore --copy p --data-dir no "
       "--initial-cluster 'default = http://localhost:2380, '; diff -r file/restore no/restore");
 }
 
@@ -81,16 +81,16 @@ TEST_F(CtlFilesTest, ASaveLeavesTheTemporaryFileOfAnotherAlone) {
 
 TEST_F(CtlFilesTest, AnInterruptedRestoreCanBeRepeated) {
   ExpectSuccess(
-      "ctl snapshot save whole; ctl snapshot restore whole --data-dir done; "
+      "ctl snapshot save whole; ctl snapshot restore --copy whole --data-dir done; "
       "mkdir -p cut/restore own/restore; cd cut/restore; touch backup-00000.part new.part; "
       "cd ../..; touch own/restore/backup-00000.db");
   EXPECT_THAT(
-      shell_->Run("exec 9<cut/restore; flock 9; ctl snapshot restore whole --data-dir cut").err,
+      shell_->Run("exec 9<cut/restore; flock 9; ctl snapshot restore --copy whole --data-dir cut").err,
       HasSubstr("another restore is using cut"));
   ExpectSuccess(
-      "ctl snapshot restore - --data-dir cut <whole; diff -r -x '*.part' done/restore cut/restore");
+      "ctl snapshot restore --copy - --data-dir cut <whole; diff -r -x '*.part' done/restore cut/restore");
   for (const std::string dir : {"done", "own"}) {
-    EXPECT_THAT(shell_->Run("ctl snapshot restore whole --data-dir " + dir).err,
+    EXPECT_THAT(shell_->Run("ctl snapshot restore --copy whole --data-dir " + dir).err,
                 HasSubstr("is not empty"));
   }
 }
@@ -99,7 +99,7 @@ TEST_F(CtlFilesTest, AnIncrementWithoutItsPredecessorIsReported) {
   ExpectSuccess(
       "ctl backup b; ctl put k w; ctl backup b; ctl put k x; ctl backup b; ctl backup verify b");
   ExpectSuccess("gzip b/g00001-inc-*2-*3.hfb");
-  for (const std::string command : {"backup verify b", "snapshot restore b --data-dir r"}) {
+  for (const std::string command : {"backup verify b", "snapshot restore --copy b --data-dir r"}) {
     const auto end = shell_->Run("ctl " + command);
     EXPECT_EQ(end.exit_code, 5) << command;
     EXPECT_THAT(end.err, AllOf(HasSubstr("3.hfb.gz: compressed or renamed"),

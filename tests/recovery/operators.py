@@ -96,7 +96,7 @@ class OperatorTest(AgentTest):
 
     def restored_contents(self, source: Path) -> dict[str, str]:
         member = self.new_member(Path(tempfile.mkdtemp(dir=self.folder)).name)
-        self.restore(source, [member])
+        self.restore(source, [member], "--copy")
         member.start()
         try:
             return self.contents(member)

@@ -146,7 +146,7 @@ class Backups(RolledBack):
                 self.assertRegex(self.backup(), f"a new full backup: .*{why}")
                 self.assertEqual(self.restored_contents(self.folder / "backups"),
                                  self.contents(self.member))
-        done = run("holdfastctl", "snapshot", "restore", self.folder / "backups", "--revision",
+        done = run("holdfastctl", "snapshot", "restore", "--copy", self.folder / "backups", "--revision",
                    str(2 + LOST_WRITES), "--data-dir", self.folder / "ambiguous")
         self.assertIn("possibly from different histories", done.stderr)
         self.assertFalse((self.folder / "ambiguous").exists())

@@ -233,7 +233,7 @@ class Restored(OperatorTest):
 
     def test_at_a_members_address_it_replaces_the_cluster(self):
         self.restored.peer = self.lost.peer
-        self.restore_during_an_outage()
+        self.restore_during_an_outage("--replace-source")
         self.assert_replaced()
 
     def test_elsewhere_it_replaces_the_cluster_on_request(self):
@@ -246,7 +246,7 @@ class Restored(OperatorTest):
         self.assert_production_continues()
 
     def test_elsewhere_it_stops_no_member_even_if_production_connects_later(self):
-        self.restore_during_an_outage()
+        self.restore_during_an_outage("--copy")
         for member in self.old:
             member.await_ready()
         holdfastctl(self.endpoints(*self.old), "member", "add", "spare", "--learner", "--peer-urls",
@@ -261,33 +261,23 @@ class Restored(OperatorTest):
         self.assertEqual(self.restored.exit_code(), 1)
         self.assertIn("its cluster is running", self.restored.log)
         shutil.rmtree(self.restored.data)
-        self.restore(self.folder / "backups", [self.restored])
+        self.restore(self.folder / "backups", [self.restored], "--copy")
         self.restored.start()
-        self.restored.await_log("independent copy")
         self.assert_production_continues()
 
-    def test_it_does_not_start_where_a_cluster_that_has_moved_expects_a_member(self):
-        self.kill_store()
-        shutil.rmtree(self.member.data)
-        self.start_store(1)
-        self.store.put("/config/a", "old")
-        self.ctl("snapshot", "save", self.folder / "alone")
-        grown = []
-        for name in "de":
-            grown.append(self.add(name=name))
-            grown[-1].start()
-            grown[-1].await_ready()
-        self.await_voters(3)
-        self.member.kill()
-        self.contents(grown[0])
-        self.restored.peer = self.member.peer
-        self.restore(self.folder / "alone", [self.restored])
-        for _ in range(2):
-            self.restored.launch(NEW)
-            self.assertEqual(self.restored.exit_code(), 1)
-            self.assertIn("that cluster is running", self.restored.log)
-        for member in grown:
-            self.assertEqual(self.contents(member), {"/config/a": "old"})
+    def test_an_old_plan_that_only_presumes_a_replacement_makes_a_copy(self):
+        self.restored.peer = self.lost.peer
+        for member in self.old:
+            member.kill()
+        self.restore(self.folder / "backups", [self.restored], "--replace-source")
+        plan = self.restored.data / "restore/plan.json"
+        plan.write_text(plan.read_text().replace('"required": true', '"required": false'))
+        self.restored.start()
+        self.restored.await_ready()
+        self.client(self.restored.client).put("/used", "yes")
+        for member in self.old:
+            member.launch(NEW)
+        self.assert_production_continues()
 
     def test_it_stops_what_its_source_had_replaced(self):
         for member in self.old:
@@ -450,7 +440,7 @@ class Directories(OperatorTest):
         self.start_store(1)
         self.ctl("snapshot", "save", self.folder / "backup")
         restored = self.new_member("restored")
-        self.restore(self.folder / "backup", [restored])
+        self.restore(self.folder / "backup", [restored], "--copy")
         for above, words in ((restored, "a restored backup"), (self.member, "the data of a member")):
             below = self.new_member("below")
             below.data = above.data / "data"

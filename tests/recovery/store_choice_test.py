@@ -5,14 +5,11 @@ See docs/run/two-stores.md.
 """
 
 import json
-import os
-import pty
 import shutil
-import subprocess
 
 from agent.agents import NO_GUARDS, await_result, holdfastctl, main, prefix, refusal_of, run
 from harness.programs import NEW
-from harness.waiting import PATIENCE, eventually
+from harness.waiting import eventually
 from recovery.operators import REFUSED, OperatorTest, health
 
 
@@ -62,9 +59,9 @@ class Meeting(StoreTest):
             self.assertIn("STORE_CONTESTED", run("holdfastctl", self.endpoints(self.new), *words).stderr)
         self.assertEqual(health(self.new, "/readyz"), 503)
 
-    def test_the_operator_keeps_the_source_of_a_presumed_restore(self):
+    def test_the_operator_keeps_the_source_of_an_unused_restore(self):
         shutil.rmtree(self.new.data)
-        self.restore(self.folder / "backups", [self.new])
+        self.restore(self.folder / "backups", [self.new], "--replace-source")
         self.new.start()
         self.meet_unused()
         self.ctl("store", "keep", self.listed(self.old[0])["store"])
@@ -160,11 +157,6 @@ class InPlace(StoreTest):
         self.assert_watch_ends(revision)
         return agent
 
-    def test_clients_and_backups_return_from_a_presumed_replacement(self):
-        self.await_use(self.drill(), "old")
-        self.ctl("backup", self.backups)
-        self.assertEqual(self.restored_contents(self.backups), {"/config/a": "old"})
-
     def test_clients_return_from_a_declared_replacement_on_the_operators_word(self):
         agent = self.drill("--replace-source")
         eventually(lambda: "STORE_REPLACED" in refusal_of(lambda: agent.client().put("/k", "v")).text)
@@ -190,19 +182,12 @@ class InPlace(StoreTest):
         self.assertEqual(self.restore_in_place(self.backups, "--copy"), 10**9 + 3)
         self.member.await_log("may have used the same revisions")
 
-    def test_a_terminal_is_asked_what_the_restore_means(self):
-        keyboard, terminal = pty.openpty()
-        self.addCleanup(os.close, keyboard)
-        self.addCleanup(os.close, terminal)
-        for answer, code, text in (("yes", 2, ""), ("Copy ", 0, "is a copy"), ("replace", 0, "It replaces")):
-            os.write(keyboard, f"{answer}\n".encode())
-            done = subprocess.run(
-                [NEW.with_name("holdfastctl"), "snapshot", "restore", self.backups, "--data-dir", self.folder / answer,
-                 f"--initial-cluster=default={self.member.peer}", "--initial-advertise-peer-urls", self.member.peer],
-                stdin=terminal, capture_output=True, text=True, timeout=PATIENCE, check=False)
-            self.assertEqual((done.returncode, (self.folder / answer).exists()), (code, code == 0))
-            self.assertIn(text, done.stdout)
-            self.assertNotIn("presumed", done.stdout)
+    def test_a_restore_needs_exactly_one_of_the_two_flags(self):
+        for flags in (), ("--copy", "--replace-source"):
+            done = run("holdfastctl", "snapshot", "restore", self.backups, "--data-dir", self.folder / "new", *flags)
+            self.assertEqual(done.returncode, 2)
+            self.assertIn("give either --copy or --replace-source", done.stderr)
+            self.assertFalse((self.folder / "new").exists())
 
     def test_a_cache_serves_only_clients_with_an_endpoint_of_its_cluster(self):
         agent = self.agent(prefix(**NO_GUARDS))

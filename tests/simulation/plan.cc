@@ -151,7 +151,7 @@ class Planner {
     }
     AddAt(dice_.Seconds(0, 5), "RunDrill",
           {{"place", dice_.Pick({"elsewhere", "same"})},
-           {"flag", dice_.Pick({"copy", "replace-source", "none"})}});
+           {"flag", dice_.Pick({"copy", "replace-source"})}});
   }
 
   void AddBackups() {

@@ -81,9 +81,7 @@ bool PlayDrill(World& world, const std::string& backup, const StepOptions& optio
   const std::vector<Member*> members = world.cluster.Members();
   const bool is_in_place = options.Text("place") == "same";
   LoneMember drill(world, is_in_place ? members.front()->host : nullptr);
-  std::vector<std::string> flags;
-  if (options.Text("flag") != "none") flags.push_back("--" + options.Text("flag"));
-  if (!drill.Restore(backup, flags).ok()) return false;
+  if (!drill.Restore(backup, {"--" + options.Text("flag")}).ok()) return false;
   for (Member* const member : members) {
     // Without a service manager, an exit is not reported a second time under G8.
     member->enabled = false;
@@ -157,10 +155,9 @@ void RestoreOnOneMachine(World& world, Dice dice, const StepOptions& options) {
   const Shop shop(world, world.AddClientHost("shop", dice));
   const std::string backup = "operator/" + world.NewValue("backup");
   const std::string& intent = options.Text("intent");
-  std::vector<std::string> flags;
-  if (intent == "copy") flags.emplace_back("--copy");
+  const std::string flag = intent == "recovery" ? "--replace-source" : "--copy";
   LoneMember restored(world, spare->host);
-  if (!world.Run({"backup", backup}).ok() || !restored.Restore(backup, flags).ok()) return;
+  if (!world.Run({"backup", backup}).ok() || !restored.Restore(backup, {flag}).ok()) return;
   {
     const Periods::Scope fault(world.faults);
     if (intent == "drill") restored.Start();
@@ -182,6 +179,7 @@ void RestoreOnOneMachine(World& world, Dice dice, const StepOptions& options) {
     restored.Stop();
     for (Member* const member : members) world.cluster.Enable(member);
   }
+  if (intent == "recovery") KeepCurrentStore(world);
   AwaitWriteToProduction(world, shop);
 }
 

@@ -138,7 +138,7 @@ const std::map<std::string_view, StepKind> kStepKinds = {
       .options = "keep=7 mishap=none|rebuilt-machine|lost-increment|empty-store|large-delete"}},
     {"RunCommand", {.with_options = RunCommand, .options = "command=status exits=0 prints="}},
     {"RunDrill",
-     {.with_options = RunDrill, .options = "place=elsewhere|same flag=copy|replace-source|none"}},
+     {.with_options = RunDrill, .options = "place=elsewhere|same flag=copy|replace-source"}},
     {"SaveSnapshotDuringRebuild", {.plain = SaveSnapshotDuringRebuild}},
     {"SetClockWrong", {.plain = SetClockWrong}},
     {"ShareCacheWithStaging", {.plain = ShareCacheWithStaging}},

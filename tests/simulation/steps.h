@@ -209,7 +209,7 @@ void ReturnAfterGrowth(World& world, Dice dice, const StepOptions& options);
 void ReuseAddress(World& world, Dice dice);
 void ShareCacheWithStaging(World& world, Dice dice);
 // Stops all members, and restores a backup on the spare machine. The `intent` is a recovery, a
-// declared copy, or a drill that was first started while the members were running.
+// copy, or a drill, which is a copy that was first started while the members were running.
 void RestoreOnOneMachine(World& world, Dice dice, const StepOptions& options);
 // Restores a backup with this `flag`, on a fenced machine or in place of the stopped cluster.
 void RunDrill(World& world, Dice dice, const StepOptions& options);

@@ -150,7 +150,7 @@ class GoodCertificates(Peers):
         self.shell(f"holdfastctl --endpoints {source.client} --timeout {PATIENCE}s snapshot save backup")
         self.members = [self.new_member(name) for name in "xyz"]
         for member in self.members:
-            self.shell(f"holdfastctl snapshot restore backup --data-dir {member.data} --name {member.name} "
+            self.shell(f"holdfastctl snapshot restore --copy backup --data-dir {member.data} --name {member.name} "
                        f"{self.initial_cluster_flag()} --initial-advertise-peer-urls {member.peer}")
             member.start(NEW, self.initial_cluster_flag())
         self.writers.start(self.members)

@@ -164,7 +164,7 @@ class Tls(unittest.TestCase):
         url = serve("first")
         self.assertIn(" 200", self.curl(url + PUT, ""))
         self.shell(f"holdfastctl --endpoints {url} --cacert ca.crt snapshot save backup\n"
-                   f"holdfastctl snapshot restore backup --data-dir second")
+                   f"holdfastctl snapshot restore --copy backup --data-dir second")
         self.assertEqual(self.etcdctl(serve("second"), "get k", ""), "k\nv\n")
 
     def test_ports_for_metrics_and_for_http(self) -> None:

@@ -136,7 +136,7 @@ class ThisRelease(FormatCluster):
                                     ("rule", ("rule", "set", "/s/", "--staged"), "rules")):
             member, backup = self.new_member(name), self.folder / f"{name}.backup"
             member.flags.append(f"--initial-cluster={name}={member.peer}")
-            restore = ("snapshot", "restore", backup, "--data-dir", member.data, "--name", name,
+            restore = ("snapshot", "restore", "--copy", backup, "--data-dir", member.data, "--name", name,
                        "--initial-advertise-peer-urls", member.peer, *member.flags)
             for step in (words, ("snapshot", "save", backup), restore):
                 done = holdfastctl(a, *step)

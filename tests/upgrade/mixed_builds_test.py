@@ -124,7 +124,7 @@ class MixedBuilds(ClusterUnderLoad):
             reader = opposite(writer)
             restored = self.new_member(f"restored-{number}")
             self.ctl(reader, "backup", "verify", backups)
-            self.ctl(reader, "snapshot", "restore", backups, "--name", restored.name,
+            self.ctl(reader, "snapshot", "restore", "--copy", backups, "--name", restored.name,
                      "--data-dir", restored.data, "--initial-advertise-peer-urls", restored.peer,
                      "--initial-cluster", f"{restored.name}={restored.peer}")
             restored.start(reader)

@@ -170,7 +170,7 @@ class Tools(ExpiryTest):
         for backup in "backups", "snapshot":
             member = self.new_member(f"from-{backup}")
             member.flags.append(f"--initial-cluster={member.name}={member.peer}")
-            holdfastctl("snapshot", "restore", self.folder / backup, "--data-dir", member.data, "--name", member.name,
+            holdfastctl("snapshot", "restore", "--copy", self.folder / backup, "--data-dir", member.data, "--name", member.name,
                         "--initial-advertise-peer-urls", member.peer, "--initial-cluster-token", backup, *member.flags)
             member.start()
             member.await_ready()

@@ -32,7 +32,7 @@ struct RestoreArgs {
   bool mark_compacted = true;       // always done: a backup has no history
   bool without_users = false;
   std::string root_password_file;  // empty: root stays as the backup has it
-  // With neither, it is presumed to replace its source if it takes one of the source's peer URLs.
+  // Exactly one of these two is required.
   bool replace_source = false;
   bool copy = false;
   bool skip_room_check = false;

@@ -1,7 +1,4 @@
 // Implements `holdfastctl snapshot restore`.
-#include <poll.h>
-#include <unistd.h>
-
 #include <algorithm>
 #include <filesystem>
 #include <set>
@@ -11,7 +8,6 @@
 #include <fmt/ranges.h>
 #include <nlohmann/json.hpp>
 
-#include "absl/strings/ascii.h"
 #include "absl/strings/escaping.h"
 #include "absl/strings/str_split.h"
 #include "base/password.h"
@@ -31,9 +27,6 @@ namespace {
 
 namespace fs = std::filesystem;
 using nlohmann::ordered_json;
-
-// A script may run with a terminal at which nobody types.
-constexpr int kAnswerWaitSeconds = 30;
 
 std::string Hex(const std::string& bytes) { return absl::BytesToHexString(base::ToAbsl(bytes)); }
 
@@ -75,8 +68,11 @@ absl::Status CheckCluster(const RestoreArgs& args) {
         fmt::format("--initial-cluster has {} for '{}', but --initial-advertise-peer-urls has {}",
                     fmt::join(named, ","), args.name, fmt::join(advertised, ","))));
   }
-  if (args.replace_source && args.copy) {
-    return absl::InvalidArgumentError("give either --replace-source or --copy, but not both");
+  // No address tells a drill from a recovery (decision 029).
+  if (args.replace_source == args.copy) {
+    return absl::InvalidArgumentError(
+        "give either --copy or --replace-source. A copy, as for a test, harms no other cluster. A "
+        "replacement stops the members of the cluster that was backed up, and takes its clients");
   }
   if (args.bump_revision < 0) {
     return absl::InvalidArgumentError("--bump-revision cannot be negative");
@@ -159,46 +155,6 @@ void WarnOfRevocations(const VerifiedChain& chain, uint64_t users, Io io) {
   }
 }
 
-// Returns the "host:port" of a peer URL, or of a "NAME=URL" in --initial-cluster.
-std::string PeerAddress(std::string_view text) {
-  const size_t scheme = text.find("://");
-  if (scheme != std::string_view::npos) text.remove_prefix(scheme + 3);
-  return absl::AsciiStrToLower(base::ToAbsl(text.substr(0, text.find('/'))));
-}
-
-// Returns whether the new cluster replaces the one that was backed up, instead of being a copy
-// (decision 029). holdfastd still checks that the old cluster is not running.
-bool ReplacesSource(const RestoreArgs& args, const backup::v1::Header& header) {
-  if (args.copy || !StoreOf(header).known()) return false;
-  std::set<std::string> taken;
-  for (const std::string_view item : base::SplitCommaList(args.initial_cluster)) {
-    taken.insert(PeerAddress(item));
-  }
-  return args.replace_source || std::ranges::any_of(header.peer_urls(), [&](const auto& url) {
-           return taken.contains(PeerAddress(url));
-         });
-}
-
-absl::Status AskWhetherItReplaces(Io io, RestoreArgs* args) {
-  io.err << "The new cluster takes a peer URL of the cluster that was backed up. Does it replace "
-            "that\n"
-            "cluster, or is it a copy for a test? Give the same answer for every member.\n"
-         << fmt::format("Without an answer in {} seconds, it is presumed to replace it.\n",
-                        kAnswerWaitSeconds)
-         << "Type replace or copy: " << std::flush;
-  pollfd input = {.fd = STDIN_FILENO, .events = POLLIN, .revents = 0};
-  std::string answer;
-  if (poll(&input, 1, kAnswerWaitSeconds * 1000) == 0 || !std::getline(io.in, answer)) {
-    io.err << "\nThere was no answer, so the restore continues as it does without a terminal.\n";
-    return absl::OkStatus();
-  }
-  answer = absl::AsciiStrToLower(base::ToAbsl(base::Trim(answer)));
-  args->replace_source = answer == "replace";
-  args->copy = answer == "copy";
-  if (args->replace_source || args->copy) return absl::OkStatus();
-  return absl::InvalidArgumentError("nothing was restored: pass --replace-source or --copy");
-}
-
 // If the source was itself restored hours ago, the whole default would lead past the clock's
 // revision. Two restores would then begin at the same one.
 int64_t DefaultBump(int64_t revision, const backup::v1::Header& header) {
@@ -248,14 +204,14 @@ std::string PlanText(const RestoreArgs& args, const VerifiedChain& chain,
                        {"files", files}};
   if (written.size() < chain.sources.size()) plan["merged_from"] = MergedFrom(chain);
   if (args.revision_from_clock) plan["revision_from_clock"] = true;
-  if (const backup::v1::Header& header = chain.sources.back().info.header;
-      !args.copy && StoreOf(header).known()) {
-    plan[ReplacesSource(args, header) ? "replaces" : "restored_from"] = {
+  if (args.replace_source) {
+    const backup::v1::Header& header = chain.sources.back().info.header;
+    plan["replaces"] = {
         {"store", StoreOf(header).ToText()},
         {"peer_urls",
          std::vector<std::string>(header.peer_urls().begin(), header.peer_urls().end())},
         {"given_up", std::vector<std::string>(header.given_up().begin(), header.given_up().end())},
-        {"required", args.replace_source}};
+        {"required", true}};
   }
   // An older holdfastd would ignore these fields, so the format number makes it reject the plan.
   if (args.without_users || !root_hash.empty()) {
@@ -302,15 +258,11 @@ ExitCode SnapshotRestore(const Common& common, const RestoreArgs& given, Io io,
                         "keys; nothing was restored: add --root-password-file"),
                     io.err);
   }
-  if (args.replace_source && !ReplacesSource(args, header)) {
+  if (args.replace_source && !StoreOf(header).known()) {
     return Complain(absl::FailedPreconditionError(
-                        "the backup does not say which store it is of: restore without "
-                        "--replace-source, and stop the old members yourself"),
+                        "the backup does not say which store it is of: restore with "
+                        "--copy, and stop the old members yourself"),
                     io.err);
-  }
-  if (io.terminal && !common.json && !args.replace_source && ReplacesSource(args, header)) {
-    if (absl::Status status = AskWhetherItReplaces(io, &args); !status.ok())
-      return Complain(status, io.err);
   }
   if (*directory == nullptr) directory = RestoreDirectory::Make(args.data_dir);
   if (!directory.ok()) return Complain(directory.status(), io.err);
@@ -337,7 +289,7 @@ ExitCode SnapshotRestore(const Common& common, const RestoreArgs& given, Io io,
                         {"revision", revision},
                         {"firstRevision", begins},
                         {"files", sources.size()},
-                        {"replacesSource", ReplacesSource(args, header)}};
+                        {"replacesSource", args.replace_source}};
     AddSnakeCase(out);
     out["backup_time_unix_ms"] = header.wall_time_unix_ms();
     AddAuthFields(out, auth);
@@ -359,16 +311,10 @@ ExitCode SnapshotRestore(const Common& common, const RestoreArgs& given, Io io,
                         : password->empty() ? "on"
                                             : "on, and root has the new password");
   io.out << fmt::format(
-      fmt::runtime(
-          ReplacesSource(args, header)
-              ? "It replaces cluster {:x}, unless that is running: old members will stop.\n"
-              : "It is a copy, and does not replace cluster {:x} (see --replace-source).\n"),
+      fmt::runtime(args.replace_source
+                       ? "It replaces cluster {:x}, unless that is running: old members will stop.\n"
+                       : "It is a copy, and does not replace cluster {:x}.\n"),
       header.cluster_id());
-  if (ReplacesSource(args, header) && !args.replace_source)
-    io.out << "Without --replace-source, that is only presumed: clients may return to the old "
-              "cluster.\n";
-  if (!ReplacesSource(args, header) && !args.copy && StoreOf(header).known())
-    io.out << "Without --copy, that cluster's clients use this one if they can reach no other.\n";
   return kOk;
 }
 

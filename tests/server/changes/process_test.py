@@ -165,7 +165,7 @@ class AtClusterVersionTwo(ChangeCluster):
             member.kill()
         for member in self.members:
             member.data = self.folder / f"{member.name}-restored"
-            self.ctl("snapshot", "restore", backup, "--data-dir", member.data,
+            self.ctl("snapshot", "restore", "--replace-source", backup, "--data-dir", member.data,
                      "--name", member.name, self.initial_cluster_flag(),
                      "--initial-advertise-peer-urls", member.peer, "--bump-revision=0")
             member.start()

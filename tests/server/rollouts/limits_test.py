@@ -34,7 +34,7 @@ class Limited(Staged):
     def restore(self):
         self.member.kill()
         self.member.data = self.folder / "restored"
-        self.ctl("snapshot", "restore", "backup", "--name=a", f"--data-dir={self.member.data}",
+        self.ctl("snapshot", "restore", "--replace-source", "backup", "--name=a", f"--data-dir={self.member.data}",
                  self.initial_cluster_flag(), f"--initial-advertise-peer-urls={self.member.peer}")
         self.restart_store()
 

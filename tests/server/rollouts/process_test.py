@@ -562,7 +562,7 @@ class Failures(Staged):
         self.ctl("snapshot", "save", "backup")
         self.member.kill()
         self.member.data = self.folder / "restored"
-        self.ctl("snapshot", "restore", "backup", "--name=a", f"--data-dir={self.member.data}",
+        self.ctl("snapshot", "restore", "--replace-source", "backup", "--name=a", f"--data-dir={self.member.data}",
                  self.initial_cluster_flag(), f"--initial-advertise-peer-urls={self.member.peer}")
         self.restart_store()
         self.assertIn("restored", self.await_state("halted")["outcome"])
