@@ -14,7 +14,7 @@ namespace {
 // Returns true if the environment variable is set, and names something other than `directory`.
 bool NamesAnother(const char* variable, std::string_view directory) {
   const char* const value = std::getenv(variable);
-  return value != nullptr && *value != '\0' && value != directory;
+  return value != nullptr && value != directory;
 }
 
 // A volume of Kubernetes belongs to root. Root can also write to the directory of another user's

@@ -14,6 +14,8 @@
 namespace holdfast::internal {
 namespace {
 
+constexpr const char* kCacheDirVariable = "HOLDFAST_CACHE_DIR";
+
 std::string Variable(const char* name) {
   const char* value = std::getenv(name);
   return value == nullptr ? "" : value;
@@ -82,7 +84,7 @@ uint64_t ProcessGeneration() {
 }
 
 std::string DefaultCacheDir() {
-  if (std::string own = Variable("HOLDFAST_CACHE_DIR"); !own.empty()) return own;
+  if (const char* const own = std::getenv(kCacheDirVariable)) return own;
   // systemd gives several, separated by colons; the first is the service's own.
   if (std::string state = Variable("STATE_DIRECTORY"); !state.empty()) {
     return state.substr(0, state.find(':')) + "/holdfast";
@@ -94,6 +96,11 @@ std::string DefaultCacheDir() {
 }
 
 absl::Status NoCacheDirError() {
+  if (std::getenv(kCacheDirVariable) != nullptr) {
+    return absl::FailedPreconditionError(
+        "the environment variable HOLDFAST_CACHE_DIR is empty: name the directory of the disk "
+        "cache in it, or unset it");
+  }
   return absl::FailedPreconditionError(
       "this user has no home directory for the disk cache, without which the service cannot start "
       "during an outage: set disk_dir or $HOLDFAST_CACHE_DIR, or choose memory_only");

@@ -36,6 +36,7 @@ add_library(holdfast_ctl STATIC
   migrate/ordered_writer.cc
   output.cc
   run.cc
+  variables.cc
   remote/remote.cc remote/first_to_connect.cc
   backup/snapshot_commands.cc
   backup/snapshot_drill.cc

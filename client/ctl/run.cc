@@ -17,6 +17,7 @@
 #include "client/ctl/command_line.h"
 #include "client/ctl/members/member_commands.h"
 #include "client/ctl/piped_secrets.h"
+#include "client/ctl/variables.h"
 
 namespace holdfast::ctl {
 namespace {
@@ -213,8 +214,10 @@ int RunCommandLine(int argc, char** argv, Io io) {
     RejectEmptyOptionValues(argc, argv);
     base::ParseCommandLine(app, {argv + 1, argv + argc});
     FinishCommandLine(app, line);
-    if (!ApplyServiceDir(app, line.service, line.common) && !IsAuthRecover(app))
-      line.login = WithEnvironmentDefaults(line.login);
+    if (!ApplyServiceDir(app, line.service, line.common)) {
+      if (ConnectsToServer(app)) CheckVariables(app);
+      if (!IsAuthRecover(app)) line.login = WithEnvironmentDefaults(line.login);
+    }
   } catch (const CLI::ParseError& error) {
     if (error.get_exit_code() == 0) return app.exit(error, io.out, io.err);  // --help
     io.err << UsageText(app, error);

@@ -164,7 +164,9 @@ class ScopedVariable {
 TEST(DefaultDirectory, IsInTheStateDirectoryUnlessAnotherIsNamedOrInUse) {
   const ScratchDir dir;
   const std::string state = dir.path();
-  const ScopedVariable no_cache("HOLDFAST_CACHE_DIR", "");
+  const ScopedVariable restores_cache("HOLDFAST_CACHE_DIR", "");
+  EXPECT_EQ(DefaultDirectory(state), "") << "an empty variable is refused";
+  unsetenv("HOLDFAST_CACHE_DIR");
   const ScopedVariable of_unit("STATE_DIRECTORY", state);
   EXPECT_EQ(DefaultDirectory(state), state + "/copies");
   {

@@ -30,6 +30,17 @@ class EverydayUse(Changes):
             self.assertRegex(self.bash(f"{run}; echo $HOLDFAST_NAME{remove}"), r"\Ad\nMember .* removed")
         self.assertRegex(self.bash(f"HOLDFAST_USER=root:unused {add}"), r"\A#Member +\w+ added to cluster +\w+\n")
 
+    def test_a_variable_that_would_be_ignored_is_refused(self) -> None:
+        for name in "ENDPOINTS CACERT CERT KEY USER PASSWORD PASSWORD_FILE TOKEN_FILE".split():
+            for blank in "''", "$' \\r'":
+                self.assertIn(f"HOLDFAST_{name} is empty", self.bash(f"HOLDFAST_{name}={blank} holdfastctl put k v", USAGE))
+        for name in "HOLDFAST_ENDPOINT", "holdfast_endpoints", "HOLDFASTCTL_ENDPOINTS", "ETCDCTL_ENDPOINTS":
+            script = f"export {name}=$HOLDFAST_ENDPOINTS; unset HOLDFAST_ENDPOINTS; holdfastctl"
+            self.assertIn(f"does not read the environment variable {name}", self.bash(f"{script} get k", USAGE))
+            self.bash(f"{script} --endpoints {self.endpoints} get k", 1)
+        self.bash(f"HOLDFAST_ENDPOINTS= holdfastctl --endpoints {self.endpoints} get k", 1)
+        self.bash("mkdir empty; HOLDFAST_ENDPOINTS= holdfastctl cache verify empty", 1)
+
     def test_hexadecimal_numbers_days_and_tables(self) -> None:
         for value in range(2, 18):
             self.put("k", str(value))
