@@ -75,15 +75,13 @@ class Accounts::Impl {
       : mirror(records), signing(std::move(keys)) {}
 
   // Adds to an error that the mirror has rejected an update, if it has. Otherwise the cluster would
-  // get the blame.
+  // get the blame. The error is meant for a log, so it loses the mirror's encoded clock readings.
   absl::Status MentionRejectedUpdate(const absl::Status& status) const {
-    if (!mirror->GetRejectedRecords().has_value()) return status;
-    absl::Status named(status.code(),
-                       fmt::format("newer account data was rejected (`holdfastctl clients` shows "
-                                   "why), so: {}",
-                                   std::string(status.message())));
-    status.ForEachPayload([&](auto type, const auto& payload) { named.SetPayload(type, payload); });
-    return named;
+    const std::string_view rejection =
+        mirror->GetRejectedRecords().has_value()
+            ? "newer account data was rejected (`holdfastctl clients` shows why), so: "
+            : "";
+    return {status.code(), fmt::format("{}{}", rejection, std::string(status.message()))};
   }
 
   // Asking the kernel whether its clock is synchronized takes a third of a check, and a lock that

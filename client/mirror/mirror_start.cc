@@ -6,6 +6,7 @@
 #include <fmt/format.h>
 #include <fmt/ranges.h>
 
+#include "client/disk/cache_directory.h"
 #include "client/mirror/cache_endpoints.h"
 #include "client/mirror/guards.h"
 #include "client/mirror/mirror_impl.h"
@@ -72,7 +73,10 @@ void MirrorImpl::LoadFromDisk(LastGood::Options options, const std::vector<Endpo
       if (ValidateHead(MirrorSnapshot()).ok()) core_.ServeHead();
       Step([this] { core_.StartWithOverride(); });
     }
-    TellDiskProblem(absl::IsNotFound(loaded.status()) ? choice.notice : loaded.status());
+    const bool has_no_files =
+        absl::IsNotFound(loaded.status()) &&
+        ListCacheFiles(choice.dir, CacheStem(prefix())).value_or(CacheFiles()).generations.empty();
+    TellDiskProblem(has_no_files || !choice.notice.ok() ? choice.notice : loaded.status());
     return;
   }
   // An earlier process may have served a revocation, and been unable to remove this file. On a full

@@ -31,6 +31,8 @@ TEST_F(Outage, LoginsWorkWithoutFreshScopesUntilTheAgeLimit) {
   for (const auto& who :
        {Login(), accounts->CheckApiKey(key.text), accounts->CheckSession(during)}) {
     EXPECT_TRUE(FailsWith(who, "policy", Code::kFailedPrecondition));
+    EXPECT_EQ(who.status().ToString(),
+              "FAILED_PRECONDITION: " + std::string(who.status().message()));
   }
   store.ResumeServing();
   Start();

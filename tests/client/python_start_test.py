@@ -55,6 +55,16 @@ class ShortProcesses(Cluster):
         (self.folder / "file").touch()
         self.assertRegex(self.job("", cache="file/cache").stderr, "no usable disk cache")
 
+    def test_a_damaged_cache_is_not_called_missing(self):
+        self.put("1")
+        self.job(READ)
+        for file in (self.folder / "cache").iterdir():
+            if file.suffix in (".good", ".unproven"):
+                file.write_bytes(b"damaged")
+        said = self.job(READ, REFUSING).stderr
+        self.assertIn("no usable disk cache of", said)
+        self.assertNotIn("none was found", said)
+
     def test_a_held_update_is_logged(self):
         self.put("1")
         self.job("")
