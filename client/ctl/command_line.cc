@@ -442,6 +442,8 @@ void AddCacheCommands(CLI::App& app, CommandLine& line) {
                              "Remove the override, so that the store's values are served again");
   override_command->add_option("--note", args.note,
                                "Reason for the override, shown to other operators");
+  override_command->add_flag("--force", args.force,
+                             "Proceed although the directory has no disk cache of this prefix");
 }
 
 void AddMigrate(CLI::App& app, CommandLine& line) {

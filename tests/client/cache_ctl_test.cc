@@ -221,7 +221,6 @@ TEST_F(CacheCtlTest, OverrideIsWrittenAddedToShownAndCleared) {
   EXPECT_THAT(FilesWith(dir_.path(), "override"), ElementsAre());
   EXPECT_EQ(err_.str(), "");
   EXPECT_EQ(Override(), kOk) << "again does no harm";
-  EXPECT_THAT(err_.str(), HasSubstr("had no override"));
 }
 
 TEST_F(CacheCtlTest, OverrideOfMistakesChangesNothing) {
@@ -260,12 +259,23 @@ TEST_F(CacheCtlTest, OverrideOfMistakesChangesNothing) {
   EXPECT_EQ(Override(), kOk) << "but cleared";
 }
 
-TEST_F(CacheCtlTest, OverrideOfAPrefixThatNobodyMirrorsIsWarnedOf) {
-  args_.prefix = "/config";
+TEST_F(CacheCtlTest, OverrideOfAPrefixThatNobodyMirrorsThereNeedsForce) {
+  args_.prefix = kPrefix;
   args_.put = {"/config/a=1"};
   args_.note = "why";
   EXPECT_EQ(Override(), kOk);
-  EXPECT_THAT(err_.str(), HasSubstr("warning: no disk cache of /config found"));
+  args_.prefix = "/config";
+  EXPECT_EQ(Override(), kRefused);
+  EXPECT_THAT(err_.str(), HasSubstr("no disk cache of exactly /config,"));
+  EXPECT_EQ(FilesWith(dir_.path(), "override").size(), 1U);
+  const std::vector<std::string> put = std::exchange(args_.put, {});
+  args_.clear = true;
+  EXPECT_EQ(Override(), kRefused);
+  args_.put = put;
+  args_.clear = false;
+  args_.force = true;
+  EXPECT_EQ(Override(), kOk);
+  EXPECT_EQ(FilesWith(dir_.path(), "override").size(), 2U);
 }
 
 TEST_F(CacheCtlTest, OverridesAtTheSameTimeAreAllKept) {

@@ -158,7 +158,7 @@ void ChangeFollowedKeys(World& world, Dice dice) {
 void OverrideAtAgent(World& world, Dice dice) {
   if (world.agent.host == nullptr) return;
   const std::string directory = world.agent.host->name + "/cache";
-  world.Run({"cache", "override", directory, "--prefix", kFollowed, "--note=incident", "--put",
+  world.Run({"cache", "override", directory, "--prefix", kFollowed, "--note=incident", "--force", "--put",
              fmt::format("{}={}", FollowedKey(dice), world.NewValue("override"))});
   Sleep(dice.Seconds(3, 15));
   if (dice.OneIn(2)) RestartAgent(world, dice.Fork());

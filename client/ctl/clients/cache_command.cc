@@ -311,12 +311,24 @@ absl::Status WriteOverride(const std::string& path, const std::string& text,
   return status.ok() ? file->Commit(path) : status;
 }
 
-ExitCode ClearOverride(const std::string& path, const CacheArgs& args, Io io) {
-  if (unlink(path.c_str()) != 0) {
-    if (errno != ENOENT) return Fail(internal::DiskError("remove", path, errno), io);
-    io.err << "holdfastctl: warning: exactly this prefix had no override, so nothing has changed; "
-              "`holdfastctl cache show` lists the overrides\n";
+// Returns whether the directory is in use, but not for exactly this prefix. An empty one is that of
+// a service that has never started, and can be given any override.
+bool IsUsedWithoutPrefix(const std::string& dir, const std::string& prefix) {
+  const std::string stem = internal::CacheStem(prefix);
+  bool is_used = false;
+  for (const std::string& one : internal::ClusterDirectoriesOf(dir)) {
+    std::error_code ignored;
+    for (const fs::directory_entry& entry : fs::directory_iterator(one, ignored)) {
+      if (entry.path().filename().string().starts_with(stem)) return false;
+      is_used = true;
+    }
   }
+  return is_used;
+}
+
+ExitCode ClearOverride(const std::string& path, const CacheArgs& args, Io io) {
+  if (unlink(path.c_str()) != 0 && errno != ENOENT)
+    return Fail(internal::DiskError("remove", path, errno), io);
   if (absl::Status status = internal::SyncDirectory(args.dir); !status.ok()) {
     return Fail(status, io);
   }
@@ -448,6 +460,13 @@ ExitCode CacheOverride(const Common& common, const CacheArgs& args, Io io) {
                           dir.parent_path().string(),
                       io);
   }
+  if ((change || args.clear) && !args.force && IsUsedWithoutPrefix(args.dir, *args.prefix)) {
+    return Fail(absl::FailedPreconditionError(fmt::format(
+                    "{} has no disk cache of exactly {}, so nothing was changed. `holdfastctl cache "
+                    "show` lists its prefixes. For one that has never been loaded, add --force",
+                    args.dir, base::Printable(*args.prefix))),
+                io);
+  }
   const std::string path = internal::OverridePath(args.dir, *args.prefix);
   // Two commands that add to the override must take turns. Some file systems have no locks.
   const base::OwnedFd lock(open(args.dir.c_str(), O_RDONLY | O_DIRECTORY | O_CLOEXEC));
@@ -473,12 +492,6 @@ ExitCode CacheOverride(const Common& common, const CacheArgs& args, Io io) {
   }
   if (absl::Status status = WriteOverride(path, *text, service); !status.ok()) {
     return Fail(status, io);
-  }
-  const auto files = internal::ListCacheFiles(args.dir, internal::CacheStem(*args.prefix));
-  if (files.ok() && files->generations.empty()) {
-    io.err << "holdfastctl: warning: no disk cache of " << base::Printable(*args.prefix)
-           << " found in " << args.dir
-           << "; make sure that a service mirrors exactly this prefix there\n";
   }
   io.out << "OK " << path << "\n";
   return kOk;

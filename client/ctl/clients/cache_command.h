@@ -19,6 +19,7 @@ struct CacheArgs {
   std::vector<std::string> del = {};
   bool clear = false;
   std::string note = {};
+  bool force = false;  // Even if the directory has nothing of the prefix.
 };
 
 // Every generation, newest first, and the overrides in force.
