@@ -468,10 +468,8 @@ void AddMigrate(CLI::App& app, CommandLine& line) {
   migrate
       ->add_option("--bump-revision", args.bump_revision,
                    "With --finish, raise the target's revision this far above the source's and "
-                   "mark all earlier revisions as compacted; 0 keeps the revision. Without this "
-                   "option, a user who lacks the role root gets only a warning")
+                   "mark all earlier revisions as compacted; 0 keeps the revision")
       ->transform(IntegerInRange(0, INT64_MAX / 4))
-      ->each([&args](const std::string& /*value*/) { args.bump_is_required = true; })
       ->capture_default_str();
   migrate->add_flag("--force", args.force,
                     "Start over, even if the target is not empty: keys with the same name are "

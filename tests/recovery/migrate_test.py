@@ -56,15 +56,14 @@ class Migrate(OperatorTest):
         self.assertIn("resuming", self.migrate(*FINISH, "--bump-revision=0"))
         self.assertLess(self.moved.get("/config/a").revision, 100)
 
-    def assert_finishes_only_without_an_explicit_bump(self, reason: str, *login: str) -> None:
+    def assert_finishes_only_without_a_bump(self, reason: str, *login: str) -> None:
         self.store.put("/config/a", "1")
-        self.assertIn(reason, self.migrate(*login, *FINISH, "--bump-revision=1000", code=REFUSED))
-        output = self.migrate(*login, *FINISH)
-        self.assertRegex(output, f"(?s)resuming.*WARNING: .*revision was not raised.*{reason}")
+        self.assertIn(reason, self.migrate(*login, *FINISH, code=REFUSED))
+        self.assertIn("resuming", self.migrate(*login, *FINISH, "--bump-revision=0"))
         self.assertIn("already has 1 keys", self.migrate(*login, *FINISH, code=REFUSED))
         self.assertLess(self.moved.get("/config/a").revision, 100)
 
-    def test_a_user_without_the_role_root_finishes_with_a_warning(self):
+    def test_a_user_without_the_role_root_must_keep_the_revision(self):
         self.begin()
         for words in (("user", "add", "root:sesame-r"), ("user", "add", "mover:sesame-m"),
                       ("role", "add", "all"), ("user", "grant-role", "mover", "all"),
@@ -73,12 +72,11 @@ class Migrate(OperatorTest):
             holdfastctl(self.endpoints(self.target), *words)
         token = self.target.call("auth/authenticate", name="mover", password="sesame-m")["token"]
         self.moved = self.client(self.target.client, token)
-        self.assert_finishes_only_without_an_explicit_bump("permission denied",
-                                                           "--user=mover:sesame-m")
+        self.assert_finishes_only_without_a_bump("permission denied", "--user=mover:sesame-m")
 
-    def test_a_target_that_keeps_store_format_2_finishes_with_a_warning(self):
+    def test_a_target_that_keeps_store_format_2_must_keep_the_revision(self):
         self.begin("--store-format=2")
-        self.assert_finishes_only_without_an_explicit_bump("without --store-format=2")
+        self.assert_finishes_only_without_a_bump("without --store-format=2")
 
     def test_a_value_just_under_the_limit_is_moved(self):
         self.begin()

@@ -876,20 +876,6 @@ absl::Status Migration::RaiseRevision() {
     return absl::OkStatus();
   }
   if (status.ok()) return status;
-  // The target's permissions, or a member's flag or release, forbid it, so repeating the command
-  // would not help. A member that is only down is worth waiting for.
-  const bool forbidden =
-      absl::IsPermissionDenied(status) ||
-      (absl::IsFailedPrecondition(status) &&
-       protocol::HasReason(base::Message(status), protocol::Reason::kOldStoreFormat));
-  if (forbidden && !args_.bump_is_required) {
-    io_.err << fmt::format(
-        "holdfastctl: WARNING: the target's revision was not raised, which needs the role root and "
-        "all members: {}. The target is at revision {} and the source at {}: restart every client "
-        "that has seen the source's revisions\n",
-        base::Message(status), target->revision, source_revision);
-    return absl::OkStatus();
-  }
   return absl::Status(
       status.code(),
       fmt::format("cannot raise the target's revision, which needs the role root and all members: "

@@ -38,7 +38,6 @@ struct MigrateArgs {
                                  // migration is replaced
   int max_txn_ops = 128;         // of the target, marker included
   int64_t bump_revision = 1'000'000'000;  // how far --finish goes beyond the source; 0: not at all
-  bool bump_is_required = false;          // --bump-revision was given
   // Of the source. The target's certificate and password are never shown to it.
   TlsOptions from_tls = {};
   Credentials from_credentials = {};
