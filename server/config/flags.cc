@@ -355,11 +355,15 @@ void Obey(const Flag& flag, const Setting& setting, Config* config, SettingsRepo
 }
 
 // Handles a flag of TLS for ports that are all plain (TLS T1, T10).
-void ReportWithoutTls(const Flag& flag, const Setting& setting, SettingsReport* report) {
+void ReportWithoutTls(const Flag& flag, const Setting& setting, const Config& config,
+                      SettingsReport* report) {
   const std::string_view value = Unquoted(setting.value);
   if (value.empty() || (flag.IsBoolean() && BooleanIn(value) == false)) return;
-  if (flag.needs_tls.clients && flag.needs_tls.peers) {
-    // Versions, suites and validities only say how TLS works where it is on.
+  // Versions, suites and validities only say how TLS works where it is on. A lone member on
+  // loopback has no peer to protect, and etcd's command lines for one often have the peer flags.
+  const bool has_no_peers = config.initial_cluster.size() <= 1 &&
+                            std::ranges::all_of(config.listen_peer_urls, &Url::IsLoopback);
+  if (flag.needs_tls.peers && (flag.needs_tls.clients || has_no_peers)) {
     report->warnings.push_back(
         fmt::format("{} has no effect without an https:// URL", setting.origin));
     return;
@@ -385,7 +389,7 @@ void Assign(const Settings& settings, Config* config, SettingsReport* report) {
           (flag.needs_tls.peers && config->HasPeerTls())) {
         Obey(flag, setting, config, report);
       } else if (knows_urls) {
-        ReportWithoutTls(flag, setting, report);
+        ReportWithoutTls(flag, setting, *config, report);
       }
     } else if (IsEtcdTuningFlag(name)) {
       report->warnings.push_back(

@@ -21,18 +21,29 @@ TEST_F(TlsFlags, WithoutHttpsEachIsRefusedUnlessItAsksForNothing) {
     const std::string name(flag.name);
     // TLS on the other port does not count.
     const std::string other = flag.needs_tls.peers ? kHttps : "--listen-peer-urls=https://h:2";
+    const std::string peers = "--initial-cluster=default=http://localhost:2380,b=http://h:2";
     const auto from_each_source = [&](const std::string& value) {
       test::ReplaceContent(file, absl::StrCat(name, " = '", value, "'"));
       return std::vector{
-          ParseCommandLine({other, "--" + name, value}, {}),
-          ParseCommandLine({}, {absl::StrCat("HOLDFAST_", VariableOf(name), "=", value)}),
-          ParseCommandLine({"--config-file", file}, {})};
+          ParseCommandLine({other, peers, "--" + name, value}, {}),
+          ParseCommandLine({peers}, {absl::StrCat("HOLDFAST_", VariableOf(name), "=", value)}),
+          ParseCommandLine({peers, "--config-file", file}, {})};
     };
     for (const auto& line : from_each_source("true"))
       EXPECT_THAT(line.status().ToString(), HasSubstr("would protect nothing")) << name;
     for (const auto& line : from_each_source(flag.IsBoolean() ? "false" : ""))
       EXPECT_EQ(line.status(), absl::OkStatus());
   }
+}
+
+TEST_F(TlsFlags, OnlyALoneMemberOnLoopbackStartsWithUnusedPeerFlags) {
+  const auto line = ParseCommandLine({"--peer-cert-file=c"}, {});
+  ASSERT_TRUE(line.ok()) << line.status();
+  EXPECT_THAT(line->warnings, ElementsAre(HasSubstr("--peer-cert-file")));
+  EXPECT_THAT(ParseCommandLine({"--peer-cert-file=c", "--listen-peer-urls=http://0.0.0.0:2380"}, {})
+                  .status()
+                  .ToString(),
+              HasSubstr("would protect nothing"));
 }
 
 TEST_F(TlsFlags, TheRefusalOfAPastedKeyDoesNotRepeatIt) {
