@@ -6,7 +6,7 @@ add_library(holdfast_agent_flags STATIC command_line.cc)
 target_link_libraries(holdfast_agent_flags PUBLIC holdfast_base CLI11::CLI11)
 
 add_library(holdfast_agent STATIC
-  config/check_program.cc config/commented_json.cc config/config.cc
+  config/check_program.cc config/config.cc
   config/default_directory.cc config/files_config.cc
   files/change_plan.cc files/check_copy.cc files/file_change.cc files/file_directory.cc
   files/file_keeper.cc files/file_lists.cc files/file_tree.cc files/linked_layout.cc

@@ -1,6 +1,7 @@
 add_library(holdfast_base STATIC
-  address_book.cc atomic_file.cc boot_identity.cc check.cc clock.cc crc32c.cc file.cc file_error.cc
-  frames.cc futex.cc log.cc log_limit.cc log_queue.cc memory_limit.cc pem.cc pool.cc rng.cc
+  address_book.cc atomic_file.cc boot_identity.cc check.cc clock.cc crc32c.cc endpoint.cc file.cc
+  file_error.cc frames.cc futex.cc json_reader.cc log.cc log_limit.cc log_queue.cc memory_limit.cc
+  pem.cc percent.cc pool.cc rng.cc
   runtime.cc secret_text.cc shell_line.cc standard_output.cc steady.cc strings.cc timer.cc
   user_text.cc version.cc wall_reading.cc)
 set_source_files_properties(version.cc PROPERTIES SKIP_UNITY_BUILD_INCLUSION ON
@@ -8,7 +9,8 @@ set_source_files_properties(version.cc PROPERTIES SKIP_UNITY_BUILD_INCLUSION ON
 target_include_directories(holdfast_base PUBLIC ${PROJECT_SOURCE_DIR})
 target_link_libraries(holdfast_base PUBLIC
   holdfast_warnings absl::status absl::statusor absl::strings absl::synchronization absl::time
-  absl::any_invocable absl::flat_hash_map absl::btree spdlog::spdlog)
+  absl::any_invocable absl::flat_hash_map absl::btree spdlog::spdlog
+  PRIVATE nlohmann_json::nlohmann_json)
 if(TARGET holdfast_deps::isal)
   target_link_libraries(holdfast_base PRIVATE holdfast_deps::isal)
   target_compile_definitions(holdfast_base PRIVATE HOLDFAST_HAS_ISAL)

@@ -1,15 +1,12 @@
-// Splits the address of a server into its parts. Callers validate the host and the port.
+// Splits the address of a server into its parts, and checks them. Results point into the arguments.
 #pragma once
 
+#include <cstdint>
 #include <optional>
 #include <string_view>
 
-#include "absl/strings/match.h"
-#include "base/strings.h"
-
 namespace holdfast::base {
 
-// The strings point into the text that was split.
 struct EndpointParts {
   std::optional<bool> tls;   // Whether the scheme is https. nullopt if there is no scheme.
   std::string_view address;  // "host:port"
@@ -18,23 +15,17 @@ struct EndpointParts {
 };
 
 // Accepts "host:port" with an optional "http://" or "https://" in any case, and an optional
-// trailing "/". Returns nullopt if no colon follows the scheme.
-inline std::optional<EndpointParts> SplitEndpoint(std::string_view text) {
-  const auto take = [&text](absl::string_view scheme) {
-    if (!absl::StartsWithIgnoreCase(ToAbsl(text), scheme)) return false;
-    text.remove_prefix(scheme.size());
-    return true;
-  };
-  std::optional<bool> tls;
-  if (take("https://")) {
-    tls = true;
-  } else if (take("http://")) {
-    tls = false;
-  }
-  if (text.ends_with('/')) text.remove_suffix(1);
-  const size_t colon = text.rfind(':');
-  if (colon == std::string_view::npos) return std::nullopt;
-  return EndpointParts{tls, text, text.substr(0, colon), text.substr(colon + 1)};
-}
+// trailing "/". Returns nullopt if there is no port. It checks neither the host nor the port.
+std::optional<EndpointParts> SplitEndpoint(std::string_view text);
+
+// Returns what stands before the port of "host:port", or all of an address that has none.
+std::string_view WithoutPort(std::string_view address);
+
+// Accepts a name, an IPv4 address, or an IPv6 address in brackets, which it removes. It rejects
+// only what plainly is none of these.
+std::optional<std::string_view> ParseHost(std::string_view host);
+
+// Accepts a decimal number from 0 to 65535.
+std::optional<uint16_t> ParsePort(std::string_view port);
 
 }  // namespace holdfast::base

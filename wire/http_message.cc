@@ -8,15 +8,10 @@
 #include <ctime>
 #include <optional>
 
+#include "base/percent.h"
+
 namespace holdfast::server {
 namespace {
-
-std::optional<int> HexDigit(char c) {
-  if (c >= '0' && c <= '9') return c - '0';
-  if (c >= 'a' && c <= 'f') return c - 'a' + 10;
-  if (c >= 'A' && c <= 'F') return c - 'A' + 10;
-  return std::nullopt;
-}
 
 template <class Pairs, class Equal>
 std::string_view FindFirst(const Pairs& pairs, std::string_view name, const Equal& equal) {
@@ -44,24 +39,6 @@ bool IsHost(std::string_view host) {
 }
 
 }  // namespace
-
-std::string PercentDecoded(std::string_view text, bool plus_is_space) {
-  std::string out;
-  out.reserve(text.size());
-  for (size_t i = 0; i < text.size(); ++i) {
-    if (text[i] == '%' && i + 2 < text.size()) {
-      const std::optional<int> high = HexDigit(text[i + 1]);
-      const std::optional<int> low = HexDigit(text[i + 2]);
-      if (high.has_value() && low.has_value()) {
-        out += static_cast<char>(*high * 16 + *low);
-        i += 2;
-        continue;
-      }
-    }
-    out += text[i] == '+' && plus_is_space ? ' ' : text[i];
-  }
-  return out;
-}
 
 bool EqualsIgnoringCase(std::string_view a, std::string_view b) {
   return std::ranges::equal(
@@ -100,7 +77,7 @@ bool ParseTarget(std::string_view target, HttpRequest* request) {
   const size_t mark = target.find('?');
   request->raw_path = target.substr(0, mark);
   if (request->raw_path.empty()) request->raw_path.push_back('/');
-  request->path = PercentDecoded(request->raw_path);
+  request->path = base::PercentDecoded(request->raw_path);
   if (mark == std::string_view::npos) return true;
   std::string_view rest = target.substr(mark + 1);
   while (!rest.empty()) {
@@ -110,8 +87,8 @@ bool ParseTarget(std::string_view target, HttpRequest* request) {
     if (item.empty()) continue;
     const size_t equals = item.find('=');
     request->query.emplace_back(
-        PercentDecoded(item.substr(0, equals), true),
-        equals == std::string_view::npos ? "" : PercentDecoded(item.substr(equals + 1), true));
+        base::PercentDecoded(item.substr(0, equals), true),
+        equals == std::string_view::npos ? "" : base::PercentDecoded(item.substr(equals + 1), true));
   }
   return true;
 }

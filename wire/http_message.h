@@ -54,9 +54,6 @@ HttpResponse OptionsResponse();
 // by `why` if that is not empty.
 HttpResponse RejectionResponse(int status, std::string_view why = "");
 
-// A '%' that no two hex digits follow stands for itself.
-std::string PercentDecoded(std::string_view text, bool plus_is_space = false);
-
 // The path of a request line, and what its query says. False: not a path.
 bool ParseTarget(std::string_view target, HttpRequest* request);
 

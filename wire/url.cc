@@ -5,8 +5,8 @@
 
 #include <algorithm>
 
-#include "absl/strings/ascii.h"
 #include "absl/strings/match.h"
+#include "base/endpoint.h"
 #include "base/strings.h"
 #include "base/user_text.h"
 
@@ -18,16 +18,6 @@ constexpr std::string_view kTlsScheme = "https://";
 
 absl::Status Bad(std::string_view text, std::string_view why) {
   return absl::InvalidArgumentError(fmt::format("'{}' {}", base::EscapeForMessage(text), why));
-}
-
-bool IsHostCharacter(char c) {
-  return (c >= 'a' && c <= 'z') || (c >= 'A' && c <= 'Z') || (c >= '0' && c <= '9') || c == '-' ||
-         c == '.' || c == '_';
-}
-
-bool IsIpv6Character(char c) {
-  return (c >= '0' && c <= '9') || (c >= 'a' && c <= 'f') || (c >= 'A' && c <= 'F') || c == ':' ||
-         c == '.' || c == '%';
 }
 
 bool HasScheme(std::string_view text, std::string_view scheme) {
@@ -44,17 +34,6 @@ absl::Status CheckScheme(std::string_view text) {
   const std::string whole = fmt::format("{}{}", kScheme, text);
   if (ParseUrl(whole).ok()) return Bad(text, "is not a URL: write " + whole);
   return Bad(text, "is not a URL: write http://HOST:PORT, for example http://10.0.0.1:2379");
-}
-
-// What stands before the last colon, brackets of an IPv6 address removed; empty if it is no host.
-std::string_view HostOf(std::string_view authority, size_t colon) {
-  std::string_view host = authority.substr(0, colon);
-  if (host.starts_with('[')) {
-    if (!host.ends_with(']') || host.size() < 4) return {};
-    host = host.substr(1, host.size() - 2);
-    return std::ranges::all_of(host, IsIpv6Character) ? host : std::string_view();
-  }
-  return std::ranges::all_of(host, IsHostCharacter) ? host : std::string_view();
 }
 
 }  // namespace
@@ -109,24 +88,23 @@ absl::StatusOr<Url> ParseUrl(std::string_view text) {
         text, fmt::format("has more than a host and a port: write {}HOST:PORT and nothing after it",
                           scheme));
   }
-  const size_t colon = authority.rfind(':');
-  if (colon == std::string_view::npos || authority.ends_with(']')) {
+  const std::optional<base::EndpointParts> parts = base::SplitEndpoint(authority);
+  if (!parts.has_value()) {
     return Bad(
         text, fmt::format("has no port: write {0}HOST:PORT, for example {0}10.0.0.1:2379", scheme));
   }
-  url.host = HostOf(authority, colon);
+  url.host = base::ParseHost(parts->host).value_or("");
   if (url.host.empty()) {
     return Bad(text,
                "has no valid host: write a name, an IPv4 address, or an IPv6 address in "
                "brackets, as in http://[::1]:2379");
   }
-  const std::string_view port = authority.substr(colon + 1);
-  const auto number = base::ParseInteger<uint64_t>(port, 0, UINT16_MAX);
-  if (!number.ok() || !absl::ascii_isdigit(static_cast<unsigned char>(port[0]))) {
+  const std::optional<uint16_t> port = base::ParsePort(parts->port);
+  if (!port.has_value()) {
     return Bad(text, fmt::format("has the port '{}': write a number from 1 to 65535",
-                                 base::EscapeForMessage(port)));
+                                 base::EscapeForMessage(parts->port)));
   }
-  url.port = static_cast<uint16_t>(*number);
+  url.port = *port;
   return url;
 }
 

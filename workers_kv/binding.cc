@@ -7,6 +7,7 @@
 #include <utility>
 #include <vector>
 
+#include "base/percent.h"
 #include "base/strings.h"
 #include "workers_kv/limits.h"
 #include "workers_kv/namespaces.h"
@@ -43,7 +44,7 @@ absl::StatusOr<BindingTarget> TargetOf(HttpRequest* request) {
     return target;
   }
   path.remove_prefix(kPlainPath.size());
-  target.namespace_name = server::PercentDecoded(TakeSegment(&path));
+  target.namespace_name = base::PercentDecoded(TakeSegment(&path));
   target.path = path;
   if (request->HasQuery("MF-Binding")) return BadRequest("Miniflare's RPC is not supported");
   const std::string_view url = request->Header("MF-URL");
@@ -121,7 +122,7 @@ Task<BindingResult> ServeTarget(Store& store, const BindingTarget& target, HttpR
   if (target.path == "bulk/get" && request.method == "POST") {
     co_return co_await BindingBulkGet(store, *space, request);
   }
-  const std::string key = server::PercentDecoded(target.path);
+  const std::string key = base::PercentDecoded(target.path);
   absl::Status status = CheckKey(key);
   if (!status.ok()) co_return status;
   if (IsRead(request)) co_return co_await BindingGet(store, *space, key, request);

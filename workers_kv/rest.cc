@@ -7,6 +7,7 @@
 #include <utility>
 #include <vector>
 
+#include "base/percent.h"
 #include "base/strings.h"
 #include "workers_kv/form.h"
 #include "workers_kv/limits.h"
@@ -260,7 +261,7 @@ std::optional<std::string_view> PathInNamespaces(std::string_view path) {
 Task<RestResult> RouteRest(Store& store, HttpRequest& request) {
   std::optional<std::string_view> path = PathInNamespaces(request.raw_path);
   if (!path.has_value()) co_return NoRoute();
-  const std::string name = server::PercentDecoded(TakeSegment(&*path));
+  const std::string name = base::PercentDecoded(TakeSegment(&*path));
   absl::StatusOr<Namespace> space = Namespace();
   if (!path->empty()) space = co_await FindNamespace(store, name);
   if (!space.ok()) co_return space.status();
@@ -281,7 +282,7 @@ Task<RestResult> RouteRest(Store& store, HttpRequest& request) {
   if (!lists && kind != "values" && kind != "metadata") co_return NoRoute();
   if (kind != "values" && !IsRead(request)) co_return WrongMethod(request, "GET");
   if (lists) co_return co_await RestList(store, *space, request);
-  const std::string key = server::PercentDecoded(*path);
+  const std::string key = base::PercentDecoded(*path);
   if (absl::Status status = CheckKey(key); !status.ok()) co_return status;
   if (kind == "values") co_return co_await ServeValue(store, *space, key, request);
   co_return co_await RestGet(store, *space, key, /*with_value=*/false);

@@ -17,9 +17,9 @@
 #include "absl/strings/str_replace.h"
 #include "absl/strings/strip.h"
 #include "agent/config/check_program.h"
-#include "agent/config/commented_json.h"
 #include "agent/config/default_directory.h"
 #include "base/file.h"
+#include "base/json_reader.h"
 #include "base/memory_limit.h"
 #include "base/strings.h"
 #include "base/user_text.h"
@@ -292,12 +292,12 @@ absl::Status CheckNotOwnEndpoint(const std::vector<std::string>& endpoints,
   return absl::OkStatus();
 }
 
-absl::Status AtLine(const absl::Status& status, const CommentedJson& file,
+absl::Status AtLine(const absl::Status& status, std::string_view file,
                     const std::string& name) {
   const absl::string_view text =
       absl::StripPrefix(status.message(), "the client's configuration: ");
   const auto path = status.GetPayload(internal::kConfigPathUrl);
-  const std::string line = path ? fmt::format(":{}", file.LineOf(std::string(*path))) : "";
+  const std::string line = path ? fmt::format(":{}", base::LineOfJsonPath(file, std::string(*path))) : "";
   return absl::InvalidArgumentError(fmt::format("{}{}: {}", name, line, base::ToStd(text)));
 }
 
@@ -361,8 +361,14 @@ bool IsWorkersKvPrefix(std::string_view prefix) {
 
 absl::StatusOr<Config> ParseConfig(std::string_view bytes, const std::string& name,
                                    std::optional<size_t> memory) {
-  const absl::StatusOr<CommentedJson> file = CommentedJson::Parse(bytes, name);
-  if (!file.ok()) return file.status();
+  const absl::StatusOr<std::string> file = base::DecodeText(bytes);
+  if (!file.ok())
+    return absl::InvalidArgumentError(fmt::format("{}: {}", name, base::Message(file.status())));
+  const auto root = base::ParseStrictJson(*file, base::JsonComments::kAllowed);
+  if (!root.has_value()) {
+    return absl::InvalidArgumentError(
+        fmt::format("{}:{}: {}", name, root.error().line, root.error().what));
+  }
   Config config;
   const json* listen = nullptr;
   bool has_service_dir = false;
@@ -401,7 +407,7 @@ absl::StatusOr<Config> ParseConfig(std::string_view bytes, const std::string& na
     // an agent does not interpret the data, and is killed for its memory use instead.
     prefix.policy.Probation(absl::ZeroDuration());
   };
-  auto client = internal::ParseClientConfigTree(file->root, {of_root, of_prefix});
+  auto client = internal::ParseClientConfigTree(*root, {of_root, of_prefix});
   absl::Status status = client.status();
   if (status.ok() && client->disk_dir.empty()) client->disk_dir = DefaultDirectory();
   if (status.ok()) {

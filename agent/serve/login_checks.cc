@@ -12,6 +12,7 @@
 #include "absl/strings/str_split.h"
 #include "absl/strings/strip.h"
 #include "base/log.h"
+#include "base/percent.h"
 #include "base/strings.h"
 #include "base/user_text.h"
 
@@ -32,15 +33,7 @@ server::HttpResponse LoginError(int status, const char* text, server::HttpHeader
 }
 
 // Percent-encodes every byte that could be syntax in a header, or to a decoder.
-std::string AsHeaderText(std::string_view text) {
-  std::string encoded;
-  for (const char c : text) {
-    const auto byte = static_cast<unsigned char>(c);
-    const bool is_plain = absl::ascii_isalnum(byte) || absl::StrContains("-._@:/", c);
-    is_plain ? encoded += c : encoded += fmt::format("%{:02X}", byte);
-  }
-  return encoded;
-}
+std::string AsHeaderText(std::string_view text) { return base::PercentEncoded(text, "-._@:/"); }
 
 std::string_view CookieOf(const server::HttpRequest& request, std::string_view name) {
   for (const auto& [header, list] : request.headers) {

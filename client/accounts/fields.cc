@@ -1,12 +1,12 @@
 #include "client/accounts/fields.h"
 
 #include <algorithm>
-#include <set>
 #include <utility>
 
 #include <fmt/format.h>
 #include <fmt/ranges.h>
 
+#include "base/json_reader.h"
 #include "base/jwt.h"
 #include "base/strings.h"
 #include "base/user_text.h"
@@ -34,30 +34,11 @@ Fields::Fields(std::string_view bytes) {
 
 std::string Fields::ParseObject(const std::string& text) {
   if (base::Trim(text).empty()) return "it is empty";
-  // The parser would treat a zero byte as the end of the input.
-  if (text.find('\0') != std::string::npos) return "it has a zero byte";
-  if (!base::IsShallowJson(text)) return "it is nested too deeply";
-  std::set<nlohmann::json> names;
-  std::string duplicate_error;
-  const auto check_duplicate = [&](int depth, nlohmann::json::parse_event_t event,
-                                   nlohmann::json& name) {
-    if (depth == 1 && event == nlohmann::json::parse_event_t::key && !names.insert(name).second) {
-      duplicate_error =
-          fmt::format("\"{}\" appears twice", base::EscapeForMessage(name.get<std::string>()));
-    }
-    return true;
-  };
-  try {
-    nlohmann::json parsed = nlohmann::json::parse(text, check_duplicate);
-    if (!parsed.is_object()) return "it is not a JSON object: {...}";
-    object_ = std::move(parsed);
-  } catch (const nlohmann::json::parse_error& error) {  // Its message quotes the input.
-    return base::IsUtf8(text) ? fmt::format("it has invalid JSON at byte {}", error.byte)
-                              : "it is not UTF-8";
-  } catch (const nlohmann::json::out_of_range&) {
-    return "a number is too large";
-  }
-  return duplicate_error;
+  auto parsed = base::ParseStrictJson(text);
+  if (!parsed.has_value()) return std::move(parsed.error().what);
+  if (!parsed->is_object()) return "it is not a JSON object: {...}";
+  object_ = *std::move(parsed);
+  return "";
 }
 
 void Fields::Fail(const char* name, std::string_view what) {

@@ -6,6 +6,7 @@
 
 #include <grpcpp/security/tls_credentials_options.h>
 
+#include "base/endpoint.h"
 #include "client/call/server_check.h"
 #include "client/config/tls_files.h"
 
@@ -70,7 +71,7 @@ class ServerVerifier final : public tls::ExternalCertificateVerifier {
 // Returns the endpoint's host in the form in which a certificate lists it.
 std::string CertifiedHostOf(const Endpoint& endpoint) {
   if (endpoint.target.starts_with("unix:")) return "localhost";
-  std::string host = endpoint.name.substr(0, endpoint.name.rfind(':'));
+  std::string host(base::WithoutPort(endpoint.name));
   if (host.starts_with('[')) return host.substr(1, host.find_first_of("%]") - 1);
   if (host.ends_with('.')) host.pop_back();
   return host;

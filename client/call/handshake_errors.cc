@@ -5,6 +5,7 @@
 
 #include <fmt/format.h>
 
+#include "base/endpoint.h"
 #include "base/strings.h"
 #include "base/user_text.h"
 #include "client/config/host_address.h"
@@ -63,7 +64,7 @@ std::optional<std::string> LikelyCause(const Endpoint& endpoint, const TlsMateri
   if (Mentions(message, {"is not in peer certificate"})) {
     return fmt::format(
         "the server's certificate is not valid for {}; use a name or address that it lists",
-        endpoint.name.substr(0, endpoint.name.rfind(':')));
+        base::WithoutPort(endpoint.name));
   }
   if (Mentions(message, {"certificate verify failed"})) {
     return fmt::format(

@@ -5,6 +5,7 @@
 
 #include <fmt/format.h>
 
+#include "base/percent.h"
 #include "client/call/grpc_time.h"
 #include "protocol/member_probes.h"
 #include "protocol/prefix_limits.h"
@@ -84,20 +85,6 @@ protocol::StoreId StoreTold(const grpc::ClientContext& context) {
           protocol::StoreId{.incarnation = ParseIncarnation(Find(trailing, kIncarnationKey))});
 }
 
-std::string EncodeWhy(std::string_view why) {
-  std::string out;
-  for (size_t i = 0; i < why.size(); ++i) {
-    const auto c = static_cast<unsigned char>(why[i]);
-    const bool inside = i > 0 && i + 1 < why.size();
-    if (c == ' ' ? inside : c > ' ' && c <= '~' && c != '%') {
-      out += why[i];
-    } else {
-      out += fmt::format("%{:02X}", c);
-    }
-  }
-  return out;
-}
-
 std::string Stamp::ToText() const {
   return fmt::format("{:x}-{}-{}-{:x}", session, sequence, lowest_unacknowledged, digest);
 }
@@ -175,7 +162,7 @@ Rpc::Rpc(EventLoop* loop, const std::shared_ptr<grpc::Channel>& channel, RpcRequ
     context_.AddMetadata(kMaxAgeKey, std::to_string(absl::ToInt64Milliseconds(*request_.max_age)));
   }
   if (request_.stamp.has_value()) context_.AddMetadata(kSessionKey, request_.stamp->ToText());
-  if (!request_.why.empty()) context_.AddMetadata(kWhyKey, EncodeWhy(request_.why));
+  if (!request_.why.empty()) context_.AddMetadata(kWhyKey, base::PercentEncodedForGrpc(request_.why));
   AddToken(request_.token, context_);
   AddSeenStores(request_.stores, context_);
 }

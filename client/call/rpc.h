@@ -92,10 +92,6 @@ struct RpcRequest {
   std::optional<std::chrono::steady_clock::time_point> started_at = std::nullopt;
 };
 
-// A reason as metadata has it: %XX for what is no printable ASCII, for '%', and for a blank at
-// either end, which HTTP/2 does not allow.
-std::string EncodeWhy(std::string_view why);
-
 // Has the call say who makes it, if there is a token.
 void AddToken(const AuthToken& token, grpc::ClientContext& context);
 

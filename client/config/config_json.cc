@@ -12,6 +12,7 @@
 #include <nlohmann/json.hpp>
 
 #include "absl/time/time.h"
+#include "base/json_reader.h"
 #include "base/secret.h"
 #include "base/strings.h"
 #include "client/config/config_fields.h"
@@ -245,11 +246,12 @@ absl::Status ConfigFields::Status() {
 
 absl::StatusOr<ClientOptions> ParseClientConfig(std::string_view text,
                                                 const ClientOptions* earlier) {
-  const json root = json::parse(text, nullptr, /*allow_exceptions=*/false);
-  if (root.is_discarded()) {
-    return absl::InvalidArgumentError("the client's configuration is not valid JSON");
+  const auto root = base::ParseStrictJson(text);
+  if (!root.has_value()) {
+    return absl::InvalidArgumentError(fmt::format("the client's configuration: line {}: {}",
+                                                  root.error().line, root.error().what));
   }
-  return ParseClientConfigTree(root, {.earlier = earlier});
+  return ParseClientConfigTree(*root, {.earlier = earlier});
 }
 
 absl::StatusOr<ClientOptions> ParseClientConfigTree(const json& root, const MoreConfig& more) {

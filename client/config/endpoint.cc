@@ -3,14 +3,12 @@
 #include <arpa/inet.h>
 #include <sys/un.h>
 
-#include <algorithm>
-#include <cctype>
-#include <charconv>
 #include <optional>
 
 #include <fmt/format.h>
 
 #include "base/endpoint.h"
+#include "base/percent.h"
 #include "base/strings.h"
 #include "base/user_text.h"
 #include "client/config/host_address.h"
@@ -26,21 +24,6 @@ absl::Status Bad(std::string_view text, std::string_view why) {
                   base::Printable(text), why));
 }
 
-bool IsHost(std::string_view host) {
-  return !host.empty() && std::all_of(host.begin(), host.end(), [](unsigned char c) {
-    return std::isalnum(c) || c == '.' || c == '-' || c == '_';
-  });
-}
-
-// This catches only what is plainly not an address.
-bool IsBracketedV6(std::string_view host) {
-  if (host.size() < 4 || host.front() != '[' || host.back() != ']') return false;
-  host = host.substr(1, host.size() - 2);
-  return host.find(':') != host.npos && std::all_of(host.begin(), host.end(), [](unsigned char c) {
-           return std::isxdigit(c) || c == ':' || c == '.';
-         });
-}
-
 // Who may use a unix socket is decided by the machine, so it never has TLS.
 absl::StatusOr<Endpoint> ParseUnixEndpoint(std::string_view text, std::string_view path) {
   if (path.starts_with("//")) path.remove_prefix(2);
@@ -49,9 +32,7 @@ absl::StatusOr<Endpoint> ParseUnixEndpoint(std::string_view text, std::string_vi
     return Bad(text, fmt::format("a socket needs a plain path of less than {} bytes",
                                  sizeof(sockaddr_un::sun_path)));
   }
-  std::string target = "unix:";
-  for (const unsigned char c : path) target += fmt::format("%{:02X}", c);  // It is a URI.
-  return Endpoint{fmt::format("unix:{}", path), std::move(target)};
+  return Endpoint{fmt::format("unix:{}", path), "unix:" + base::PercentEncoded(path, "")};
 }
 
 }  // namespace
@@ -70,16 +51,13 @@ absl::StatusOr<Endpoint> ParseEndpoint(std::string_view text,
   if (!parts.has_value()) return Bad(text, "the port is missing");
   const auto& [scheme_tls, address, host, port] = *parts;
   const bool secure = scheme_tls.value_or(tls != nullptr && tls->options().given());
-  if (!IsHost(host) && !IsBracketedV6(host)) return Bad(text, "the host is not a name or address");
-  int number = 0;
-  const auto [end, error] = std::from_chars(port.data(), port.data() + port.size(), number);
-  if (error != std::errc() || end != port.data() + port.size() || number < 1 || number > 65535) {
-    return Bad(text, "the port is not a number from 1 to 65535");
-  }
+  const std::string bare(base::ParseHost(host).value_or(""));
+  if (bare.empty()) return Bad(text, "the host is not a name or address");
+  const int number = base::ParsePort(port).value_or(0);
+  if (number == 0) return Bad(text, "the port is not a number from 1 to 65535");
   Endpoint endpoint{std::string(address), ""};
-  const std::string bare(IsBracketedV6(host) ? host.substr(1, host.size() - 2) : host);
   in6_addr unused = {};
-  if (inet_pton(IsBracketedV6(host) ? AF_INET6 : AF_INET, bare.c_str(), &unused) == 1) {
+  if (inet_pton(bare.contains(':') ? AF_INET6 : AF_INET, bare.c_str(), &unused) == 1) {
     endpoint.target = TargetOf({bare}, number);
   } else {
     endpoint.address = std::make_shared<HostAddress>(bare, number);

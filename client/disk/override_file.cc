@@ -19,6 +19,7 @@
 #include "base/atomic_file.h"
 #include "base/file.h"
 #include "base/file_owner.h"
+#include "base/json_reader.h"
 #include "base/strings.h"
 #include "base/user_text.h"
 #include "client/disk/cache_directory.h"
@@ -46,52 +47,18 @@ std::string LineOfWord(std::string_view text, const std::string& word) {
   return LineOf(text, text.find(ordered_json(word).dump()));
 }
 
-// The parser keeps the last of two members of one name, silently; an operator in a hurry has to be
-// told.
-class Duplicates {
- public:
-  bool Seen(ordered_json::parse_event_t event, const ordered_json& parsed) {
-    using Event = ordered_json::parse_event_t;
-    if (event == Event::object_start) {
-      names_.emplace_back();
-    } else if (event == Event::object_end) {
-      names_.pop_back();
-    } else if (event == Event::key && !names_.empty()) {
-      const std::string& name = parsed.get_ref<const std::string&>();
-      if (!names_.back().insert(name).second && !first_.has_value()) first_ = name;
-    }
-    return true;
-  }
-  const std::optional<std::string>& first() const { return first_; }
-
- private:
-  std::vector<std::set<std::string>> names_;
-  std::optional<std::string> first_;
-};
-
 class Parser {
  public:
   Parser(std::string_view text, std::string_view prefix) : text_(text), prefix_(prefix) {}
 
   absl::StatusOr<Override> Parse() {
-    ordered_json root;
-    Duplicates duplicates;
-    try {
-      root = ordered_json::parse(text_,
-                                 [&](int, ordered_json::parse_event_t event, ordered_json& parsed) {
-                                   return duplicates.Seen(event, parsed);
-                                 });
-    } catch (const ordered_json::parse_error& error) {
-      const size_t at = std::min(error.byte > 0 ? error.byte - 1 : 0, text_.size());
-      return Bad(fmt::format(
-          "{}it is not valid JSON ({}); correct it, or write it with `holdfastctl cache override`",
-          LineOf(text_, at), error.what()));
+    const auto parsed = base::ParseStrictJson(text_);
+    if (!parsed.has_value()) {
+      return Bad(
+          fmt::format("line {}: {}; correct it, or write it with `holdfastctl cache override`",
+                      parsed.error().line, parsed.error().what));
     }
-    if (duplicates.first().has_value()) {
-      return Bad(fmt::format("{}{} appears twice; remove one",
-                             LineOf(text_, text_.rfind(ordered_json(*duplicates.first()).dump())),
-                             base::Printable(*duplicates.first())));
-    }
+    const nlohmann::json& root = *parsed;
     if (!root.is_object()) return Bad("line 1: it has to be one JSON object: {...}");
     for (const auto& [name, value] : root.items()) {
       if (absl::Status status = Member(name, value); !status.ok()) return status;
@@ -104,7 +71,7 @@ class Parser {
   }
 
  private:
-  absl::Status Member(const std::string& name, const ordered_json& value) {
+  absl::Status Member(const std::string& name, const nlohmann::json& value) {
     if (name == "note") {
       if (!value.is_string()) return Wrong(name, "a string");
       result_.note = value.get<std::string>();
@@ -117,7 +84,7 @@ class Parser {
                     LineOfWord(text_, name), base::Printable(name)));
   }
 
-  absl::Status Puts(const std::string& member, const ordered_json& value) {
+  absl::Status Puts(const std::string& member, const nlohmann::json& value) {
     if (!value.is_object()) return Wrong(member, "an object of keys and values");
     for (const auto& [key, one] : value.items()) {
       if (absl::Status status = TakeKey(key); !status.ok()) return status;
@@ -141,9 +108,9 @@ class Parser {
     return absl::OkStatus();
   }
 
-  absl::Status Deletes(const ordered_json& value) {
+  absl::Status Deletes(const nlohmann::json& value) {
     if (!value.is_array()) return Wrong("delete", "a list of keys");
-    for (const ordered_json& key : value) {
+    for (const nlohmann::json& key : value) {
       if (!key.is_string()) return Wrong("delete", "a list of keys in quotes");
       if (absl::Status status = TakeKey(key.get<std::string>()); !status.ok()) return status;
       result_.deleted.push_back(key.get<std::string>());

@@ -9,6 +9,7 @@
 #include <fmt/format.h>
 #include <fmt/ranges.h>
 
+#include "base/endpoint.h"
 #include "base/file.h"
 #include "base/strings.h"
 #include "base/user_text.h"
@@ -33,7 +34,7 @@ std::string LineStartOf(uint64_t incarnation) {
 // A move to TLS, or back, may change the port but keeps the host. This sorts after the endpoints.
 std::string HostEntryOf(const Endpoint& endpoint, bool uses_tls) {
   const std::string name = recorded_name_of(endpoint);
-  const std::string host = name.substr(0, name.rfind(':'));
+  const std::string host(base::WithoutPort(name));
   return (uses_tls ? "~tls " : "~plain ") + (host.starts_with("127.") ? "localhost" : host);
 }
 

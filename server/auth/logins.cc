@@ -2,6 +2,7 @@
 
 #include <utility>
 
+#include "base/endpoint.h"
 #include "base/password.h"
 #include "server/request/client_access.h"
 #include "wire/etcd/etcd_errors.h"
@@ -84,7 +85,7 @@ void Logins::Try(const LoginPtr& login) {
   login->proven_by_token = identities_->tokens().ProvesPassword(TokenOf(*login->context), *tables,
                                                                 user, login->password);
   const std::string peer = login->context->peer();
-  pool_->Check({.address = peer.substr(0, peer.rfind(':')),
+  pool_->Check({.address = std::string(base::WithoutPort(peer)),
                 .user = login->name,
                 .password_id = user.password_id(),
                 .hash = user.password_hash(),

@@ -12,13 +12,14 @@
 #include <tuple>
 #include <vector>
 
+#include "base/endpoint.h"
 #include "base/runtime.h"
 #include "protocol/store_id.h"
 
 namespace holdfast::server {
 
 inline std::string HostOfPeer(std::string_view peer) {
-  return std::string(peer.substr(0, peer.rfind(':')));
+  return std::string(base::WithoutPort(peer));
 }
 
 class ClientAccess : public std::enable_shared_from_this<ClientAccess> {

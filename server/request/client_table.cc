@@ -6,8 +6,10 @@
 #include <utility>
 #include <vector>
 
+#include "base/endpoint.h"
 #include "base/strings.h"
 #include "base/user_text.h"
+#include "base/utf8.h"
 #include "protocol/live_key_limit.h"
 
 namespace holdfast::server {
@@ -27,8 +29,7 @@ void Cut(std::string* text, size_t max) {
 
 // A protobuf string must stay UTF-8, also where it was cut.
 void CutText(std::string* text, size_t max) {
-  // Before a character's first byte.
-  while (max > 0 && max < text->size() && ((*text)[max] & 0xC0) == 0x80) --max;
+  max = base::CharacterStart(*text, max);
   Cut(text, max);
   // Letters of every script stay, if nothing among them is hidden.
   if (base::EscapeForMessage(*text, max) == *text) return;
@@ -216,7 +217,7 @@ CredentialPrefixes ClientTable::FindRevocations() {
     for (const v1::PrefixReport& mirror : report.prefixes()) {
       if (!mirror.revocations() || held.contains(mirror.prefix())) continue;
       held[mirror.prefix()] = fmt::format("{} at {}", base::EscapeForMessage(report.name()),
-                                          peer.substr(0, peer.rfind(':')));
+                                          base::WithoutPort(peer));
     }
   });
   return held;

@@ -3,33 +3,17 @@
 #include <fmt/format.h>
 
 #include <algorithm>
-#include <charconv>
-#include <cstdint>
 #include <optional>
 
 #include "base/check.h"
+#include "base/endpoint.h"
+#include "base/percent.h"
 #include "base/user_text.h"
 
 namespace holdfast::server {
 namespace {
 
 constexpr size_t kCertificateBytesMax = 128;
-
-std::string DecodeWhy(std::string_view text) {
-  std::string decoded;
-  for (size_t i = 0; i < text.size(); ++i) {
-    uint8_t byte = 0;
-    const char* const digits = text.data() + i + 1;
-    if (text[i] == '%' && i + 2 < text.size() &&
-        std::from_chars(digits, digits + 2, byte, 16).ptr == digits + 2) {
-      decoded.push_back(static_cast<char>(byte));
-      i += 2;
-    } else {
-      decoded.push_back(text[i]);
-    }
-  }
-  return decoded;
-}
 
 }  // namespace
 
@@ -46,7 +30,7 @@ absl::Status CheckWhy(std::string_view why) {
 absl::StatusOr<std::string> WhyOf(const CallContext& context) {
   const std::optional<std::string_view> sent = context.Metadata(kWhyKey);
   if (!sent.has_value()) return std::string();
-  std::string why = DecodeWhy(*sent);
+  std::string why = base::PercentDecoded(*sent);
   if (absl::Status status = CheckWhy(why); !status.ok()) return status;
   return why;
 }
@@ -56,7 +40,7 @@ command::v1::Note RevisionMetadataOf(const CallContext& context, std::string_vie
   // The port is left out. It is of no use to a reader, and would make otherwise equal metadata
   // differ.
   const std::string peer = context.peer();
-  note.set_from(peer.data(), std::min(peer.rfind(':'), peer.size()));
+  note.set_from(peer.data(), base::WithoutPort(peer).size());
   if (!why.empty()) note.set_why(why.data(), why.size());
   if (context.caller().user_id == 0 && !context.certificate_name().empty()) {
     note.set_certificate(base::EscapeForMessage(context.certificate_name(), kCertificateBytesMax));

@@ -7,6 +7,7 @@
 #include <set>
 #include <utility>
 
+#include "base/endpoint.h"
 #include "base/strings.h"
 #include "base/user_text.h"
 #include "protocol/labels.h"
@@ -197,7 +198,7 @@ CensusReport DescribeCheckIn(const StagedPrefix& staged, const v1::Rollout& roll
   report.set_id(mirror.id());
   report.set_who(fmt::format("{} at {}",
                              base::EscapeForMessage(request.name(), kClientNameBytesMax),
-                             call.peer.substr(0, call.peer.rfind(':'))));
+                             base::WithoutPort(call.peer)));
   report.set_canary(has_label(protocol::kCanaryLabel, protocol::kCanaryValue));
   report.set_machine(request.machine());
   report.set_cache(request.cache());

@@ -9,6 +9,7 @@
 #include "base/invariant.h"
 #include "base/prefix_end.h"
 #include "base/user_text.h"
+#include "base/utf8.h"
 #include "protocol/large_values.h"
 #include "protocol/record_digest.h"
 #include "server/apply/kv_codec.h"
@@ -173,9 +174,7 @@ std::string WhyNotAgain(const ChangeSet& changes, const v1::Rollout& record, int
 // Truncates `text` to the size limit of a reason, at a UTF-8 character boundary.
 std::string AsReason(std::string_view text) {
   if (text.size() <= kWhyBytesMax) return std::string(text);
-  size_t end = kWhyBytesMax - 3;
-  while (end > 0 && (text[end] & 0xC0) == 0x80) --end;
-  return fmt::format("{}...", text.substr(0, end));
+  return fmt::format("{}...", text.substr(0, base::CharacterStart(text, kWhyBytesMax - 3)));
 }
 
 }  // namespace

@@ -95,7 +95,7 @@ TEST_F(Losses, AMirrorTakesWhatItsOwnStoreHasTakenUnderAnyPolicy) {
     EXPECT_TRUE(FailsWith(Login("z1"), "no such user"));
   }
   AwaitRevision(PutMany("users/x", 69, "{"));
-  EXPECT_TRUE(FailsWith(Login("x1"), "invalid JSON", Code::kDataLoss));
+  EXPECT_TRUE(FailsWith(Login("x1"), "not valid JSON", Code::kDataLoss));
   AwaitRevision(store.DeletePrefix("/a-signing/"), "/a-signing/");
   EXPECT_TRUE(FailsWith(accounts->IssueSession(Login().value(), absl::Hours(1)), "accounts signer",
                         Code::kFailedPrecondition));

@@ -194,7 +194,7 @@ class Commands(Store):
             self.ctl(f"put {key} sesame")
         self.assertCountEqual([one["key"] for one in self.json("accounts check", code=REFUSED)["bad"]], bad + [orphan])
         for words in ("check", "show ann", "enable ann"):
-            self.assertIn('"/accounts/users/ann": it has invalid JSON', self.ctl("accounts " + words, REFUSED))
+            self.assertIn('"/accounts/users/ann": it is not valid JSON', self.ctl("accounts " + words, REFUSED))
         self.run_accounts("remove ann")
 
     def test_an_import_applies_at_once_and_a_mass_deletion_once_it_is_accepted(self) -> None:

@@ -65,7 +65,7 @@ TEST(AgentFile, AnErrorNamesItsLine) {
            {"\"prefixes\": [\n{\"policy\": \"fail-static\"}]",
             "f:4: prefixes[0].prefix is missing"},
            {"\"endpoints\": []", "f:3: endpoints appears twice: first on line 2"},
-           {"\"name\": \"a\",\n", "f:4: invalid JSON"},
+           {"\"name\": \"a\",\n", "f:4: it is not valid JSON"},
            {R"("prefixes": [{"prefix": "/a/", "probation": "1s"}])",
             "f:3: prefixes[0].probation does not apply"},
            {R"("prefixes": [{"prefix": "/a/", "check": []}])", "f:3: prefixes[0].check must name"},
@@ -84,7 +84,7 @@ TEST(AgentFile, AnErrorNamesItsLine) {
             "f:3: prefixes[0].trials_cancel_watches can only be false"},
            {R"("prefixes": [{"prefix": "/a/", "max_age_cancels_watches": false}])",
             "f:3: prefixes[0].max_age_cancels_watches can only be true"},
-           {"\"retry\": " + std::string(100'000, '['), "f:3: a setting is nested too deeply"}}) {
+           {"\"retry\": " + std::string(100'000, '['), "f:3: it is nested more than 16"}}) {
     EXPECT_THAT(ConfigErrorOf(fields), StartsWith(error));
   }
 }
@@ -189,7 +189,7 @@ TEST(AgentFile, NoPasswordIsShown) {
   const std::string login =
       R"("listen": [{"address": "unix:s"}], "credentials": {"user": "u", "password": "sesame)";
   EXPECT_THAT(ConfigErrorOf(login + "\n"),
-              testing::AllOf(HasSubstr("invalid JSON"), Not(HasSubstr("sesame"))));
+              testing::AllOf(HasSubstr("not valid JSON"), Not(HasSubstr("sesame"))));
   const auto config = Parsed(login + "\"}");
   ASSERT_TRUE(config.ok()) << config.status();
   EXPECT_THAT(Describe(*config),

@@ -110,6 +110,8 @@ class CApi : public ::testing::Test {
 TEST_F(CApi, SaysWhatIsWrongWithAConfiguration) {
   const std::pair<const char*, const char*> bad[] = {
       {"", "not valid JSON"},
+      {R"({"prefixes": [{"prefix": "/a/", "policy": "fail-closed", "policy": "latest"}]})",
+       "prefixes[0].policy appears twice"},
       {"[]", "must be an object"},
       {"{}", "endpoints"},
       {R"({"endpoints": "a:1"})", "endpoints must be a list"},

@@ -193,8 +193,8 @@ TEST(FileFormats, AMistakeIsNamedWithItsLine) {
   for (const auto& [format, text, message] : std::to_array<Case>({
            {kJson, "{\"a\": 1,\n\"a\": 2}", "line 2: 'a' is given twice; see also line 1"},
            {kJson, "{\"a\": {\"b\": 1},\n\"a/b\": 2}", "line 2: 'a/b' is given twice"},
-           {kJson, "{\"a\": 1,\n}", "line 2: it is not JSON: unexpected '}'"},
-           {kJson, "{}\n{}", "line 2: it is not JSON"},
+           {kJson, "{\"a\": 1,\n}", "line 2: it is not valid JSON: unexpected '}'"},
+           {kJson, "{}\n{}", "line 2: it is not valid JSON"},
            {kJson, R"([{"key": "a", "value": "true"}])", "add --format consul"},
            {kConsul, "[\n1]", "line 2: in the output of `consul kv export`"},
            {kConsul, R"([{"key": "a", "value": "YQ==", "expiration": 7}])", "and nothing else"},

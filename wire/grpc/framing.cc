@@ -10,7 +10,9 @@
 
 #include "absl/strings/escaping.h"
 #include "base/check.h"
+#include "base/percent.h"
 #include "base/strings.h"
+#include "base/utf8.h"
 
 namespace holdfast::server {
 namespace {
@@ -75,22 +77,14 @@ std::optional<std::chrono::nanoseconds> ParseGrpcTimeout(std::string_view text) 
 }
 
 std::string EscapeStatusText(std::string_view text) {
-  constexpr size_t kCharacterBytesMax = 12;  // Four bytes of UTF-8, escaped.
-  std::string escaped;
-  for (const char c : text) {
-    const auto byte = static_cast<unsigned char>(c);
-    // Truncate between characters if possible, because some clients throw on a partial one.
-    const bool begins_character = (byte & 0xc0) != 0x80;
-    if (escaped.size() + (begins_character ? kCharacterBytesMax : 3) > kStatusTextBytesMax) break;
-    if (byte < ' ' || byte > '~' || c == '%' || (c == ' ' && escaped.empty())) {
-      escaped += fmt::format("%{:02X}", byte);
-    } else {
-      escaped += c;
-    }
+  constexpr size_t kEscapeBytes = 3;
+  for (size_t length = kStatusTextBytesMax;;) {
+    // Truncates between characters, because some clients throw on a partial one.
+    text = text.substr(0, base::CharacterStart(text, length));
+    std::string escaped = base::PercentEncodedForGrpc(text);
+    if (escaped.size() <= kStatusTextBytesMax) return escaped;
+    length = text.size() - 1 - (escaped.size() - kStatusTextBytesMax - 1) / kEscapeBytes;
   }
-  // HTTP/2 allows no space at either end of a value.
-  if (escaped.ends_with(' ')) escaped.replace(escaped.size() - 1, 1, "%20");
-  return escaped;
 }
 
 std::optional<std::string> DecodeBinaryValue(std::string_view text) {

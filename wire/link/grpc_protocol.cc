@@ -5,12 +5,12 @@
 
 #include <algorithm>
 #include <array>
-#include <charconv>
 #include <map>
 #include <optional>
 #include <utility>
 
 #include "base/check.h"
+#include "base/percent.h"
 #include "base/strings.h"
 #include "wire/grpc/framing.h"
 #include "wire/http2/limits.h"
@@ -33,19 +33,6 @@ nghttp2_nv Field(std::string_view name, std::string_view value) {
 
 std::string_view AsText(const uint8_t* bytes, size_t size) {
   return {reinterpret_cast<const char*>(bytes), size};
-}
-
-std::string UnescapeStatusText(std::string_view text) {
-  std::string plain;
-  for (size_t i = 0; i < text.size(); ++i) {
-    const char* const digits = text.data() + i + 1;
-    uint8_t byte = 0;
-    const bool escaped = text[i] == '%' && i + 2 < text.size() &&
-                         std::from_chars(digits, digits + 2, byte, 16).ptr == digits + 2;
-    plain += escaped ? static_cast<char>(byte) : text[i];
-    if (escaped) i += 2;
-  }
-  return plain;
 }
 
 absl::Status Http2Failure(ssize_t error) {
@@ -280,7 +267,7 @@ void GrpcProtocol::OnField(std::string_view name, std::string_view value) {
     fields_.code = uint32_t(absl::StatusCode::kUnknown);
     std::from_chars(value.begin(), value.end(), *fields_.code);
   }
-  if (name == "grpc-message") fields_.text = UnescapeStatusText(value);
+  if (name == "grpc-message") fields_.text = base::PercentDecoded(value);
   if (name != "grpc-timeout") return;
   if (const auto timeout = ParseGrpcTimeout(value)) fields_.timeout = absl::FromChrono(*timeout);
 }

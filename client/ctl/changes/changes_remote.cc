@@ -8,6 +8,7 @@
 #include <fmt/format.h>
 #include <fmt/ranges.h>
 
+#include "base/percent.h"
 #include "base/steady.h"
 #include "base/strings.h"
 #include "base/user_text.h"
@@ -98,7 +99,7 @@ ChangesRemote::Reply ChangesRemote::CallEndpoint(const Route& route, CallMode mo
     route.Address(token, context);
     if (mode != CallMode::kLocalRead) context.AddMetadata("hasleader", "true");
     if (mode == CallMode::kWrite && !why_.empty()) {
-      context.AddMetadata("holdfast-why", internal::EncodeWhy(why_));
+      context.AddMetadata("holdfast-why", base::PercentEncodedForGrpc(why_));
     }
     result = call(route.channel, &context);
     return FromGrpc(*result, route.endpoint);

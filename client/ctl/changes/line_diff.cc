@@ -12,6 +12,7 @@
 #include "absl/container/flat_hash_map.h"
 #include "base/strings.h"
 #include "base/user_text.h"
+#include "base/utf8.h"
 
 namespace holdfast::ctl {
 namespace {
@@ -144,19 +145,13 @@ std::vector<LineEdit> EditsBetween(const TextLines& a, const TextLines& b) {
   return edits;
 }
 
-// Returns the start of the UTF-8 character that contains the byte `at`.
-size_t CharacterStart(std::string_view text, size_t at) {
-  while (at > 0 && at < text.size() && (text[at] & 0xC0) == 0x80) --at;
-  return at;
-}
-
 // Escapes and shortens `line` for display. `other` is the line that it replaces or is replaced by.
 std::string ShownLine(std::string_view line, std::string_view other) {
   if (line.size() <= kLineBytesShown) return base::EscapeForMessage(line, line.size());
   const auto same = static_cast<size_t>(
       std::mismatch(line.begin(), line.end(), other.begin(), other.end()).first - line.begin());
-  const size_t begin = CharacterStart(line, same - std::min(same, kContextBytes));
-  const size_t end = CharacterStart(line, std::min(line.size(), begin + kLineBytesShown));
+  const size_t begin = base::CharacterStart(line, same - std::min(same, kContextBytes));
+  const size_t end = base::CharacterStart(line, std::min(line.size(), begin + kLineBytesShown));
   const auto left_out = [](size_t bytes) {
     return bytes == 0 ? std::string() : fmt::format("[... {} bytes ...]", bytes);
   };

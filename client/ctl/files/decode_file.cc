@@ -8,8 +8,6 @@
 #include "absl/strings/ascii.h"
 #include "absl/strings/escaping.h"
 #include "absl/strings/match.h"
-#include "absl/strings/numbers.h"
-#include "absl/strings/strip.h"
 #include "base/strings.h"
 #include "base/user_text.h"
 #include "client/ctl/files/env_file.h"
@@ -91,23 +89,16 @@ absl::StatusOr<FileValues> ParseFileText(FileFormat format, std::string_view tex
   return FlattenTree(**root);
 }
 
-// Returns the line number of an error from ErrorAtLine, or 0 if the error has none.
-size_t LineOfParseError(const absl::Status& error) {
-  const absl::string_view start = error.message().substr(0, error.message().find(':'));
-  size_t line = 0;
-  return absl::SimpleAtoi(absl::StripPrefix(start, "line "), &line) ? line : 0;
-}
-
 // Adds a hint if a lookalike character, such as a no-break space, caused the error. The parser's
 // own message does not help with a line that looks correct.
 absl::Status AddLookalikeHint(const absl::Status& error, FileFormat format, std::string_view text,
                               int document) {
-  const size_t line = LineOfParseError(error);
+  const size_t line = LineOfError(error);
   std::string_view rest = text;
   for (size_t n = 1; n < line; ++n) rest.remove_prefix(rest.find('\n') + 1);
   const std::string_view name = NameOfLookalike(rest.substr(0, rest.find('\n')));
   if (line == 0 || name.empty() || absl::StrContains(error.message(), "(U+") ||
-      LineOfParseError(ParseFileText(format, WithoutLookalikes(text), document).status()) == line) {
+      LineOfError(ParseFileText(format, WithoutLookalikes(text), document).status()) == line) {
     return error;
   }
   return absl::InvalidArgumentError(

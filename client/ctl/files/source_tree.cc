@@ -7,12 +7,16 @@
 
 #include <fmt/format.h>
 
+#include "absl/strings/numbers.h"
 #include "base/user_text.h"
+#include "client/common/cord.h"
 
 namespace holdfast::ctl {
 namespace {
 
 using NodeKind = SourceNode::Kind;
+
+constexpr const char* kErrorLineUrl = "holdfast/line";
 
 absl::Status TooDeep(size_t line) {
   return ErrorAtLine(line, fmt::format("it is nested more than {} levels deep", kSourceDepthMax));
@@ -119,7 +123,15 @@ std::pair<unsigned, size_t> CharacterToEscape(std::string_view text) {
 }  // namespace
 
 absl::Status ErrorAtLine(size_t line, std::string_view what) {
-  return absl::InvalidArgumentError(fmt::format("line {}: {}", line, what));
+  absl::Status error = absl::InvalidArgumentError(fmt::format("line {}: {}", line, what));
+  error.SetPayload(kErrorLineUrl, internal::CordOf(std::to_string(line)));
+  return error;
+}
+
+size_t LineOfError(const absl::Status& error) {
+  const auto payload = error.GetPayload(kErrorLineUrl);
+  size_t line = 0;
+  return payload.has_value() && absl::SimpleAtoi(std::string(*payload), &line) ? line : 0;
 }
 
 absl::Status DocumentChoice::CheckChosen(size_t line) const {

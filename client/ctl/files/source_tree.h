@@ -15,6 +15,8 @@ namespace holdfast::ctl {
 
 // Returns InvalidArgument with the message "line N: WHAT".
 absl::Status ErrorAtLine(size_t line, std::string_view what);
+// Returns the line of such an error, or 0 for any other status.
+size_t LineOfError(const absl::Status& error);
 
 struct SourceNode {
   // A literal is a JSON number, true, false or null. It gets no quotes when a list is written as
