@@ -15,6 +15,7 @@
 #include "base/strings.h"
 #include "client/common/claim.h"
 #include "holdfast/error.h"
+#include "protocol/etcd_texts.h"
 #include "wire/etcd/call_terms.h"
 #include "wire/etcd/etcd_errors.h"
 
@@ -77,7 +78,7 @@ grpc::Status ToServerStatus(const absl::Status& error) {
   const auto code = static_cast<grpc::StatusCode>(error.code());
   if (const auto server_message = internal::ServerSaid(error)) return {code, *server_message};
   if (absl::IsUnavailable(error)) {
-    if (absl::StrContains(error.message(), "etcdserver: no leader"))
+    if (absl::StrContains(error.message(), protocol::etcd::kNoLeader))
       return server::ToGrpc(server::ErrNoLeader());
     return NotSent(error.code(), base::Message(error)).status;
   }

@@ -10,6 +10,7 @@
 #include "client/call/handshake_errors.h"
 #include "client/common/claim.h"
 #include "holdfast/error.h"
+#include "protocol/etcd_texts.h"
 
 namespace holdfast::internal {
 namespace {
@@ -19,13 +20,13 @@ constexpr size_t kServerMessageBytesMax =
 
 // Returns advice for a rejected request, chosen by etcd's error message.
 std::string_view AdviceForRejection(std::string_view message) {
-  if (message.find("database space exceeded") != std::string_view::npos) {
+  if (message.contains(protocol::etcd::kNoSpace)) {
     return "Free some space, clear the alarm (holdfastctl alarm disarm), then try again.";
   }
-  if (message.find("too many operations in txn") != std::string_view::npos) {
+  if (message.contains(protocol::etcd::kTooManyOps)) {
     return "Send fewer operations per transaction, or raise --max-txn-ops on all members.";
   }
-  if (message.find("authentication failed") != std::string_view::npos) {
+  if (message.contains(protocol::etcd::kAuthFailed)) {
     return "Check the user's name and password.";
   }
   if (AuthWordIn(message) == AuthWord::kDenied) {

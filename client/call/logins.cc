@@ -10,6 +10,7 @@
 #include "client/call/dispatcher.h"
 #include "client/call/endpoint_set.h"
 #include "etcd/auth.pb.h"
+#include "protocol/etcd_texts.h"
 
 namespace holdfast::internal {
 namespace {
@@ -17,7 +18,7 @@ namespace {
 bool MeansAuthDisabled(const absl::Status& status) {
   return absl::IsUnimplemented(status) ||
          (absl::IsFailedPrecondition(status) &&
-          absl::StrContains(status.message(), "authentication is not enabled"));
+          absl::StrContains(status.message(), protocol::etcd::kAuthNotEnabled));
 }
 
 }  // namespace

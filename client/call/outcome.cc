@@ -2,6 +2,7 @@
 
 #include <string>
 
+#include "protocol/etcd_texts.h"
 #include "protocol/reasons.h"
 #include "protocol/store_family.h"
 #include "protocol/store_id.h"
@@ -18,7 +19,7 @@ bool IsEtcdText(const grpc::Status& status, std::string_view text) {
 // certainly had no effect is what a server refuses in its own words, or never took: as this client
 // reads answers of any size, only a request can have been larger than a limit.
 bool IsRefused(const grpc::Status& exhausted) {
-  return IsEtcdText(exhausted, "etcdserver: ") || IsEtcdText(exhausted, "holdfast: ") ||
+  return IsEtcdText(exhausted, protocol::etcd::kTextPrefix) || IsEtcdText(exhausted, "holdfast: ") ||
          IsEtcdText(exhausted, "Received message larger than max") ||      // gRPC's core
          IsEtcdText(exhausted, "grpc: received message larger than max");  // gRPC of Go: etcd
 }
@@ -35,11 +36,11 @@ struct AuthText {
   AuthWord word;
 };
 constexpr AuthText kAuthTexts[] = {
-    {grpc::StatusCode::UNAUTHENTICATED, "etcdserver: invalid auth token", AuthWord::kNoLogin},
-    {grpc::StatusCode::INVALID_ARGUMENT, "etcdserver: user name is empty", AuthWord::kNoLogin},
-    {grpc::StatusCode::INVALID_ARGUMENT, "etcdserver: revision of auth store is old",
+    {grpc::StatusCode::UNAUTHENTICATED, protocol::etcd::kInvalidAuthToken, AuthWord::kNoLogin},
+    {grpc::StatusCode::INVALID_ARGUMENT, protocol::etcd::kUserEmpty, AuthWord::kNoLogin},
+    {grpc::StatusCode::INVALID_ARGUMENT, protocol::etcd::kAuthOldRevision,
      AuthWord::kNoLogin},
-    {grpc::StatusCode::PERMISSION_DENIED, "etcdserver: permission denied", AuthWord::kDenied},
+    {grpc::StatusCode::PERMISSION_DENIED, protocol::etcd::kPermissionDenied, AuthWord::kDenied},
     {grpc::StatusCode::UNAVAILABLE, protocol::PhraseOf(protocol::Reason::kPermissionsTooOld),
      AuthWord::kOldRights},
     {grpc::StatusCode::UNAVAILABLE, protocol::PhraseOf(protocol::Reason::kLoginTooNew),
@@ -81,19 +82,19 @@ Outcome Classify(const grpc::Status& status, const Asked& asked) {
     return code == grpc::StatusCode::DEADLINE_EXCEEDED ? Outcome::kTimedOut : Outcome::kNotSent;
   }
   // By text first: servers put some of these under more than one code.
-  if (IsEtcdText(status, "etcdserver: no leader")) return Outcome::kNoLeader;
-  if (IsEtcdText(status, "etcdserver: too many requests")) return Outcome::kOverloaded;
+  if (IsEtcdText(status, protocol::etcd::kNoLeader)) return Outcome::kNoLeader;
+  if (IsEtcdText(status, protocol::etcd::kTooManyRequests)) return Outcome::kOverloaded;
   if (protocol::HasReason(status.error_message(), protocol::Reason::kResponseMemoryFull))
     return Outcome::kOverloaded;
   if (asked.told_when && code == grpc::StatusCode::RESOURCE_EXHAUSTED) return Outcome::kOverloaded;
-  if (IsEtcdText(status, "etcdserver: rpc not supported for learner")) return Outcome::kWrongMember;
-  if (IsEtcdText(status, "etcdserver: request timed out") ||
-      IsEtcdText(status, "etcdserver: leader changed") ||
-      IsEtcdText(status, "etcdserver: server stopped")) {
+  if (IsEtcdText(status, protocol::etcd::kNotForLearner)) return Outcome::kWrongMember;
+  if (IsEtcdText(status, protocol::etcd::kTimeout) ||
+      IsEtcdText(status, protocol::etcd::kLeaderChanged) ||
+      IsEtcdText(status, protocol::etcd::kStopped)) {
     return Outcome::kNoQuorum;
   }
   if (asked.serializable &&
-      IsEtcdText(status, "etcdserver: mvcc: required revision is a future revision")) {
+      IsEtcdText(status, protocol::etcd::kFutureRevision)) {
     return Outcome::kBehind;
   }
   if (asked.bounded && code == grpc::StatusCode::FAILED_PRECONDITION) return Outcome::kTooOld;

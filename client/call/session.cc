@@ -20,6 +20,7 @@
 #include "etcd/rpc.pb.h"
 #include "holdfast/client.pb.h"
 #include "holdfast/error.h"
+#include "protocol/etcd_texts.h"
 
 namespace holdfast::internal {
 namespace {
@@ -44,7 +45,7 @@ bool IsOrdinaryPut(const WriteRequest& request) {
 }
 
 bool IsNoSpace(const absl::Status& status) {
-  return ServerSaid(status).value_or("").ends_with("database space exceeded");
+  return ServerSaid(status).value_or("").ends_with(protocol::etcd::kNoSpace);
 }
 
 // Whether an open was refused for a full table of sessions. Members before 1.0.0 drop none.

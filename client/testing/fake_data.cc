@@ -7,6 +7,7 @@
 
 #include "absl/time/clock.h"
 #include "base/check.h"
+#include "protocol/etcd_texts.h"
 #include "protocol/key_attributes.h"
 
 namespace holdfast::testing::internal {
@@ -30,13 +31,13 @@ constexpr std::string_view kNoEnd("\0", 1);
 
 // etcd's texts, which clients go by.
 grpc::Status Invalid(const char* text) { return {grpc::StatusCode::INVALID_ARGUMENT, text}; }
-grpc::Status NoKey() { return Invalid("etcdserver: key is not provided"); }
+grpc::Status NoKey() { return Invalid(protocol::etcd::kEmptyKey); }
 grpc::Status Compacted() {
-  return {grpc::StatusCode::OUT_OF_RANGE, "etcdserver: mvcc: required revision has been compacted"};
+  return {grpc::StatusCode::OUT_OF_RANGE, protocol::etcd::kCompacted};
 }
 grpc::Status Future() {
   return {grpc::StatusCode::OUT_OF_RANGE,
-          "etcdserver: mvcc: required revision is a future revision"};
+          protocol::etcd::kFutureRevision};
 }
 
 bool PassesFilters(const RangeRequest& request, const KeyValue& kv) {
@@ -86,13 +87,13 @@ bool Relates(Compare::CompareResult relation, const Number& have, const Number& 
 
 // No key is put twice by one transaction, and no level has too many operations.
 grpc::Status CheckOps(const google::protobuf::RepeatedPtrField<RequestOp>& ops) {
-  if (ops.size() > kTxnOpsMax) return Invalid("etcdserver: too many operations in txn request");
+  if (ops.size() > kTxnOpsMax) return Invalid(protocol::etcd::kTooManyOps);
   std::set<std::string_view> put;
   for (const RequestOp& op : ops) {
     if (!op.has_request_put()) continue;
     if (op.request_put().key().empty()) return NoKey();
     if (!put.insert(op.request_put().key()).second) {
-      return Invalid("etcdserver: duplicate key given in txn request");
+      return Invalid(protocol::etcd::kDuplicateKey);
     }
   }
   return grpc::Status::OK;
@@ -157,7 +158,7 @@ grpc::Status FakeData::Put(const PutRequest& request, PutResponse* response) {
   if (request.key().empty()) return NoKey();
   const bool keeps_lease = request.ignore_lease() && !protocol::RequiresAttributes(request);
   if ((request.ignore_value() || keeps_lease) && Find(request.key()) == nullptr) {
-    return Invalid("etcdserver: key not found");
+    return Invalid(protocol::etcd::kKeyNotFound);
   }
   DoPut(request, response);
   EndWrite();

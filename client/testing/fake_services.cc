@@ -21,6 +21,7 @@
 #include "etcd/rpc.grpc.pb.h"
 #include "holdfast/client.grpc.pb.h"
 #include "holdfast/types.h"
+#include "protocol/etcd_texts.h"
 #include "protocol/reasons.h"
 #include "protocol/record_digest.h"
 
@@ -38,7 +39,7 @@ constexpr size_t kRecordsPerMessage = 100;
 constexpr uint64_t kSessionTtlMs = 3'600'000;
 constexpr uint32_t kSessionWindow = 1024;
 
-grpc::Status NoLeader() { return {grpc::StatusCode::UNAVAILABLE, "etcdserver: no leader"}; }
+grpc::Status NoLeader() { return {grpc::StatusCode::UNAVAILABLE, protocol::etcd::kNoLeader}; }
 grpc::Status LostAnswer() { return {grpc::StatusCode::UNAVAILABLE, "Socket closed"}; }
 
 std::optional<std::string_view> Find(const CallbackServerContext& context, const char* key) {

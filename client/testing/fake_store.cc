@@ -7,6 +7,7 @@
 #include "client/testing/fake_watch.h"
 #include "client/testing/fake_world.h"
 #include "holdfast/types.h"
+#include "protocol/etcd_texts.h"
 
 namespace holdfast::testing {
 namespace {
@@ -52,7 +53,7 @@ void StartAnew(World& world) {
   ++world.incarnation;
   for (const auto& member : world.members) {
     member->cut.reset();
-    world.EndWatches(member.get(), {grpc::StatusCode::UNAVAILABLE, "etcdserver: server stopped"});
+    world.EndWatches(member.get(), {grpc::StatusCode::UNAVAILABLE, protocol::etcd::kStopped});
   }
   world.Happened();
 }
@@ -210,7 +211,7 @@ void FakeStore::ResumeWatch(int member) {
 void FakeStore::BreakWatches(int member) {
   std::lock_guard lock(world_->mutex);
   for (Member* one : world_->MembersOf(member)) {
-    world_->EndWatches(one, {grpc::StatusCode::UNAVAILABLE, "etcdserver: server stopped"});
+    world_->EndWatches(one, {grpc::StatusCode::UNAVAILABLE, protocol::etcd::kStopped});
   }
 }
 

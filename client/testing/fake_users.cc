@@ -4,6 +4,7 @@
 
 #include "base/check.h"
 #include "holdfast/types.h"
+#include "protocol/etcd_texts.h"
 
 namespace holdfast::testing::internal {
 namespace {
@@ -87,12 +88,12 @@ void FakeUsers::ExpireTokens() {
 grpc::Status FakeUsers::Login(const RequestContext& context, const std::string& name,
                               const std::string& password, std::string* token) {
   if (!enabled_ && !context.rejects_all) {
-    return {grpc::StatusCode::FAILED_PRECONDITION, "etcdserver: authentication is not enabled"};
+    return {grpc::StatusCode::FAILED_PRECONDITION, protocol::etcd::kAuthNotEnabled};
   }
   const auto user = users_.find(name);
   if (context.rejects_all || user == users_.end() || user->second.password != password) {
     return {grpc::StatusCode::INVALID_ARGUMENT,
-            "etcdserver: authentication failed, invalid user ID or password"};
+            protocol::etcd::kAuthFailed};
   }
   if (context.age > user->second.max_age) return PermissionsTooOld();
   *token = IssueToken(name);
@@ -103,12 +104,12 @@ grpc::Status FakeUsers::Authorize(const RequestContext& context,
                                   const std::vector<RequiredAccess>& needs) const {
   if (!enabled_ && !context.rejects_all) return grpc::Status::OK;
   if (!context.token.has_value()) {
-    return {grpc::StatusCode::INVALID_ARGUMENT, "etcdserver: user name is empty"};
+    return {grpc::StatusCode::INVALID_ARGUMENT, protocol::etcd::kUserEmpty};
   }
   const auto token = tokens_.find(*context.token);
   if (context.rejects_all || token == tokens_.end() ||
       (token->second.expired && !context.is_open_watch)) {
-    return {grpc::StatusCode::UNAUTHENTICATED, "etcdserver: invalid auth token"};
+    return {grpc::StatusCode::UNAUTHENTICATED, protocol::etcd::kInvalidAuthToken};
   }
   const User& user = users_.at(token->second.user);
   if (context.age > user.max_age) return PermissionsTooOld();
@@ -116,7 +117,7 @@ grpc::Status FakeUsers::Authorize(const RequestContext& context,
     const bool may = std::ranges::any_of(user.permissions, [&need](const auto& permission) {
       return permission.second >= need.access && IsWithinPrefix(need, permission.first);
     });
-    if (!may) return {grpc::StatusCode::PERMISSION_DENIED, "etcdserver: permission denied"};
+    if (!may) return {grpc::StatusCode::PERMISSION_DENIED, protocol::etcd::kPermissionDenied};
   }
   return grpc::Status::OK;
 }

@@ -5,6 +5,8 @@
 #include <mutex>
 #include <utility>
 
+#include "protocol/etcd_texts.h"
+
 namespace holdfast::testing::internal {
 namespace {
 
@@ -13,7 +15,7 @@ using etcdserverpb::WatchRequest;
 using etcdserverpb::WatchResponse;
 
 constexpr int64_t kNoWatch = -1;
-constexpr char kCompacted[] = "etcdserver: mvcc: required revision has been compacted";
+constexpr const char* kCompacted = protocol::etcd::kCompacted;
 
 std::string ReasonOf(const grpc::Status& refusal) {
   const grpc::StatusCode code = refusal.error_code();
@@ -54,7 +56,7 @@ void WatchCall::Refuse(const grpc::Status& status) {
 
 void WatchCall::LoseLeader() {
   if (!needs_leader_ || !member_->cut.has_value()) return;
-  End({grpc::StatusCode::UNAVAILABLE, "etcdserver: no leader"});
+  End({grpc::StatusCode::UNAVAILABLE, protocol::etcd::kNoLeader});
 }
 
 void WatchCall::End(const grpc::Status& status) {
@@ -71,7 +73,7 @@ void WatchCall::End(const grpc::Status& status) {
 void WatchCall::OnCancel() {
   if (OnCancelled()) return;
   std::lock_guard lock(world().mutex);
-  End({grpc::StatusCode::CANCELLED, "etcdserver: watch canceled"});
+  End({grpc::StatusCode::CANCELLED, protocol::etcd::kWatchCanceled});
 }
 
 void WatchCall::OnDone() {

@@ -8,6 +8,7 @@
 #include "base/strings.h"
 #include "client/testing/fake_world.h"
 #include "client/testing/fault_list.h"
+#include "protocol/etcd_texts.h"
 
 namespace holdfast::testing {
 namespace internal {
@@ -42,7 +43,7 @@ void FaultInjector::Fail(const Match& match, absl::Status error, int times) {
 
 void FaultInjector::PushBack(const Match& match, absl::Duration retry_after, int times) {
   Fault fault = {.kind = Fault::Kind::kAnswer,
-                 .status = {grpc::StatusCode::RESOURCE_EXHAUSTED, "etcdserver: too many requests"}};
+                 .status = {grpc::StatusCode::RESOURCE_EXHAUSTED, protocol::etcd::kTooManyRequests}};
   fault.trailing.emplace_back("holdfast-retry-after-ms",
                               fmt::format("{}", absl::ToInt64Milliseconds(retry_after)));
   std::lock_guard lock(list_->world()->mutex);

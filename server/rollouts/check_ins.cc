@@ -96,11 +96,6 @@ bool KnowsOnlyTheChange(const v1::Rollout& rollout, const v1::MirrorCheckIn& mir
          mirror.revision() >= committed;
 }
 
-bool MirrorsCredentials(const v1::MirrorCheckIn& mirror) {
-  // Libraries up to 0.13.0 report this only in the text of `unable`.
-  return mirror.holds_revocations() || mirror.unable().starts_with("it holds credentials");
-}
-
 bool FailsAnyway(std::string_view why) {
   return protocol::QuotesReason(why, protocol::Reason::kCheckFailsAnyway);
 }
@@ -212,7 +207,7 @@ CensusReport DescribeCheckIn(const StagedPrefix& staged, const v1::Rollout& roll
   report.set_in_short_quarantine(mirror.rejection().is_short());
   report.set_was_broken(rollout.state() == v1::Rollout::TRYING &&
                         (mirror.is_broken() || mirror.has_rejection()));
-  report.set_opts_out(mirror.opts_out() || mirror.unable().starts_with("its settings"));
+  report.set_opts_out(mirror.opts_out());
   for (size_t i = 0; i < staged.steps.size(); ++i) {
     const RolloutStep& step = staged.steps[i];
     if (step.label.empty() || has_label(step.label, step.value)) {
@@ -307,7 +302,7 @@ absl::Status CheckIns::HandleCheckIn(const StagingState& state, const v1::CheckI
       CensusReport report = DescribeCheckIn(staged, *rollout, request, mirror, call);
       report.set_hangs(hangs);
       if (hangs) SetState(CensusReport::UNABLE, "its service has missed a heartbeat", &report);
-      if (MirrorsCredentials(mirror)) RecordCredentials(*rollout, mirror.prefix(), report.who());
+      if (mirror.holds_revocations()) RecordCredentials(*rollout, mirror.prefix(), report.who());
       const std::string service = AssignService(request, mirror, rollout->rule(), &report);
       if (rollout->state() == v1::Rollout::TRYING) {
         RecordCrashes(staged, service, mirror, report, call.now);

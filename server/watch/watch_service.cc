@@ -18,6 +18,7 @@
 #include "base/proto_buffer.h"
 #include "base/steady.h"
 #include "etcd/rpc.pb.h"
+#include "protocol/etcd_texts.h"
 #include "wire/etcd/call_terms.h"
 #include "wire/etcd/etcd_errors.h"
 #include "wire/grpc/service.h"
@@ -33,7 +34,7 @@ constexpr size_t kCopyBytesMax = 16 * 1024;
 // After clients were cut off: the port's threads are all that is left to wait for.
 constexpr absl::Duration kCutOffMax = absl::Seconds(5);
 
-absl::Status ErrWatchCanceled() { return absl::CancelledError("etcdserver: watch canceled"); }
+absl::Status ErrWatchCanceled() { return absl::CancelledError(protocol::etcd::kWatchCanceled); }
 
 grpc::Slice SliceOf(const SharedBytes& bytes) {
   auto* const reference = new SharedBytes(bytes);

@@ -4,12 +4,13 @@
 
 #include <string>
 
+#include "protocol/etcd_texts.h"
 #include "protocol/reasons.h"
 
 namespace holdfast::server {
 
-absl::Status ErrEmptyKey() { return absl::InvalidArgumentError("etcdserver: key is not provided"); }
-absl::Status ErrKeyNotFound() { return absl::InvalidArgumentError("etcdserver: key not found"); }
+absl::Status ErrEmptyKey() { return absl::InvalidArgumentError(protocol::etcd::kEmptyKey); }
+absl::Status ErrKeyNotFound() { return absl::InvalidArgumentError(protocol::etcd::kKeyNotFound); }
 absl::Status ErrValueProvided() {
   return absl::InvalidArgumentError("etcdserver: value is provided");
 }
@@ -17,38 +18,38 @@ absl::Status ErrLeaseProvided() {
   return absl::InvalidArgumentError("etcdserver: lease is provided");
 }
 absl::Status ErrTooManyOps() {
-  return absl::InvalidArgumentError("etcdserver: too many operations in txn request");
+  return absl::InvalidArgumentError(protocol::etcd::kTooManyOps);
 }
 absl::Status ErrDuplicateKey() {
-  return absl::InvalidArgumentError("etcdserver: duplicate key given in txn request");
+  return absl::InvalidArgumentError(protocol::etcd::kDuplicateKey);
 }
 absl::Status ErrInvalidSortOption() {
   return absl::InvalidArgumentError("etcdserver: invalid sort option");
 }
 absl::Status ErrRequestTooLarge() {
-  return absl::InvalidArgumentError("etcdserver: request is too large");
+  return absl::InvalidArgumentError(protocol::etcd::kRequestTooLarge);
 }
 absl::Status ErrCompacted() {
-  return absl::OutOfRangeError("etcdserver: mvcc: required revision has been compacted");
+  return absl::OutOfRangeError(protocol::etcd::kCompacted);
 }
 absl::Status ErrFutureRev() {
-  return absl::OutOfRangeError("etcdserver: mvcc: required revision is a future revision");
+  return absl::OutOfRangeError(protocol::etcd::kFutureRevision);
 }
 absl::Status ErrLeaseNotFound() {
   return absl::NotFoundError("etcdserver: requested lease not found");
 }
 absl::Status ErrLeaseExist() {
-  return absl::FailedPreconditionError("etcdserver: lease already exists");
+  return absl::FailedPreconditionError(protocol::etcd::kLeaseExists);
 }
 absl::Status ErrLeaseTtlTooLarge() {
   return absl::OutOfRangeError("etcdserver: too large lease TTL");
 }
-absl::Status ErrNoLeader() { return absl::UnavailableError("etcdserver: no leader"); }
+absl::Status ErrNoLeader() { return absl::UnavailableError(protocol::etcd::kNoLeader); }
 absl::Status ErrTooManyRequests() {
-  return absl::ResourceExhaustedError("etcdserver: too many requests");
+  return absl::ResourceExhaustedError(protocol::etcd::kTooManyRequests);
 }
-absl::Status ErrStopped() { return absl::UnavailableError("etcdserver: server stopped"); }
-absl::Status ErrTimeout() { return absl::UnavailableError("etcdserver: request timed out"); }
+absl::Status ErrStopped() { return absl::UnavailableError(protocol::etcd::kStopped); }
+absl::Status ErrTimeout() { return absl::UnavailableError(protocol::etcd::kTimeout); }
 absl::Status ErrTimeoutDueToLeaderFail() {
   return absl::UnavailableError(
       "etcdserver: request timed out, possibly due to previous leader failure");
@@ -58,7 +59,7 @@ absl::Status ErrTimeoutDueToConnectionLost() {
 }
 absl::Status ErrCorrupt() { return absl::DataLossError("etcdserver: corrupt cluster"); }
 absl::Status ErrNoSpace() {
-  return absl::ResourceExhaustedError("etcdserver: mvcc: database space exceeded");
+  return absl::ResourceExhaustedError(protocol::etcd::kNoSpace);
 }
 
 absl::Status ErrMemberExist() {
@@ -119,49 +120,49 @@ absl::Status ErrElectionSessionExpired() {
 absl::Status ErrMutexSessionExpired() { return absl::UnknownError("mutex: session is expired"); }
 
 absl::Status ErrRootUserNotExist() {
-  return absl::FailedPreconditionError("etcdserver: root user does not exist");
+  return absl::FailedPreconditionError(protocol::etcd::kRootUserMissing);
 }
 absl::Status ErrRootRoleNotExist() {
-  return absl::FailedPreconditionError("etcdserver: root user does not have root role");
+  return absl::FailedPreconditionError(protocol::etcd::kRootRoleMissing);
 }
 absl::Status ErrUserAlreadyExist() {
-  return absl::FailedPreconditionError("etcdserver: user name already exists");
+  return absl::FailedPreconditionError(protocol::etcd::kUserExists);
 }
-absl::Status ErrUserEmpty() { return absl::InvalidArgumentError("etcdserver: user name is empty"); }
+absl::Status ErrUserEmpty() { return absl::InvalidArgumentError(protocol::etcd::kUserEmpty); }
 absl::Status ErrUserNotFound() {
-  return absl::FailedPreconditionError("etcdserver: user name not found");
+  return absl::FailedPreconditionError(protocol::etcd::kUserNotFound);
 }
 absl::Status ErrRoleAlreadyExist() {
-  return absl::FailedPreconditionError("etcdserver: role name already exists");
+  return absl::FailedPreconditionError(protocol::etcd::kRoleExists);
 }
 absl::Status ErrRoleEmpty() { return absl::InvalidArgumentError("etcdserver: role name is empty"); }
 absl::Status ErrRoleNotFound() {
-  return absl::FailedPreconditionError("etcdserver: role name not found");
+  return absl::FailedPreconditionError(protocol::etcd::kRoleNotFound);
 }
 absl::Status ErrRoleNotGranted() {
-  return absl::FailedPreconditionError("etcdserver: role is not granted to the user");
+  return absl::FailedPreconditionError(protocol::etcd::kRoleNotGranted);
 }
 absl::Status ErrPermissionNotGiven() {
   return absl::InvalidArgumentError("etcdserver: permission not given");
 }
 absl::Status ErrPermissionNotGranted() {
-  return absl::FailedPreconditionError("etcdserver: permission is not granted to the role");
+  return absl::FailedPreconditionError(protocol::etcd::kPermissionNotGranted);
 }
 absl::Status ErrPermissionDenied() {
-  return absl::PermissionDeniedError("etcdserver: permission denied");
+  return absl::PermissionDeniedError(protocol::etcd::kPermissionDenied);
 }
 absl::Status ErrAuthFailed() {
   return absl::InvalidArgumentError(
-      "etcdserver: authentication failed, invalid user ID or password");
+      protocol::etcd::kAuthFailed);
 }
 absl::Status ErrAuthNotEnabled() {
-  return absl::FailedPreconditionError("etcdserver: authentication is not enabled");
+  return absl::FailedPreconditionError(protocol::etcd::kAuthNotEnabled);
 }
 absl::Status ErrAuthOldRevision() {
-  return absl::InvalidArgumentError("etcdserver: revision of auth store is old");
+  return absl::InvalidArgumentError(protocol::etcd::kAuthOldRevision);
 }
 absl::Status ErrInvalidAuthToken() {
-  return absl::UnauthenticatedError("etcdserver: invalid auth token");
+  return absl::UnauthenticatedError(protocol::etcd::kInvalidAuthToken);
 }
 absl::Status ErrInvalidAuthManagement() {
   return absl::InvalidArgumentError("etcdserver: invalid auth management");

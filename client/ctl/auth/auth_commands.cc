@@ -21,6 +21,7 @@
 #include "client/ctl/remote/remote.h"
 #include "etcd/auth.grpc.pb.h"
 #include "holdfast/access.grpc.pb.h"
+#include "protocol/etcd_texts.h"
 #include "protocol/reasons.h"
 
 namespace holdfast::ctl {
@@ -176,7 +177,8 @@ absl::Status AuthCommand::ReadWithConsistency(const ChannelCall& call) {
       return grpc::Status(grpc::StatusCode::UNAVAILABLE, status.error_message());
     }
     // "No such user" is also the result of a read, so it has an age too.
-    if (status.ok() || status.error_message().ends_with("name not found")) {
+    if (status.ok() || status.error_message().ends_with(protocol::etcd::kUserNotFound) ||
+ status.error_message().ends_with(protocol::etcd::kRoleNotFound)) {
       const Freshness fresh = FreshnessTold(*context, before, header_.revision());
       if (!fresh_.has_value() || fresh.MaxAge() > fresh_->MaxAge()) fresh_ = fresh;
     }
@@ -249,7 +251,7 @@ absl::Status AuthCommand::UserGet() {
   for (const std::string& name : user->roles()) {
     auto role = ReadRole(name);
     // A user can hold the role root even if that role was never created.
-    if (name == kRoot && base::Message(role.status()).ends_with("role name not found")) {
+    if (name == kRoot && base::Message(role.status()).ends_with(protocol::etcd::kRoleNotFound)) {
       pb::Permission& everything = *role.emplace().add_perm();
       everything.set_permtype(pb::Permission::READWRITE);
       everything.set_range_end(AllKeys());
@@ -367,14 +369,14 @@ absl::Status AuthCommand::Enable() {
     return CallWrite(&AuthStub::AuthEnable, {}, "Authentication Enabled");
   };
   absl::Status status = enable();
-  if (base::Message(status).ends_with("root user does not exist")) {
+  if (base::Message(status).ends_with(protocol::etcd::kRootUserMissing)) {
     return absl::FailedPreconditionError(
         fmt::format("{} (run `holdfastctl user add root` first)", base::Message(status)));
   }
   // Like etcdctl, this grants the role root to the user root if necessary.
-  if (!base::Message(status).ends_with("root user does not have root role")) return status;
+  if (!base::Message(status).ends_with(protocol::etcd::kRootRoleMissing)) return status;
   status = AddRole(kRoot);
-  if (status.ok() || base::Message(status).ends_with("already exists"))
+  if (status.ok() || base::Message(status).ends_with(protocol::etcd::kRoleExists))
     status = Grant(kRoot, kRoot);
   return status.ok() ? enable() : status;
 }

@@ -9,6 +9,7 @@
 #include "base/user_text.h"
 #include "client/call/wire.h"
 #include "holdfast/rollouts.grpc.pb.h"
+#include "protocol/etcd_texts.h"
 
 namespace holdfast::ctl {
 namespace {
@@ -34,7 +35,7 @@ absl::StatusOr<v1::ProposeRequest> RequestForPreview(const Common& common, std::
 }  // namespace
 
 bool IsRequestTooLarge(const absl::Status& status) {
-  return absl::StrContains(status.message(), "request is too large") ||
+  return absl::StrContains(status.message(), protocol::etcd::kRequestTooLarge) ||
          absl::StrContains(status.message(), "message larger than max");
 }
 

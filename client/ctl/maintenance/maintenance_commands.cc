@@ -13,6 +13,7 @@
 #include "client/ctl/remote/admin.h"
 #include "client/ctl/remote/remote.h"
 #include "etcd/rpc.grpc.pb.h"
+#include "protocol/etcd_texts.h"
 
 namespace holdfast::ctl {
 namespace {
@@ -104,7 +105,7 @@ ExitCode CompactHistory(const Common& common, const MaintenanceArgs& args, Io io
   };
   const absl::Status status = SendOnce(common, common.endpoints, compact, args.call_timeout);
   // The history is already compacted that far, perhaps by a member that was short of space.
-  const bool done_before = base::Message(status).ends_with("has been compacted");
+  const bool done_before = base::Message(status).ends_with(protocol::etcd::kCompacted);
   if (!status.ok() && !done_before) return ReportMaintenanceError(status, io);
   io.out << (common.json ? nlohmann::json({{"revision", request.revision()}}).dump()
                          : fmt::format("compacted revision {}", request.revision()))

@@ -15,6 +15,7 @@
 #include "client/ctl/in_parallel.h"
 #include "client/disk/disk_file.h"
 #include "etcd/auth.grpc.pb.h"
+#include "protocol/etcd_texts.h"
 
 namespace holdfast::ctl {
 namespace {
@@ -113,7 +114,7 @@ absl::StatusOr<bool> RequiresLogin(Remote& remote) {
   absl::Status rpc_status = remote.Call(&EtcdAuth::Authenticate, {}, &none);
   if (absl::IsUnavailable(rpc_status)) return rpc_status;
   return !absl::IsUnimplemented(rpc_status) &&
-         !base::Message(rpc_status).ends_with("is not enabled");
+         !base::Message(rpc_status).ends_with(protocol::etcd::kAuthNotEnabled);
 }
 
 absl::Status EtcdUsers::ReadFile(const std::optional<AuthState>& now) {

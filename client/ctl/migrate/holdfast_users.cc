@@ -1,5 +1,7 @@
 #include "client/ctl/migrate/holdfast_users.h"
 
+#include <algorithm>
+#include <array>
 #include <string_view>
 
 #include "base/password.h"
@@ -8,6 +10,7 @@
 #include "client/ctl/in_parallel.h"
 #include "etcd/auth.grpc.pb.h"
 #include "holdfast/access.grpc.pb.h"
+#include "protocol/etcd_texts.h"
 
 namespace holdfast::ctl {
 namespace {
@@ -98,9 +101,11 @@ absl::Status SendChange(Remote& to, UserStep step, const UserChange& of, const U
 // Returns whether the error means that the change was already applied. That happens if one endpoint
 // applied it without responding, and it was then sent to another.
 bool WasAlreadyApplied(const absl::Status& status) {
+  namespace etcd = protocol::etcd;
+  constexpr std::array kTexts = {etcd::kUserExists,   etcd::kRoleExists,     etcd::kUserNotFound,
+                                 etcd::kRoleNotFound, etcd::kRoleNotGranted, etcd::kPermissionNotGranted};
   const std::string_view text = base::Message(status);
-  return text.ends_with("already exists") || text.ends_with("name not found") ||
-         text.find("is not granted") != text.npos;
+  return std::ranges::any_of(kTexts, [text](const char* one) { return text.contains(one); });
 }
 
 }  // namespace

@@ -11,6 +11,7 @@
 #include "client/ctl/migrate/holdfast_users.h"
 #include "client/ctl/remote/admin.h"
 #include "etcd/auth.grpc.pb.h"
+#include "protocol/etcd_texts.h"
 
 namespace holdfast::ctl {
 namespace {
@@ -23,7 +24,7 @@ constexpr int kManyHashes = 200;
 absl::Status AnnotateWithSide(const char* side, const char* login, const absl::Status& status) {
   // etcd 3.4 denies a snapshot request with the code Unknown.
   const bool refused =
-      IsAccessDenied(status) || base::Message(status).ends_with("permission denied");
+      IsAccessDenied(status) || base::Message(status).ends_with(protocol::etcd::kPermissionDenied);
   return About(refused ? fmt::format("{} (--users needs a {} with role root)", side, login) : side,
                status);
 }

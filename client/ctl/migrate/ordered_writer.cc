@@ -9,6 +9,7 @@
 #include "base/strings.h"
 #include "client/call/grpc_time.h"
 #include "client/call/rpc.h"
+#include "protocol/etcd_texts.h"
 
 namespace holdfast::ctl {
 namespace {
@@ -34,7 +35,7 @@ bool MayPass(const absl::Status& status) {
 // The store's own limit, or gRPC's.
 bool IsTooLarge(const absl::Status& status) {
   const std::string_view text = base::Message(status);
-  return text.ends_with("request is too large") || text.find("larger than max") != text.npos;
+  return text.ends_with(protocol::etcd::kRequestTooLarge) || text.find("larger than max") != text.npos;
 }
 
 }  // namespace

@@ -20,6 +20,7 @@
 #include "etcd/rpc.grpc.pb.h"
 #include "holdfast/changes.grpc.pb.h"
 #include "holdfast/client.h"
+#include "protocol/etcd_texts.h"
 
 namespace holdfast::ctl {
 namespace {
@@ -34,10 +35,10 @@ constexpr absl::Duration kAskWhyMax = absl::Milliseconds(250);
 absl::Status OutcomeOf(const grpc::Status& status) {
   if (status.ok()) return absl::OkStatus();
   const std::string text = base::Printable(status.error_message(), 400);
-  const bool said = text.starts_with("etcdserver: ") || text.starts_with("holdfast: ") ||
+  const bool said = text.starts_with(protocol::etcd::kTextPrefix) || text.starts_with("holdfast: ") ||
                     status.error_code() == grpc::StatusCode::UNIMPLEMENTED;
-  if (!said || text.starts_with("etcdserver: request timed out") ||
-      text == "etcdserver: server stopped" || text == "etcdserver: leader changed") {
+  if (!said || text.starts_with(protocol::etcd::kTimeout) ||
+      text == protocol::etcd::kStopped || text == protocol::etcd::kLeaderChanged) {
     return absl::AbortedError(base::ToAbsl(text));
   }
   return absl::Status(static_cast<absl::StatusCode>(status.error_code()), base::ToAbsl(text));
@@ -190,7 +191,7 @@ absl::Status SendOnce(const Common& common, const std::vector<std::string>& endp
           taken = !NeedsNewLogin(said) && !IsAuthDataStale(said) && !IsPausedMember(said);
           return said;
         });
-    if (taken && status.message() == "etcdserver: no leader") {
+    if (taken && status.message() == protocol::etcd::kNoLeader) {
       no_leader = status;  // The member has done nothing, and may only be cut off.
       continue;
     }

@@ -13,6 +13,7 @@
 #include "client/call/rpc.h"
 #include "client/ctl/remote/remote.h"
 #include "etcd/auth.grpc.pb.h"
+#include "protocol/etcd_texts.h"
 
 namespace holdfast::ctl {
 namespace {
@@ -101,8 +102,8 @@ absl::StatusOr<internal::AuthToken> Login::Authenticate(const Route& route, absl
       FromGrpc(stub->Authenticate(&context, request, &response), route.endpoint);
   base::Wipe(request.mutable_password());
   const std::string_view error_text = base::Message(status);
-  if (error_text.ends_with("authentication is not enabled")) return internal::AuthToken();
-  if (error_text.find("authentication failed") != error_text.npos) {
+  if (error_text.ends_with(protocol::etcd::kAuthNotEnabled)) return internal::AuthToken();
+  if (error_text.contains(protocol::etcd::kAuthFailed)) {
     failed_login_ = {*who.secret, absl::UnauthenticatedError(status.message()), base::SteadyNow(),
                      std::clamp(2 * failed_login_.pause, kLoginBackoffMin, kLoginBackoffMax)};
     return failed_login_.error;

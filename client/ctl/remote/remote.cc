@@ -16,6 +16,7 @@
 #include "client/ctl/remote/first_to_connect.h"
 #include "etcd/auth.grpc.pb.h"
 #include "holdfast/access.grpc.pb.h"
+#include "protocol/etcd_texts.h"
 #include "protocol/reasons.h"
 
 namespace holdfast::ctl {
@@ -293,7 +294,7 @@ absl::Status Remote::Grant(int64_t lease, int64_t ttl_s) {
     return etcdserverpb::Lease::NewStub(channel)->LeaseGrant(context, request, &response);
   });
   const bool exists = absl::IsFailedPrecondition(status) &&
-                      base::Message(status) == "etcdserver: lease already exists";
+                      base::Message(status) == protocol::etcd::kLeaseExists;
   return exists ? absl::OkStatus() : status;
 }
 

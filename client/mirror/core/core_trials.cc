@@ -37,7 +37,7 @@ void MirrorCore::FillCheckIn(v1::MirrorCheckIn* out) const {
   out->set_revision(static_cast<int64_t>(served().revision));
   out->set_first_revision(static_cast<int64_t>(first_revision_));
   out->set_cached_revision(static_cast<int64_t>(cached_revision_));
-  out->set_opts_out(policy().no_trials());
+  out->set_opts_out(policy().no_trials() || rollouts_.has_left());
   out->set_holds_revocations(KeepsRevocations());
   out->set_is_unconfirmed(options_.keeps_files && health_.IsFailing());
   out->set_unable(WhyNoTrial());
