@@ -85,6 +85,10 @@ target_link_libraries(holdfast_client
           $<BUILD_INTERFACE:holdfast_deps::xxhash_headers>
           $<BUILD_INTERFACE:nlohmann_json::nlohmann_json>)
 add_dependencies(holdfast_client holdfast_api_files)
+option(HOLDFAST_ALLOW_UNTESTED_GRPC "Use private parts of a gRPC on which that was not tested" OFF)
+if(HOLDFAST_ALLOW_UNTESTED_GRPC)
+  target_compile_definitions(holdfast_client PRIVATE HOLDFAST_ALLOW_UNTESTED_GRPC)
+endif()
 
 # libholdfast.so: the C interface (holdfast/holdfast.h) and nothing else. The C++ interface is in the
 # static library alone: its binary form hangs on the compiler, the standard library and Abseil's

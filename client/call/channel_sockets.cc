@@ -15,6 +15,7 @@
 #include <grpc/support/sync.h>
 
 #include "base/file.h"
+#include "client/call/tested_grpc.h"
 
 namespace holdfast::internal {
 namespace {

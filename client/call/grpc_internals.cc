@@ -20,6 +20,7 @@
 #include "absl/base/internal/sysinfo.h"
 #include "absl/strings/numbers.h"
 #include "base/file.h"
+#include "client/call/tested_grpc.h"
 
 namespace holdfast::internal {
 namespace {
