@@ -21,13 +21,15 @@ inline constexpr const char* kDuplicateKey = "etcdserver: duplicate key given in
 inline constexpr const char* kTooManyOps = "etcdserver: too many operations in txn request";
 inline constexpr const char* kRequestTooLarge = "etcdserver: request is too large";
 inline constexpr const char* kCompacted = "etcdserver: mvcc: required revision has been compacted";
-inline constexpr const char* kFutureRevision = "etcdserver: mvcc: required revision is a future revision";
+inline constexpr const char* kFutureRevision =
+    "etcdserver: mvcc: required revision is a future revision";
 inline constexpr const char* kNoSpace = "etcdserver: mvcc: database space exceeded";
 inline constexpr const char* kLeaseExists = "etcdserver: lease already exists";
 inline constexpr const char* kWatchCanceled = "etcdserver: watch canceled";
 
 inline constexpr const char* kAuthNotEnabled = "etcdserver: authentication is not enabled";
-inline constexpr const char* kAuthFailed = "etcdserver: authentication failed, invalid user ID or password";
+inline constexpr const char* kAuthFailed =
+    "etcdserver: authentication failed, invalid user ID or password";
 inline constexpr const char* kInvalidAuthToken = "etcdserver: invalid auth token";
 inline constexpr const char* kAuthOldRevision = "etcdserver: revision of auth store is old";
 inline constexpr const char* kPermissionDenied = "etcdserver: permission denied";
@@ -37,7 +39,8 @@ inline constexpr const char* kUserNotFound = "etcdserver: user name not found";
 inline constexpr const char* kRoleExists = "etcdserver: role name already exists";
 inline constexpr const char* kRoleNotFound = "etcdserver: role name not found";
 inline constexpr const char* kRoleNotGranted = "etcdserver: role is not granted to the user";
-inline constexpr const char* kPermissionNotGranted = "etcdserver: permission is not granted to the role";
+inline constexpr const char* kPermissionNotGranted =
+    "etcdserver: permission is not granted to the role";
 inline constexpr const char* kRootUserMissing = "etcdserver: root user does not exist";
 inline constexpr const char* kRootRoleMissing = "etcdserver: root user does not have root role";
 

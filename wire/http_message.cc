@@ -86,9 +86,10 @@ bool ParseTarget(std::string_view target, HttpRequest* request) {
     rest = end == std::string_view::npos ? std::string_view() : rest.substr(end + 1);
     if (item.empty()) continue;
     const size_t equals = item.find('=');
-    request->query.emplace_back(
-        base::PercentDecoded(item.substr(0, equals), true),
-        equals == std::string_view::npos ? "" : base::PercentDecoded(item.substr(equals + 1), true));
+    request->query.emplace_back(base::PercentDecoded(item.substr(0, equals), true),
+                                equals == std::string_view::npos
+                                    ? ""
+                                    : base::PercentDecoded(item.substr(equals + 1), true));
   }
   return true;
 }

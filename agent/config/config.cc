@@ -292,12 +292,12 @@ absl::Status CheckNotOwnEndpoint(const std::vector<std::string>& endpoints,
   return absl::OkStatus();
 }
 
-absl::Status AtLine(const absl::Status& status, std::string_view file,
-                    const std::string& name) {
+absl::Status AtLine(const absl::Status& status, std::string_view file, const std::string& name) {
   const absl::string_view text =
       absl::StripPrefix(status.message(), "the client's configuration: ");
   const auto path = status.GetPayload(internal::kConfigPathUrl);
-  const std::string line = path ? fmt::format(":{}", base::LineOfJsonPath(file, std::string(*path))) : "";
+  const std::string line =
+      path ? fmt::format(":{}", base::LineOfJsonPath(file, std::string(*path))) : "";
   return absl::InvalidArgumentError(fmt::format("{}{}: {}", name, line, base::ToStd(text)));
 }
 

@@ -98,13 +98,12 @@ absl::Status RestoreMembers(DrillStore& store, const std::string& ctl, const std
   for (int i = 0; i < cluster.size(); ++i) {
     std::error_code ignored;
     fs::remove_all(cluster.data_dir(i), ignored);
-    const absl::Status restored =
-        Run({ctl, "snapshot", "restore", backup, "--data-dir", cluster.data_dir(i), "--name",
-             fmt::format("m{}", i), "--initial-cluster", initial, "--initial-cluster-token",
-             "after-the-fire", "--initial-advertise-peer-urls", cluster.peer_url(i),
-             "--replace-source",
-             // The worst case: the default would leap far ahead of all that was.
-             "--bump-revision", "0"});
+    const absl::Status restored = Run(
+        {ctl, "snapshot", "restore", backup, "--data-dir", cluster.data_dir(i), "--name",
+         fmt::format("m{}", i), "--initial-cluster", initial, "--initial-cluster-token",
+         "after-the-fire", "--initial-advertise-peer-urls", cluster.peer_url(i), "--replace-source",
+         // The worst case: the default would leap far ahead of all that was.
+         "--bump-revision", "0"});
     if (!restored.ok()) return restored;
   }
   return store.BringBack();

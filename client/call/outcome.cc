@@ -19,7 +19,8 @@ bool IsEtcdText(const grpc::Status& status, std::string_view text) {
 // certainly had no effect is what a server refuses in its own words, or never took: as this client
 // reads answers of any size, only a request can have been larger than a limit.
 bool IsRefused(const grpc::Status& exhausted) {
-  return IsEtcdText(exhausted, protocol::etcd::kTextPrefix) || IsEtcdText(exhausted, "holdfast: ") ||
+  return IsEtcdText(exhausted, protocol::etcd::kTextPrefix) ||
+         IsEtcdText(exhausted, "holdfast: ") ||
          IsEtcdText(exhausted, "Received message larger than max") ||      // gRPC's core
          IsEtcdText(exhausted, "grpc: received message larger than max");  // gRPC of Go: etcd
 }
@@ -38,8 +39,7 @@ struct AuthText {
 constexpr AuthText kAuthTexts[] = {
     {grpc::StatusCode::UNAUTHENTICATED, protocol::etcd::kInvalidAuthToken, AuthWord::kNoLogin},
     {grpc::StatusCode::INVALID_ARGUMENT, protocol::etcd::kUserEmpty, AuthWord::kNoLogin},
-    {grpc::StatusCode::INVALID_ARGUMENT, protocol::etcd::kAuthOldRevision,
-     AuthWord::kNoLogin},
+    {grpc::StatusCode::INVALID_ARGUMENT, protocol::etcd::kAuthOldRevision, AuthWord::kNoLogin},
     {grpc::StatusCode::PERMISSION_DENIED, protocol::etcd::kPermissionDenied, AuthWord::kDenied},
     {grpc::StatusCode::UNAVAILABLE, protocol::PhraseOf(protocol::Reason::kPermissionsTooOld),
      AuthWord::kOldRights},
@@ -93,8 +93,7 @@ Outcome Classify(const grpc::Status& status, const Asked& asked) {
       IsEtcdText(status, protocol::etcd::kStopped)) {
     return Outcome::kNoQuorum;
   }
-  if (asked.serializable &&
-      IsEtcdText(status, protocol::etcd::kFutureRevision)) {
+  if (asked.serializable && IsEtcdText(status, protocol::etcd::kFutureRevision)) {
     return Outcome::kBehind;
   }
   if (asked.bounded && code == grpc::StatusCode::FAILED_PRECONDITION) return Outcome::kTooOld;

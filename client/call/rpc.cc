@@ -162,7 +162,8 @@ Rpc::Rpc(EventLoop* loop, const std::shared_ptr<grpc::Channel>& channel, RpcRequ
     context_.AddMetadata(kMaxAgeKey, std::to_string(absl::ToInt64Milliseconds(*request_.max_age)));
   }
   if (request_.stamp.has_value()) context_.AddMetadata(kSessionKey, request_.stamp->ToText());
-  if (!request_.why.empty()) context_.AddMetadata(kWhyKey, base::PercentEncodedForGrpc(request_.why));
+  if (!request_.why.empty())
+    context_.AddMetadata(kWhyKey, base::PercentEncodedForGrpc(request_.why));
   AddToken(request_.token, context_);
   AddSeenStores(request_.stores, context_);
 }

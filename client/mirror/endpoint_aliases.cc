@@ -64,7 +64,8 @@ std::map<std::string, std::set<std::string>> AddressesOfEndpoints(
       found = std::vector{HostOfEndpoint(known->target.substr(known->target.find(':') + 1))};
     std::set<std::string>& of_endpoint = addresses[endpoint];
     for (const std::string& host : found.value_or(std::vector<std::string>()))
-      of_endpoint.insert(fmt::format("{}{}", host, endpoint.substr(base::WithoutPort(endpoint).size())));
+      of_endpoint.insert(
+          fmt::format("{}{}", host, endpoint.substr(base::WithoutPort(endpoint).size())));
   }
   return addresses;
 }

@@ -32,13 +32,8 @@ constexpr std::string_view kNoEnd("\0", 1);
 // etcd's texts, which clients go by.
 grpc::Status Invalid(const char* text) { return {grpc::StatusCode::INVALID_ARGUMENT, text}; }
 grpc::Status NoKey() { return Invalid(protocol::etcd::kEmptyKey); }
-grpc::Status Compacted() {
-  return {grpc::StatusCode::OUT_OF_RANGE, protocol::etcd::kCompacted};
-}
-grpc::Status Future() {
-  return {grpc::StatusCode::OUT_OF_RANGE,
-          protocol::etcd::kFutureRevision};
-}
+grpc::Status Compacted() { return {grpc::StatusCode::OUT_OF_RANGE, protocol::etcd::kCompacted}; }
+grpc::Status Future() { return {grpc::StatusCode::OUT_OF_RANGE, protocol::etcd::kFutureRevision}; }
 
 bool PassesFilters(const RangeRequest& request, const KeyValue& kv) {
   const auto within = [](int64_t min, int64_t max, int64_t value) {

@@ -92,8 +92,7 @@ grpc::Status FakeUsers::Login(const RequestContext& context, const std::string& 
   }
   const auto user = users_.find(name);
   if (context.rejects_all || user == users_.end() || user->second.password != password) {
-    return {grpc::StatusCode::INVALID_ARGUMENT,
-            protocol::etcd::kAuthFailed};
+    return {grpc::StatusCode::INVALID_ARGUMENT, protocol::etcd::kAuthFailed};
   }
   if (context.age > user->second.max_age) return PermissionsTooOld();
   *token = IssueToken(name);

@@ -42,8 +42,9 @@ void FaultInjector::Fail(const Match& match, absl::Status error, int times) {
 }
 
 void FaultInjector::PushBack(const Match& match, absl::Duration retry_after, int times) {
-  Fault fault = {.kind = Fault::Kind::kAnswer,
-                 .status = {grpc::StatusCode::RESOURCE_EXHAUSTED, protocol::etcd::kTooManyRequests}};
+  Fault fault = {
+      .kind = Fault::Kind::kAnswer,
+      .status = {grpc::StatusCode::RESOURCE_EXHAUSTED, protocol::etcd::kTooManyRequests}};
   fault.trailing.emplace_back("holdfast-retry-after-ms",
                               fmt::format("{}", absl::ToInt64Milliseconds(retry_after)));
   std::lock_guard lock(list_->world()->mutex);

@@ -216,8 +216,8 @@ CredentialPrefixes ClientTable::FindRevocations() {
   Visit([&](const v1::ReportRequest& report, std::string_view peer, absl::Duration /*ago*/) {
     for (const v1::PrefixReport& mirror : report.prefixes()) {
       if (!mirror.revocations() || held.contains(mirror.prefix())) continue;
-      held[mirror.prefix()] = fmt::format("{} at {}", base::EscapeForMessage(report.name()),
-                                          base::WithoutPort(peer));
+      held[mirror.prefix()] =
+          fmt::format("{} at {}", base::EscapeForMessage(report.name()), base::WithoutPort(peer));
     }
   });
   return held;

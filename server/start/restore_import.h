@@ -83,8 +83,8 @@ struct RestorePlan {
   protocol::StoreId source = {};
   std::vector<std::string> source_urls = {};
   std::vector<std::string> given_up = {};  // by the source
-  bool replaces = false;  // False: it is a copy.
-  bool revision_from_clock = false;  // The first leader raises the revision beyond the bump.
+  bool replaces = false;                   // False: it is a copy.
+  bool revision_from_clock = false;        // The first leader raises the revision beyond the bump.
 };
 
 // nullopt: nothing is to be restored. DataLoss: plan.json cannot be read. FailedPrecondition: of a

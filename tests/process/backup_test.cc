@@ -289,7 +289,8 @@ TEST_F(BackupTest, WhatIsNotABackupIsRefusedBeforeAnythingIsLaidDown) {
     std::ofstream(file, std::ios::binary | std::ios::trunc) << text;
   };
   const auto restore = [&] {
-    return Ctl({}, {"snapshot", "restore", "--copy", file, "--data-dir", Path("new"), "--name", "default"});
+    return Ctl({}, {"snapshot", "restore", "--copy", file, "--data-dir", Path("new"), "--name",
+                    "default"});
   };
   std::string changed = bytes;
   changed[bytes.size() / 2] ^= 1;

@@ -66,7 +66,8 @@ TEST_F(CtlFilesTest, ABackupIsRestoredFromAPipeOntoAFreshDisk) {
       "gzip -dc whole.gz | ctl snapshot restore --copy - --data-dir disk; "
       "diff -r file/restore disk/restore");
   // After a failed restore, another one into the same directory must work.
-  EXPECT_EQ(shell_->Run("head -c 500 whole | ctl snapshot restore --copy - --data-dir no").exit_code, 5);
+  EXPECT_EQ(
+      shell_->Run("head -c 500 whole | ctl snapshot restore --copy - --data-dir no").exit_code, 5);
   ExpectSuccess(
       "test ! -e no; mkfifo p; cat whole >p & ctl snapshot restore --copy p --data-dir no "
       "--initial-cluster 'default = http://localhost:2380, '; diff -r file/restore no/restore");
@@ -85,10 +86,12 @@ TEST_F(CtlFilesTest, AnInterruptedRestoreCanBeRepeated) {
       "mkdir -p cut/restore own/restore; cd cut/restore; touch backup-00000.part new.part; "
       "cd ../..; touch own/restore/backup-00000.db");
   EXPECT_THAT(
-      shell_->Run("exec 9<cut/restore; flock 9; ctl snapshot restore --copy whole --data-dir cut").err,
+      shell_->Run("exec 9<cut/restore; flock 9; ctl snapshot restore --copy whole --data-dir cut")
+          .err,
       HasSubstr("another restore is using cut"));
   ExpectSuccess(
-      "ctl snapshot restore --copy - --data-dir cut <whole; diff -r -x '*.part' done/restore cut/restore");
+      "ctl snapshot restore --copy - --data-dir cut <whole; diff -r -x '*.part' done/restore "
+      "cut/restore");
   for (const std::string dir : {"done", "own"}) {
     EXPECT_THAT(shell_->Run("ctl snapshot restore --copy whole --data-dir " + dir).err,
                 HasSubstr("is not empty"));

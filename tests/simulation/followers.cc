@@ -158,8 +158,8 @@ void ChangeFollowedKeys(World& world, Dice dice) {
 void OverrideAtAgent(World& world, Dice dice) {
   if (world.agent.host == nullptr) return;
   const std::string directory = world.agent.host->name + "/cache";
-  world.Run({"cache", "override", directory, "--prefix", kFollowed, "--note=incident", "--force", "--put",
-             fmt::format("{}={}", FollowedKey(dice), world.NewValue("override"))});
+  world.Run({"cache", "override", directory, "--prefix", kFollowed, "--note=incident", "--force",
+             "--put", fmt::format("{}={}", FollowedKey(dice), world.NewValue("override"))});
   Sleep(dice.Seconds(3, 15));
   if (dice.OneIn(2)) RestartAgent(world, dice.Fork());
   world.Run({"cache", "override", directory, "--prefix", kFollowed, "--clear"});

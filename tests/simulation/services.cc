@@ -528,8 +528,8 @@ void OverrideValue(World& world, Dice dice) {
   const Periods::Scope period(world.overrides);
   const std::string directory = service.host->name + "/cache";
   if (world
-          .Run({"cache", "override", directory, "--prefix", kConfig, "--note=incident", "--force", "--put",
-                fmt::format("{}={}", kOverriddenKey, world.NewValue("override"))})
+          .Run({"cache", "override", directory, "--prefix", kConfig, "--note=incident", "--force",
+                "--put", fmt::format("{}={}", kOverriddenKey, world.NewValue("override"))})
           .ok()) {
     service.overridden_since = Now();
   }

@@ -17,30 +17,20 @@ absl::Status ErrValueProvided() {
 absl::Status ErrLeaseProvided() {
   return absl::InvalidArgumentError("etcdserver: lease is provided");
 }
-absl::Status ErrTooManyOps() {
-  return absl::InvalidArgumentError(protocol::etcd::kTooManyOps);
-}
-absl::Status ErrDuplicateKey() {
-  return absl::InvalidArgumentError(protocol::etcd::kDuplicateKey);
-}
+absl::Status ErrTooManyOps() { return absl::InvalidArgumentError(protocol::etcd::kTooManyOps); }
+absl::Status ErrDuplicateKey() { return absl::InvalidArgumentError(protocol::etcd::kDuplicateKey); }
 absl::Status ErrInvalidSortOption() {
   return absl::InvalidArgumentError("etcdserver: invalid sort option");
 }
 absl::Status ErrRequestTooLarge() {
   return absl::InvalidArgumentError(protocol::etcd::kRequestTooLarge);
 }
-absl::Status ErrCompacted() {
-  return absl::OutOfRangeError(protocol::etcd::kCompacted);
-}
-absl::Status ErrFutureRev() {
-  return absl::OutOfRangeError(protocol::etcd::kFutureRevision);
-}
+absl::Status ErrCompacted() { return absl::OutOfRangeError(protocol::etcd::kCompacted); }
+absl::Status ErrFutureRev() { return absl::OutOfRangeError(protocol::etcd::kFutureRevision); }
 absl::Status ErrLeaseNotFound() {
   return absl::NotFoundError("etcdserver: requested lease not found");
 }
-absl::Status ErrLeaseExist() {
-  return absl::FailedPreconditionError(protocol::etcd::kLeaseExists);
-}
+absl::Status ErrLeaseExist() { return absl::FailedPreconditionError(protocol::etcd::kLeaseExists); }
 absl::Status ErrLeaseTtlTooLarge() {
   return absl::OutOfRangeError("etcdserver: too large lease TTL");
 }
@@ -58,9 +48,7 @@ absl::Status ErrTimeoutDueToConnectionLost() {
   return absl::UnavailableError("etcdserver: request timed out, possibly due to connection lost");
 }
 absl::Status ErrCorrupt() { return absl::DataLossError("etcdserver: corrupt cluster"); }
-absl::Status ErrNoSpace() {
-  return absl::ResourceExhaustedError(protocol::etcd::kNoSpace);
-}
+absl::Status ErrNoSpace() { return absl::ResourceExhaustedError(protocol::etcd::kNoSpace); }
 
 absl::Status ErrMemberExist() {
   return absl::FailedPreconditionError("etcdserver: member ID already exist");
@@ -151,10 +139,7 @@ absl::Status ErrPermissionNotGranted() {
 absl::Status ErrPermissionDenied() {
   return absl::PermissionDeniedError(protocol::etcd::kPermissionDenied);
 }
-absl::Status ErrAuthFailed() {
-  return absl::InvalidArgumentError(
-      protocol::etcd::kAuthFailed);
-}
+absl::Status ErrAuthFailed() { return absl::InvalidArgumentError(protocol::etcd::kAuthFailed); }
 absl::Status ErrAuthNotEnabled() {
   return absl::FailedPreconditionError(protocol::etcd::kAuthNotEnabled);
 }

@@ -178,7 +178,7 @@ absl::Status AuthCommand::ReadWithConsistency(const ChannelCall& call) {
     }
     // "No such user" is also the result of a read, so it has an age too.
     if (status.ok() || status.error_message().ends_with(protocol::etcd::kUserNotFound) ||
- status.error_message().ends_with(protocol::etcd::kRoleNotFound)) {
+        status.error_message().ends_with(protocol::etcd::kRoleNotFound)) {
       const Freshness fresh = FreshnessTold(*context, before, header_.revision());
       if (!fresh_.has_value() || fresh.MaxAge() > fresh_->MaxAge()) fresh_ = fresh;
     }

@@ -259,10 +259,10 @@ ExitCode SnapshotRestore(const Common& common, const RestoreArgs& given, Io io,
                     io.err);
   }
   if (args.replace_source && !StoreOf(header).known()) {
-    return Complain(absl::FailedPreconditionError(
-                        "the backup does not say which store it is of: restore with "
-                        "--copy, and stop the old members yourself"),
-                    io.err);
+    return Complain(
+        absl::FailedPreconditionError("the backup does not say which store it is of: restore with "
+                                      "--copy, and stop the old members yourself"),
+        io.err);
   }
   if (*directory == nullptr) directory = RestoreDirectory::Make(args.data_dir);
   if (!directory.ok()) return Complain(directory.status(), io.err);
@@ -311,9 +311,10 @@ ExitCode SnapshotRestore(const Common& common, const RestoreArgs& given, Io io,
                         : password->empty() ? "on"
                                             : "on, and root has the new password");
   io.out << fmt::format(
-      fmt::runtime(args.replace_source
-                       ? "It replaces cluster {:x}, unless that is running: old members will stop.\n"
-                       : "It is a copy, and does not replace cluster {:x}.\n"),
+      fmt::runtime(
+          args.replace_source
+              ? "It replaces cluster {:x}, unless that is running: old members will stop.\n"
+              : "It is a copy, and does not replace cluster {:x}.\n"),
       header.cluster_id());
   return kOk;
 }

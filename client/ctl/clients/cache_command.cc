@@ -461,11 +461,12 @@ ExitCode CacheOverride(const Common& common, const CacheArgs& args, Io io) {
                       io);
   }
   if ((change || args.clear) && !args.force && IsUsedWithoutPrefix(args.dir, *args.prefix)) {
-    return Fail(absl::FailedPreconditionError(fmt::format(
-                    "{} has no disk cache of exactly {}, so nothing was changed. `holdfastctl cache "
-                    "show` lists its prefixes. For one that has never been loaded, add --force",
-                    args.dir, base::Printable(*args.prefix))),
-                io);
+    return Fail(
+        absl::FailedPreconditionError(fmt::format(
+            "{} has no disk cache of exactly {}, so nothing was changed. `holdfastctl cache "
+            "show` lists its prefixes. For one that has never been loaded, add --force",
+            args.dir, base::Printable(*args.prefix))),
+        io);
   }
   const std::string path = internal::OverridePath(args.dir, *args.prefix);
   // Two commands that add to the override must take turns. Some file systems have no locks.

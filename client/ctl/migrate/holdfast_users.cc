@@ -102,8 +102,9 @@ absl::Status SendChange(Remote& to, UserStep step, const UserChange& of, const U
 // applied it without responding, and it was then sent to another.
 bool WasAlreadyApplied(const absl::Status& status) {
   namespace etcd = protocol::etcd;
-  constexpr std::array kTexts = {etcd::kUserExists,   etcd::kRoleExists,     etcd::kUserNotFound,
-                                 etcd::kRoleNotFound, etcd::kRoleNotGranted, etcd::kPermissionNotGranted};
+  constexpr std::array kTexts = {etcd::kUserExists,     etcd::kRoleExists,
+                                 etcd::kUserNotFound,   etcd::kRoleNotFound,
+                                 etcd::kRoleNotGranted, etcd::kPermissionNotGranted};
   const std::string_view text = base::Message(status);
   return std::ranges::any_of(kTexts, [text](const char* one) { return text.contains(one); });
 }

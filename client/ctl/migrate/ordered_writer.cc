@@ -35,7 +35,8 @@ bool MayPass(const absl::Status& status) {
 // The store's own limit, or gRPC's.
 bool IsTooLarge(const absl::Status& status) {
   const std::string_view text = base::Message(status);
-  return text.ends_with(protocol::etcd::kRequestTooLarge) || text.find("larger than max") != text.npos;
+  return text.ends_with(protocol::etcd::kRequestTooLarge) ||
+         text.find("larger than max") != text.npos;
 }
 
 }  // namespace

@@ -35,10 +35,11 @@ constexpr absl::Duration kAskWhyMax = absl::Milliseconds(250);
 absl::Status OutcomeOf(const grpc::Status& status) {
   if (status.ok()) return absl::OkStatus();
   const std::string text = base::Printable(status.error_message(), 400);
-  const bool said = text.starts_with(protocol::etcd::kTextPrefix) || text.starts_with("holdfast: ") ||
+  const bool said = text.starts_with(protocol::etcd::kTextPrefix) ||
+                    text.starts_with("holdfast: ") ||
                     status.error_code() == grpc::StatusCode::UNIMPLEMENTED;
-  if (!said || text.starts_with(protocol::etcd::kTimeout) ||
-      text == protocol::etcd::kStopped || text == protocol::etcd::kLeaderChanged) {
+  if (!said || text.starts_with(protocol::etcd::kTimeout) || text == protocol::etcd::kStopped ||
+      text == protocol::etcd::kLeaderChanged) {
     return absl::AbortedError(base::ToAbsl(text));
   }
   return absl::Status(static_cast<absl::StatusCode>(status.error_code()), base::ToAbsl(text));

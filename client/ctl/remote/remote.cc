@@ -293,8 +293,8 @@ absl::Status Remote::Grant(int64_t lease, int64_t ttl_s) {
   const absl::Status status = Try([&](const auto& channel, grpc::ClientContext* context) {
     return etcdserverpb::Lease::NewStub(channel)->LeaseGrant(context, request, &response);
   });
-  const bool exists = absl::IsFailedPrecondition(status) &&
-                      base::Message(status) == protocol::etcd::kLeaseExists;
+  const bool exists =
+      absl::IsFailedPrecondition(status) && base::Message(status) == protocol::etcd::kLeaseExists;
   return exists ? absl::OkStatus() : status;
 }
 
