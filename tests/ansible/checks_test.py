@@ -97,9 +97,11 @@ class Warnings(unittest.TestCase):
         folder = Path(self.enterContext(tempfile.TemporaryDirectory()))
         os.makedirs(folder / "group_vars/all")
         (folder / "group_vars/all/store.yml").write_text("holdfast_backup: false")
-        (folder / "group_vars/web.yml").write_text("port: 80")
-        [warning] = unread_variables([folder / "mine.yml"], [folder / "inventories/prod.yml"])
-        self.assertIn("store.yml", warning)
+        (folder / "group_vars/web.yml").write_text("# holdfast_backup: false\nstore: '{{ groups.holdfast_members }}'")
+        [refusal] = unread_variables([folder / "mine.yml"], [folder / "inventories/prod.yml"])
+        self.assertIn("store.yml", refusal)
+        with mock.patch("plan.playbooks_of", return_value=[folder / "mine.yml"]):
+            self.assertRaisesRegex(Problem, "store.yml", make_plan, {"pid": 1, "sources": []})
         for source in (folder, folder / "prod.yml"):
             self.assertEqual(unread_variables([folder / "mine.yml"], [source]), [])
 

@@ -311,8 +311,9 @@ class Life(Operator):
         variables["holdfast_agent_writes"] = True
         self.admin.run(f"""mkdir -p mine/group_vars; echo 'holdfast_renew: true' >mine/group_vars/all.yml
             echo "- import_playbook: $(echo ~/holdfast-{OLDER}-*/ansible/site.yml)" >mine/all.yml""")
+        self.play(inventory=staging, site="mine/all.yml", fails_with="mine/group_vars/all.yml to an imported playbook")
+        self.admin.run("rm -r mine/group_vars")
         self.play(inventory=staging, site="mine/all.yml")
-        self.assertIn("mine/group_vars/all.yml to an imported playbook", self.output)
         self.assertNotIn("issued certificates", self.output)
         self.assertEqual(machines[0].run(f"{put} /jobs/1 done"), "OK")
         self.assertIn("permission denied", machines[0].attempt(f"{put} /config/limits 0").stdout)

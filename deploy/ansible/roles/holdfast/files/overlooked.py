@@ -1,9 +1,11 @@
 """Finds what the operator has written for the role, but Ansible does not pass on to it."""
 
 import difflib
+import re
 from pathlib import Path
 
 GROUPS = ("holdfast_members", "holdfast_agents")
+VARIABLE = re.compile(rb"""(?m)(^|[{,]) *["']?holdfast_\w+["']? *:""")
 
 
 def misspelled_groups(groups: dict[str, list[str]], with_service: list[str]) -> list[str]:
@@ -31,7 +33,7 @@ def unread_variables(playbooks: list[Path], sources: list[Path]) -> list[str]:
                if playbook.parent.resolve() not in read for name in ("group_vars", "host_vars")]
     return [f"Ansible does not give {file} to an imported playbook. Move {folder.name} beside the "
             "inventory." for folder in folders for file in sorted(folder.rglob("*"))
-            if file.is_file() and b"holdfast_" in file.read_bytes()]
+            if file.is_file() and VARIABLE.search(file.read_bytes())]
 
 
 def playbooks_of(pid: int) -> list[Path]:

@@ -131,8 +131,10 @@ def checked_plan(inventory: Json) -> Json:
 def make_plan(inventory: Json) -> Json:
     warnings = misspelled_groups(inventory.get("groups", {}), inventory.get("with_service", []))
     if "pid" in inventory:
-        warnings += unread_variables(playbooks_of(inventory["pid"]),
-                                     list(map(Path, inventory["sources"])))
+        # Without them, a run would take back the settings and permissions that they give.
+        unread = unread_variables(playbooks_of(inventory["pid"]),
+                                  list(map(Path, inventory["sources"])))
+        require(not unread, " ".join(unread))
     try:
         plan = checked_plan(inventory)
     except Problem as problem:
