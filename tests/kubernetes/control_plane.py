@@ -31,6 +31,7 @@ PATCHES = Path(__file__).resolve().parents[2] / "deploy/kubernetes/kubeadm"
 ETCD = shutil.which("etcd")
 # Kubernetes refuses to advertise a loopback address. Nothing connects to this one (RFC 5737).
 ADVERTISED = "192.0.2.1"
+POD_GATEWAY = "10.0.0.1"  # Where the pods of nodes.py reach the API server.
 IDLE_SECONDS = 60  # The API server closes a connection that has been idle for 90 s.
 
 
@@ -41,7 +42,7 @@ def kubeadm(folder: Path, phase: str, etcd: dict | None = None, patched: bool = 
         init["patches"] = {"directory": str(PATCHES)}
     cluster = {"kind": "ClusterConfiguration", "kubernetesVersion": "v1.34.0",
                "certificatesDir": str(folder / "pki"), "encryptionAlgorithm": "ECDSA-P256",
-               "apiServer": {"certSANs": ["127.0.0.1"]}, "etcd": {"local": etcd or {"dataDir": str(folder)}}}
+               "apiServer": {"certSANs": ["127.0.0.1", POD_GATEWAY]}, "etcd": {"local": etcd or {"dataDir": str(folder)}}}
     config = folder / "kubeadm.yaml"
     config.write_text(yaml.safe_dump_all({"apiVersion": "kubeadm.k8s.io/v1beta4"} | part for part in (init, cluster)))
     done = subprocess.run([KUBERNETES / "kubeadm", "init", "phase", *phase.split(), "--config", config],
@@ -119,6 +120,7 @@ class ApiServer(Server):
         super().__init__()
         self._test, self._folder, self._pki = test, folder, folder / "pki"
         self._address = test.enterContext(reserved_address())
+        self.port = self._address.split(":")[1]
         self._token = secrets.token_hex()
         self._tls = ssl.create_default_context(cafile=self._pki / "ca.crt")
         self._per_thread = threading.local()
@@ -129,7 +131,7 @@ class ApiServer(Server):
         pki = self._pki
         self._per_thread = threading.local()
         self.run([KUBERNETES / "kube-apiserver", "--bind-address=127.0.0.1",
-                  "--secure-port=" + self._address.split(":")[1], f"--advertise-address={ADVERTISED}",
+                  f"--secure-port={self.port}", f"--advertise-address={ADVERTISED}",
                   "--endpoint-reconciler-type=none", "--service-cluster-ip-range=10.96.0.0/24",
                   "--shutdown-watch-termination-grace-period=1s",
                   "--etcd-servers=" + ",".join(store.urls), f"--etcd-cafile={pki}/etcd/ca.crt",

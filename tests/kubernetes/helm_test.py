@@ -30,14 +30,16 @@ from kubernetes.nodes import HERE, ZONES, Nodes
 SOURCE = HERE.parents[1]
 MEMBERS = ["holdfast-0", "holdfast-1", "holdfast-2"]
 SERVICE = "holdfast.default.svc"
+NEVER_RENEWED = {"holdfast-ca-client", "holdfast-ca-member", "holdfast-root-password"}
 CHART = "deploy/helm/holdfast"
-RELEASE_0_15 = "5171a2da"
+LAST_RELEASE = tomllib.loads((SOURCE / "tests/last_release/differences.toml").read_text())["release"]
 # GKE admits pods of these classes only in a namespace that has a quota for them.
 GKE_ADMISSION = {"apiVersion": "apiserver.config.k8s.io/v1", "kind": "AdmissionConfiguration", "plugins": [
     {"name": "ResourceQuota", "configuration": {
         "apiVersion": "apiserver.config.k8s.io/v1", "kind": "ResourceQuotaConfiguration", "limitedResources": [
             {"resource": "pods", "matchScopes": [{"scopeName": "PriorityClass", "operator": "In",
                                                   "values": ["system-node-critical", "system-cluster-critical"]}]}]}}]}
+RESTART_SETUP = "kubectl rollout restart deployment/holdfast-setup\n"
 ODD_PREFIX = "-a b/$(HOLDFAST_KEY)$$'\"`x`{{ . }}é/"
 # When the first process exits, all others are killed. It is a shell, because it must reap orphans.
 NAMESPACES = ["unshare", "--net", "--pid", "--kill-child", "--mount-proc", "bash", "-ec",
@@ -67,10 +69,10 @@ class Values(unittest.TestCase):
 
     def pods(self, values: dict) -> dict[str, dict]:
         """Returns the templates of the pods, by component."""
-        objects = self.objects(values, "--set=tls.generate=false,agent.daemonSetNamespace=agents").values()
+        objects = self.objects(values, "--set=agent.daemonSetNamespace=agents").values()
         pods = {one["metadata"]["labels"]["app.kubernetes.io/name"].removeprefix("holdfast-chart-"): one["spec"]["template"]
                 for one in objects if "template" in one.get("spec", {})}
-        self.assertEqual(pods.keys(), {"access", "agent", "backup", "check", "member"})
+        self.assertEqual(pods.keys(), {"access", "agent", "backup", "check", "member", "setup"})
         return pods
 
     def test_a_wrong_value_is_named(self) -> None:
@@ -187,14 +189,21 @@ class Values(unittest.TestCase):
         self.assertEqual(pod["spec"]["containers"][0]["ports"][0]["name"], of_agents["port"])
         self.assertEqual([one["relabelings"][0]["replacement"] for one in (of_members, of_agents)], ["holdfast/default/kv", "holdfast-agent/default/kv"])
 
-    def test_with_your_own_secrets_the_result_is_repeatable(self) -> None:
-        first, second = (self.render("--set=tls.generate=false").stdout for _ in range(2))
-        self.assertIn("kind: StatefulSet", first)
-        self.assertNotIn("kind: Secret", first)
+    def test_a_rendering_is_repeatable_and_has_no_secret(self) -> None:
+        first, second = self.objects({}), self.objects({})
         self.assertEqual(first, second)
+        self.assertNotIn("Secret", {kind for kind, _ in first})
+        self.assertEqual([kind for (kind, _), one in first.items() if "helm.sh/hook" in one["metadata"].get("annotations", {})], ["Job"])
+
+    def test_with_your_own_secrets_no_pod_may_read_them(self) -> None:
+        objects = self.objects({"tls": {"generate": False}, "agent": {"daemonSetNamespace": "agents"}})
+        self.assertEqual({resource for (kind, _), one in objects.items() if kind == "Role" for rule in one["rules"]
+                          for resource in rule["resources"]}, {"configmaps", "statefulsets"})
 
 
 class WithApiServer(unittest.TestCase):
+    api_flags: tuple[str, ...] = ()
+
     def setUp(self) -> None:
         self.folder = scratch_folder(self)
         kubeadm(self.folder, "certs all")
@@ -202,7 +211,7 @@ class WithApiServer(unittest.TestCase):
         store.start()
         self.api = ApiServer(self, self.folder)
         (self.folder / "admission.json").write_text(json.dumps(GKE_ADMISSION))
-        self.api.start(store, f"--admission-control-config-file={self.folder}/admission.json")
+        self.api.start(store, f"--admission-control-config-file={self.folder}/admission.json", *self.api_flags)
         self.api.start_controllers("--leader-elect=false", "--controllers=*,-node-lifecycle-controller")
         (self.folder / "deploy").symlink_to(SOURCE / "deploy")
         self.kubectl = list(map(str, [sys.executable, HERE / "kubectl.py", KUBERNETES / "kubectl", self.folder / "pods"]))
@@ -221,13 +230,12 @@ class WithApiServer(unittest.TestCase):
 
 class Manifests(WithApiServer):
     def test_they_apply_over_the_last_release_and_their_pods_are_admitted(self) -> None:
-        release = tomllib.loads((SOURCE / "tests/last_release/differences.toml").read_text())["release"]
         self.sh("kubectl create namespace privileged")
         eventually(lambda: self.api.status_of("/api/v1/namespaces/privileged/serviceaccounts/default") == 200)
         for name, namespace in (("agent-sidecar", "default"), ("agent-daemonset", "privileged")):
             path = f"deploy/kubernetes/{name}.yaml"
             new = (SOURCE / path).read_text()
-            for text in (subprocess.check_output(["git", "-C", SOURCE, "show", f"{release}:{path}"], text=True), new):
+            for text in (subprocess.check_output(["git", "-C", SOURCE, "show", f"{LAST_RELEASE}:{path}"], text=True), new):
                 self.sh(f"kubectl apply --validate=strict -n {namespace} -f -", given=text)
         eventually(lambda: any(pod["metadata"]["name"].startswith("example-") for pod in self.api.call("GET", "/api/v1/pods")["items"]))
         agent = {"metadata": {"name": "agent"}, "spec": list(yaml.safe_load_all(new))[-1]["spec"]["template"]["spec"]}
@@ -239,6 +247,8 @@ class Manifests(WithApiServer):
 
 @unittest.skipUnless("HELM_TEST_ISOLATED" in os.environ, "it needs root, for namespaces")
 class WithNodes(WithApiServer):
+    api_flags = ("--bind-address=0.0.0.0",)  # For the pods. The test has a network of its own.
+
     def setUp(self) -> None:
         super().setUp()
         self.api.start_scheduler()
@@ -275,6 +285,9 @@ class WithNodes(WithApiServer):
         return self.sh(f"kubectl exec deploy/holdfast-backup -- env HOLDFAST_ENDPOINTS=https://{service}:2379 "
                        'HOLDFAST_CERT=/var/tmp/tls.crt HOLDFAST_KEY=/var/tmp/tls.key holdfastctl "$@" 2>&1 || true', *words)
 
+    def recorded_state(self) -> str:
+        return self.sh("kubectl get configmap holdfast-record -o jsonpath={.data.state}")
+
     def await_endpoints(self, *pods: str) -> None:
         eventually(lambda: {address for address, name in self.nodes.names() if name == SERVICE}
                    == {self.nodes.pod(name).address for name in pods}, f"the endpoints {pods}")
@@ -298,11 +311,11 @@ class Manual(WithNodes):
         install, functions, _ = blocks("Install")
         self.sh(install.replace("--wait", "--set members.paused=true"))
         self.functions += self.sh(functions + "declare -f")
-        stored = "kubectl get configmap holdfast-settings holdfast-sidecar holdfast-record -o jsonpath={..data}"
+        stored = "kubectl get configmap holdfast-settings holdfast-sidecar -o jsonpath={..data}"
         before = self.sh(stored)
         for value, named in (('agent.prefixes=[{"prefix":"/auth/","policy":"fail-closed"}]', "max_age"),
                              ("members.settings.max-request-bytes=10485760", "out of range")):
-            self.assertIn("holdfast-check-config", self.sh('! change --set members.state=existing --set-json "$1" 2>&1', value))
+            self.assertIn("holdfast-check-config", self.sh('! change --set-json "$1" 2>&1', value))
             self.assertIn(named, (self.nodes.pod("holdfast-check-config").folder / "check-config.log").read_text())
         self.assertEqual(self.sh(stored), before)
         self.sh('change --set-json "$1"', "agent.prefixes=" + json.dumps([{"prefix": ODD_PREFIX, "policy": "latest"}]))
@@ -317,6 +330,7 @@ class Manual(WithNodes):
         self.sh(install)
         self.functions += self.sh(functions + "declare -f; declare -p namespace")
         before = self.secrets()
+        self.assertEqual(self.recorded_state(), "existing")
         self.sh(check)
         eventually(lambda: "No problems" in self.sh("ctl doctor || true"), interval=1)
         self.assertRegex(self.sh("ctl rule list"), r"/config/ is limited: .* bytes per second")
@@ -362,16 +376,17 @@ class Manual(WithNodes):
     def renew(self) -> None:
         before = self.secrets()
         self.follow("Renew certificates")
-        self.assertEqual({name for name, data in self.secrets().items() if data == before[name]},
-                         {"holdfast-ca-client", "holdfast-ca-member", "holdfast-root-password"})
+        self.assertEqual({name for name, data in self.secrets().items() if data == before[name]}, NEVER_RENEWED)
+        self.assertEqual(self.api.call("GET", "/api/v1/namespaces/holdfast-agents/secrets/holdfast-client-agent")["data"],
+                         self.secrets()["holdfast-client-agent"])
         new = base64.b64decode(self.secrets()["holdfast-server"]["tls.crt"]).decode()
         eventually(lambda: new in self.sh(f"openssl s_client -connect {self.nodes.pod('holdfast-0').address}:2379 || true"), interval=1)
 
     def roll_back(self) -> None:
         before = self.secrets()
-        self.sh("helm rollback holdfast 1")
-        self.assertEqual(self.secrets(), before)
-        self.assertEqual(self.sh("kubectl get configmap holdfast-record -o jsonpath={.data.state}"), "existing")
+        self.sh("helm rollback holdfast 1 --wait")
+        self.assertEqual([self.secrets()[name] for name in NEVER_RENEWED], [before[name] for name in NEVER_RENEWED])
+        self.assertEqual(self.recorded_state(), "existing")
         self.sh("helm rollback holdfast --wait")
 
     def lose_the_quorum(self) -> None:
@@ -432,10 +447,10 @@ class Manual(WithNodes):
         edge, install = self.secrets()["holdfast-client-edge"], blocks("Install")[0].strip()
         self.uninstall()
         self.assertIn("lose their permissions: edge", self.sh(f"! {install} 2>&1"))
-        install += " -f holdfast-values.yaml --set members.paused=false,members.state="
+        install += " -f holdfast-values.yaml --set members.paused=false"
         self.assertIn("cannot be changed", self.sh(f"! {install} --set members.count=1 2>&1"))
         self.sh(install)
-        self.assertIn("CLUSTER_STATE=existing", self.sh("kubectl exec holdfast-0 -- cat /proc/1/environ"))
+        self.assertEqual(self.recorded_state(), "existing")
         self.assertEqual(self.as_client(edge, "get", "/config/limits"), "/config/limits\n500\n")
 
     def lose_everything(self) -> None:
@@ -450,17 +465,66 @@ class Manual(WithNodes):
         self.assertEqual(self.as_client(self.secrets()["holdfast-client-edge"], "get", "/config/limits"), "/config/limits\n400\n")
 
 
+class Rendered(WithNodes):
+    """Applies the output of `helm template` with default values, which is all that Argo CD has."""
+
+    def test_it_keeps_its_secrets_and_does_not_start_empty_again(self) -> None:
+        self.take(self.apply_twice, self.lose_a_ca, self.lose_all_volumes, self.install_afresh)
+
+    def apply(self) -> None:
+        self.sh(blocks("Apply rendered objects")[0])
+
+    def log_of(self, pod: str) -> str:
+        return "".join(log.read_text() for log in self.nodes.pod(pod).folder.glob("*.log"))
+
+    def apply_twice(self) -> None:
+        (self.folder / "holdfast-values.yaml").write_text("image: {repository: holdfast}")
+        self.apply()
+        self.functions += self.sh(blocks("Install")[1] + "declare -f")
+        self.sh("kubectl rollout status deployment/holdfast-backup; ctl put /config/limits 200")
+        before = self.secrets()
+        self.assertEqual(len(before), 7)
+        self.apply()
+        self.sh(RESTART_SETUP + "kubectl rollout status deployment/holdfast-setup")
+        self.assertEqual((self.secrets(), self.recorded_state(), self.value()), (before, "existing", "200"))
+
+    def lose_a_ca(self) -> None:
+        before = self.secrets()
+        self.sh("kubectl get secret holdfast-ca-member -o yaml > ca.yaml; kubectl delete secret holdfast-ca-member\n" + RESTART_SETUP)
+        eventually(lambda: "put it back" in self.log_of("holdfast-setup"), interval=1)
+        self.sh("kubectl create -f ca.yaml; kubectl rollout status deployment/holdfast-setup")
+        self.assertEqual(self.secrets(), before)
+
+    def delete_volumes(self) -> None:
+        self.sh("kubectl delete pvc --wait=false " + " ".join(f"data-{name}" for name in MEMBERS))
+
+    def lose_all_volumes(self) -> None:
+        self.delete_volumes()
+        self.sh("kubectl delete pod " + " ".join(MEMBERS))
+        self.sh("helm template holdfast deploy/helm/holdfast -f holdfast-values.yaml | kubectl apply -f -")
+        for name in MEMBERS:
+            eventually(lambda: "not yet joined" in self.log_of(name), interval=1)
+            self.assertNotIn("ready to serve", self.log_of(name))
+
+    def install_afresh(self) -> None:
+        self.delete_volumes()
+        self.sh("kubectl delete -f objects.yaml --ignore-not-found --cascade=foreground")
+        self.apply()
+        self.sh("kubectl rollout status deployment/holdfast-backup")
+        self.assertEqual((self.value(), self.recorded_state()), ("", "existing"))
+
+
 class Versions(WithNodes):
-    """Installs the chart of 0.15.0, upgrades it, and changes and reverts its values."""
+    """Installs the last release's chart, upgrades it, and changes and reverts its values."""
 
     def test_with_helm(self) -> None:
         self.is_rendered = False
-        self.take(self.install_0_15, self.upgrade, self.revert_a_grant, self.withdraw, self.roll_the_members, self.roll_back_to_0_15)
+        self.take(self.install_old, self.upgrade, self.revert_a_grant, self.withdraw, self.roll_the_members, self.roll_back_to_old)
 
     def test_with_kubectl_apply(self) -> None:
         self.is_rendered = True
-        self.take(self.install_0_15, self.upgrade, self.revert_a_grant, self.withdraw, self.roll_the_members,
-                  self.refuse_bad_values, self.apply_0_15)
+        self.take(self.install_old, self.upgrade, self.revert_a_grant, self.withdraw, self.roll_the_members,
+                  self.refuse_bad_values)
 
     def write(self, changes: dict) -> None:
         self.values |= changes
@@ -482,32 +546,31 @@ class Versions(WithNodes):
     def members(self) -> list[str]:
         return [self.nodes.pod(name).uid for name in MEMBERS]
 
-    def install_0_15(self) -> None:
-        self.values = {"image": {"repository": "holdfast"}, "tls": {"generate": not self.is_rendered}}
+    def install_old(self) -> None:
+        self.values = {"image": {"repository": "holdfast"}, "tls": {"serial": 1_800_000_000}}
         self.write({"clients": {"edge": {"read": ["/config/"]}, "job": {"readwrite": ["/jobs/"]}}})
-        self.sh(f'mkdir old; git -C "$1" archive {RELEASE_0_15}:{CHART} | tar -x -C old', str(SOURCE))
-        if self.is_rendered:
-            self.sh(blocks("Apply rendered objects")[0] + self.template("./old") + "kubectl wait --for=condition=Complete job --all --timeout=2m\n"
-                    "kubectl rollout status deployment/holdfast-backup")
-        else:
-            self.sh("helm install holdfast ./old -f holdfast-values.yaml --wait --wait-for-jobs")
+        # Its pods run today's programs here, which refuse its empty variables and its settings of the agent.
+        self.sh(f"""mkdir old; git -C "$1" archive {LAST_RELEASE}:{CHART} | tar -x -C old
+            sed -i '/CLIENT_URLS, value: ""/d' old/templates/members.yaml; rm old/templates/check.yaml""", str(SOURCE))
+        self.sh(self.template("./old") + "kubectl rollout status deployment/holdfast-access; kubectl rollout status deployment/holdfast-backup"
+                if self.is_rendered else "helm install holdfast ./old -f holdfast-values.yaml --wait")
         self.functions += self.sh(blocks("Install")[1] + "declare -f")
         self.sh("""for key in /config/a /jobs/a /secrets/a; do ctl put $key 1; done
             ctl role add mine; ctl role grant-permission mine read /secrets/ --prefix; ctl user grant-role job mine""")
 
     def upgrade(self) -> None:
         def state() -> list:
-            return [self.sh("ctl auth status"), self.members(), self.secrets()["holdfast-client-edge"]]
+            return [self.sh("ctl auth status"), self.members(), self.secrets()]
 
         before = state()
-        self.sh(blocks("Apply rendered objects")[1] + "kubectl rollout status deployment/holdfast-backup" if self.is_rendered
+        self.sh(blocks("Apply rendered objects")[0] + "kubectl rollout status deployment/holdfast-backup" if self.is_rendered
                 else f"helm upgrade holdfast {CHART} --reuse-values --wait")
         # The members' old pods get the new scripts, and must keep passing their probes.
         member = self.nodes.pod("holdfast-0")
         probes = member.syncs + 4
         eventually(lambda: member.syncs >= probes)
         self.await_endpoints(*MEMBERS)
-        self.assertEqual(state(), before)
+        self.assertEqual((state(), self.recorded_state()), (before, "existing"))
         self.assertEqual([self.may_read("edge", "/config/a"), self.may_read("job", "/secrets/a")], [True, True])
 
     def revert_a_grant(self) -> None:
@@ -534,7 +597,7 @@ class Versions(WithNodes):
 
     def refuse_bad_values(self) -> None:
         stored, good = "kubectl get configmap/holdfast-settings statefulset/holdfast -o jsonpath={..data}{..spec}", self.values["members"]
-        before, apply = self.sh(stored), blocks("Apply rendered objects")[1].replace("--timeout=2m", "--timeout=5s")
+        before, apply = self.sh(stored), blocks("Apply rendered objects")[0].replace("--timeout=2m", "--timeout=5s")
         for members, said in (({"count": 1}, "immutable"), ({"settings": {"max-request-bytes": 10485760}}, "holdfast-check-config")):
             self.write({"members": members})
             self.assertIn(said, self.sh(f"! ({apply}) 2>&1 >/dev/null"))
@@ -542,15 +605,11 @@ class Versions(WithNodes):
         self.assertEqual(self.sh(stored), before)
         self.write({"members": good})
 
-    def roll_back_to_0_15(self) -> None:
-        self.sh("helm rollback holdfast 1 --wait --wait-for-jobs")
+    def roll_back_to_old(self) -> None:
+        before = self.secrets()
+        self.sh("helm rollback holdfast 1 --wait")
+        self.assertEqual(self.secrets(), before)
         self.assertEqual([self.may_read("edge", "/config/a"), self.may_read("edge", "/jobs/a"), self.may_read("job", "/jobs/a")], [True, False, True])
-
-    def apply_0_15(self) -> None:
-        del self.values["tolerations"]
-        self.write({"members": {}, "clients": {}})
-        self.sh("kubectl delete job --all\n" + self.template("./old"))
-        eventually(lambda: "an older chart" in self.sh("cat pods/holdfast-access*/*.log"), interval=1)
 
 
 if __name__ == "__main__":

@@ -20,7 +20,7 @@ from pathlib import Path
 
 from deploy.deployed import image_variables
 from harness.programs import NEW
-from kubernetes.control_plane import ApiError, ApiServer
+from kubernetes.control_plane import POD_GATEWAY, ApiError, ApiServer
 
 HERE = Path(__file__).resolve().parent
 ZONES = {"a1": "a", "a2": "a", "b1": "b", "c1": "c"}  # By node.
@@ -50,7 +50,8 @@ class Container:
                      for one in spec.get("env", [])}
         self.command = [re.sub(r"\$\$|\$\((\w+)\)", lambda it: variables.get(it[1], it[0]) if it[1] else "$", word)
                         for word in spec["command"] + spec.get("args", [])]
-        variables = {"PATH": "/image:/usr/bin"} | image_variables(HERE.parents[1]) | variables
+        variables = {"PATH": "/image:/usr/bin", "KUBERNETES_SERVICE_HOST": POD_GATEWAY,
+                     "KUBERNETES_SERVICE_PORT": pod.nodes.api.port} | image_variables(HERE.parents[1]) | variables
         context = pod.spec["securityContext"] | spec["securityContext"]
         added = "".join(f",+{name.lower()}" for name in context["capabilities"].get("add", []))
         self.as_user = ["setpriv", f"--reuid={context['runAsUser']}", f"--regid={context['runAsGroup']}",
@@ -165,6 +166,10 @@ class Pod(threading.Thread):
                 replace_file(path / name, text.encode(), source["defaultMode"])
             for name in set(os.listdir(path)) - files.keys():
                 (path / name).unlink()
+        elif "projected" in volume and not (path / "token").exists():
+            replace_file(path / "ca.crt", (self.nodes.folder / "pki/ca.crt").read_bytes())
+            issued = self.call("POST", f"serviceaccounts/{self.spec['serviceAccountName']}/token", {"spec": {}})
+            replace_file(path / "token", issued["status"]["token"].encode())
         self.volumes[volume["name"]] = path
 
     def sync(self) -> tuple[str, bool]:
@@ -211,7 +216,7 @@ class Nodes(threading.Thread):
         self.api, self.folder, self.closed = api, folder, threading.Event()
         self.pods: dict[str, Pod] = {}
         (folder / "dns").mkdir()
-        ip("link add pods address 02:00:00:00:00:01 up type bridge", "address add 10.0.0.1/24 dev pods")
+        ip("link add pods address 02:00:00:00:00:01 up type bridge", f"address add {POD_GATEWAY}/24 dev pods")
         for name, zone in ZONES.items():
             labels = {"kubernetes.io/hostname": name, "topology.kubernetes.io/zone": zone}
             api.call("POST", "/api/v1/nodes", {"metadata": {"name": name, "labels": labels},

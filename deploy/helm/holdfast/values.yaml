@@ -37,9 +37,8 @@ securityContext: {}
 members:
   # 1, 3, 5 or 7, each on a node of its own. It cannot be changed later.
   count: 3
-  # Set this to `existing` once the cluster runs. Otherwise members that have all lost their
-  # volumes start a new, empty cluster. Empty keeps the last state that was set, and is `new` at
-  # first. A rollback does not change it.
+  # Whether members that all have empty volumes may start a new cluster. By default they may until
+  # this installation has had a ready member. `existing` never allows it, and `new` always does.
   state: ""
   # New pods wait for you instead of starting. This is for a forced recovery or a restore.
   paused: false
@@ -57,11 +56,11 @@ members:
   tolerations: []
 
 tls:
-  # With false, you provide the Secrets. `helm template` and Argo CD need that.
+  # A pod creates the Secrets that are missing. With false, you provide them.
   generate: true
   # How long new certificates are valid. The two CAs are valid for ten years.
   days: 730
-  # Raise this number to renew all certificates except those of the CAs.
+  # Change this number to renew all certificates except those of the CAs.
   serial: 1
 
 # Each client gets a user, permissions on these prefixes, and a Secret with its certificate:

@@ -38,12 +38,6 @@ namespace: {{ quote (first .).Release.Namespace }}
 {{- end }}
 {{- end }}
 
-{{/* An annotation for what must outlast a rollback and an uninstall. Helm replaces a hook by
-     deleting it first, so render such an object only if it changes. */}}
-{{- define "holdfast.lasting" -}}
-helm.sh/hook: "pre-install,pre-upgrade"
-{{- end }}
-
 {{- define "holdfast.claim" -}}
 accessModes: [ReadWriteOnce]
 resources: {requests: {storage: {{ quote .size }}}}

@@ -71,7 +71,7 @@ imagePullSecrets:
 {{ $volumes := dict "fsGroup" 2379 "fsGroupChangePolicy" "OnRootMismatch" -}}
 # holdfastd would reject the variables of a Service whose name begins with holdfast.
 enableServiceLinks: false
-automountServiceAccountToken: false
+automountServiceAccountToken: {{ eq (last .) "setup" }}
 securityContext: {{ list (ternary dict $volumes (eq (last .) "agent")) $given.podSecurityContext
                     | include "holdfast.context" }}
 {{- range $key := list "nodeSelector" "tolerations" "affinity" "priorityClassName" }}

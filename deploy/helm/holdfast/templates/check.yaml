@@ -23,10 +23,7 @@ template:
             cd /run/holdfast
             printf %s "$1" >holdfastd.toml
             printf %s "$2" >agent.json
-            # The server of 0.14.0 has no such option.
-            if [[ $(holdfastd --version) != *" 0.14.0"* ]]; then
-              holdfastd --check-config --config-file holdfastd.toml
-            fi
+            holdfastd --check-config --config-file holdfastd.toml
             holdfast-agent --check-config --config agent.json
           - check-config
         args:

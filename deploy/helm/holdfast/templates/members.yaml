@@ -3,9 +3,6 @@
 resources: {{ toJson .Values.members.resources }}
 env:
   - {name: POD_NAME, valueFrom: {fieldRef: {fieldPath: metadata.name}}}
-  # The image of 0.14.0 sets these, and they would override the settings file.
-  - {name: HOLDFAST_LISTEN_CLIENT_URLS, value: ""}
-  - {name: HOLDFAST_ADVERTISE_CLIENT_URLS, value: ""}
 volumeMounts:
   - {name: data, mountPath: /var/lib/holdfast}
   - {name: run, mountPath: /run/holdfast}

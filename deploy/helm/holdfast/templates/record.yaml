@@ -1,4 +1,5 @@
-{{- /* What is known of the cluster on the volumes, even if the values have been lost or reset. */}}
+{{- /* Helm can refuse values that contradict the record of scripts/setup.sh before it changes
+       anything. What is looked up never goes into an object. */}}
 {{- $cluster := include "holdfast.name" . }}
 {{- $name := print $cluster "-record" }}
 {{- $stored := (lookup "v1" "ConfigMap" .Release.Namespace $name).data | default dict }}
@@ -10,25 +11,14 @@
 {{- $known = $stored }}
 {{- end }}
 {{- end }}
-{{- $record := dict "count" (toString .Values.members.count)
-                    "state" (coalesce .Values.members.state $known.state "new")
-                    "clients" (.Values.clients | default dict | keys | sortAlpha | join ", ") }}
-{{- if and $known (ne $known.count $record.count) }}
+{{- $count := toString .Values.members.count }}
+{{- if and $known (ne $known.count $count) }}
 {{- fail (printf "members.count cannot be changed: this cluster has %s members" $known.count) }}
 {{- end }}
-{{- if and .Release.IsInstall $known.clients (not $record.clients) }}
+{{- if and .Release.IsInstall $known.clients (not .Values.clients) }}
 {{- fail (print "these clients of the existing cluster would lose their permissions: "
                 $known.clients ". Install with its values, or delete the ConfigMap " $name) }}
 {{- end }}
-{{- if not (deepEqual $record $stored) }}
-apiVersion: v1
-kind: ConfigMap
-metadata:
-  {{- include "holdfast.metadata" (list . "-record") | nindent 2 }}
-  annotations: { {{- include "holdfast.lasting" . -}} }
-data: {{ toJson $record }}
-{{- end }}
----
 # Without Helm's `lookup`, it is the API server that rejects another count. Argo CD applies this
 # object first, and stops at the error.
 apiVersion: v1
@@ -37,4 +27,4 @@ metadata:
   {{- include "holdfast.metadata" (list . "-member-count") | nindent 2 }}
   annotations: {argocd.argoproj.io/sync-wave: "-1"}
 immutable: true
-data: {count: {{ quote $record.count }}}
+data: {count: {{ quote $count }}}
