@@ -97,6 +97,7 @@ add_library(holdfast_server STATIC
   request/client_access.cc request/slow_requests.cc
   start/backup_reader.cc start/fatal.cc start/first_identity.cc start/force_new_cluster.cc
   start/identity.cc start/join.cc start/repair.cc start/restore_import.cc start/thread_policy.cc
+  start/founding.cc
   start/outdated_store.cc start/shrinking_backup.cc
   peer_metrics.cc replica.cc server.cc ${page_bytes})
 target_link_libraries(holdfast_server

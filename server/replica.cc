@@ -89,7 +89,7 @@ absl::Status Replica::OpenDataDir() {
       .joined = identity_.joined,
       .predecessor = identity_.predecessor};
   absl::StatusOr<std::unique_ptr<DataDir>> data_dir =
-      DataDir::Open(options_.runtime, config.data_dir, owner);
+      DataDir::Open(options_.runtime, config.data_dir, owner, identity_.is_tentative);
   if (!data_dir.ok()) return data_dir.status();
   data_dir_ = *std::move(data_dir);
   LOG_INFO("{} member {} (id {:x}) of cluster {:x} in {}",
@@ -320,7 +320,14 @@ Index Replica::IndexOfPermissions() const {
 
 void Replica::Run() {
   node_->Run();
+  if (!data_dir_->is_tentative()) transport_->SetNode(node_.get());
+}
+
+absl::Status Replica::TakePart() {
+  if (absl::Status status = data_dir_->Confirm(); !status.ok()) return status;
+  LOG_INFO("the other members have responded: taking part in the new cluster");
   transport_->SetNode(node_.get());
+  return absl::OkStatus();
 }
 
 void Replica::WaitForReplay() const {

@@ -65,8 +65,11 @@ class Replica {
   static absl::StatusOr<std::unique_ptr<Replica>> Open(Options options);
   ~Replica() { Stop(); }
 
-  // Starts the Raft node and its transport, and returns.
+  // Starts the Raft node, and returns. It also starts the transport, unless the data directory is
+  // tentative.
   void Run();
+  // Confirms a tentative data directory, and starts the transport (start/founding.h).
+  absl::Status TakePart();
   // Blocks until the log is replayed up to the last commit index that this member knew, so that its
   // first responses after a restart are not older than its last ones before it. The wait has a time
   // limit, because stale responses, which report their age, are better than none.
@@ -78,6 +81,7 @@ class Replica {
   // Once the result is false, it stays false. Cheap and thread-safe.
   bool awaits_permissions() const;
 
+  const Identity& identity() const { return identity_; }
   MemberIds ids() const { return {.cluster_id = identity_.cluster_id, .self = identity_.self}; }
   // Returns the id of the store that this member belongs to, which may not be known yet. Here a
   // store is one incarnation of the cluster, which lasts until a restore or a forced recovery

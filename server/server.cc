@@ -47,6 +47,7 @@
 #include "server/start/fatal.h"
 #include "server/start/first_identity.h"
 #include "server/start/force_new_cluster.h"
+#include "server/start/founding.h"
 #include "server/start/outdated_store.h"
 #include "server/start/thread_policy.h"
 #include "server/tls/member_tls.h"
@@ -111,6 +112,7 @@ class ServerImpl : public Server {
   HealthSources HealthOf() const;
   void CloseClientPort();
   void OnRemoved() const;
+  void OnFoundingDecided(const absl::Status& decision);
   void WaitForFormerPeers() const;
 
   base::Runtime* const runtime_;
@@ -134,6 +136,7 @@ class ServerImpl : public Server {
   Auth* auth_ = nullptr;                    // one of them
   Maintenance* maintenance_ = nullptr;      // likewise
   StoreReplacement* succession_ = nullptr;  // likewise
+  std::unique_ptr<Founding> founding_;      // null unless the member has started tentatively
   PeerPort peer_port_;
   std::unique_ptr<ClientPort> client_port_;
   std::unique_ptr<ThreadPolicy> thread_policy_;
@@ -177,6 +180,10 @@ absl::Status ServerImpl::StartAll(const std::optional<RestorePlan>& restore) {
   MakeComponents(root_hash);
   for (const auto& component : components_) component->RegisterMetrics(metrics_->registry());
   replica_->Run();
+  if (replica_->data_dir().is_tentative()) {
+    founding_ = std::make_unique<Founding>(messenger_.get(), config_, replica_->identity(),
+                                           std::bind_front(&ServerImpl::OnFoundingDecided, this));
+  }
   if (absl::Status status = OpenPeerPort(); !status.ok()) return status;
   replica_->WaitForReplay();
   if (replica_->data_dir().created() && !restore.has_value()) WaitForFormerPeers();
@@ -193,6 +200,17 @@ absl::Status ServerImpl::StartAll(const std::optional<RestorePlan>& restore) {
         std::bind_front(&raft::RaftNode::SetGathering, replica_->node()));
   }
   return absl::OkStatus();
+}
+
+void ServerImpl::OnFoundingDecided(const absl::Status& decision) {
+  if (decision.ok()) {
+    if (const absl::Status status = replica_->TakePart(); !status.ok()) DieOf(status);
+    return;
+  }
+  // The next start finds an empty directory again, and rebuilds the member or explains the error.
+  if (on_outdated_ == nullptr) DieOf(decision);
+  LOG_WARN("starting again: {}", base::Message(decision));
+  on_outdated_();
 }
 
 // The founder of a cluster that has grown since has flags that name nobody else. On an empty disk
@@ -266,9 +284,9 @@ absl::Status ServerImpl::OpenReplica(const std::optional<RestorePlan>& restore) 
     replica_ = *std::move(replica);
     return absl::OkStatus();
   };
-  absl::Status status;
+  absl::Status status = DataDir::DiscardIfTentative(config_.data_dir);
   if (config_.force_new_cluster) WarnIfForcedBefore(config_);
-  if (!WillForceNewCluster(config_)) status = CheckNotReplaced(config_.data_dir);
+  if (status.ok() && !WillForceNewCluster(config_)) status = CheckNotReplaced(config_.data_dir);
   if (status.ok())
     ReplaceIfOutdated(config_.data_dir,
                       [this] { return ReplaceIntactSelf(messenger_.get(), config_); });
@@ -392,7 +410,8 @@ void ServerImpl::MakeComponents(const absl::StatusOr<std::string>& root_hash) {
   auth_ = Add(std::make_unique<Auth>(
       AuthHost{member_, [this] { return replica_->awaits_permissions(); }, audit_.get(),
                /*bootstraps_auth=*/!config_.root_password_file.empty(),
-               config_.auth_open_member_list, served_store},
+               config_.auth_open_member_list, served_store,
+               [this] { return replica_->data_dir().is_tentative(); }},
       Auth::Options{.data_dir = config_.data_dir,
                     .identities = {.auth_token = config_.auth_token,
                                    .token_ttl = config_.auth_token_ttl,
@@ -475,7 +494,8 @@ HealthSources ServerImpl::HealthOf() const {
                 const std::shared_ptr<storage::MvccStore> store = replica_->machine()->store();
                 std::move(done)(store->NewView()->Get("health").status());
               },
-          .stalls = [this] { return replica_->node()->stalls(); }};
+          .stalls = [this] { return replica_->node()->stalls(); },
+          .founding = [this] { return founding_ ? founding_->status() : absl::OkStatus(); }};
 }
 
 absl::Status ServerImpl::OpenClientPort() {
@@ -545,6 +565,7 @@ void ServerImpl::CloseClientPort() {
 void ServerImpl::Stop() {
   std::call_once(stop_once_, [this] {
     if (replica_ == nullptr) return;
+    if (founding_ != nullptr) founding_->Stop();
     replica_->TransferLeadership(kHandOverMax);
     if (thread_policy_ != nullptr) thread_policy_->Stop();
     std::for_each(components_.rbegin(), components_.rend(), std::mem_fn(&Component::Stop));

@@ -5,7 +5,8 @@
 // Order of start: identity (from the data directory, else from the flags, or from the cluster that
 // is to be joined: server/start/join.h) -> data directory (lock) -> state machine -> log -> node ->
 // peer port -> client port. The client port opens before the node has a quorum or a leader: a
-// member restarted alone answers serializable reads at once. A broken promise of the disk ends the
+// member restarted alone answers serializable reads at once. That of a new cluster first waits for
+// the others, with its ports open (server/start/founding.h). A broken promise of the disk ends the
 // process (server/start/fatal.h), whatever else goes on.
 #pragma once
 
@@ -31,7 +32,8 @@ class Server {
   // REQUIRES: config.Validate().ok(). Errors: a text for the operator; nothing is left running.
   // `on_removed` is called once, from any thread, when the others say that this member was removed
   // from the cluster for good: it must not block, and have the server stopped. `on_outdated` is
-  // called likewise if the server is to be stopped and started again (start/outdated_store.h).
+  // called likewise if the server is to be stopped and started again (start/outdated_store.h,
+  // start/founding.h).
   static absl::StatusOr<std::unique_ptr<Server>> Start(base::Runtime* runtime, const Config& config,
                                                        std::function<void()> on_removed = nullptr,
                                                        std::function<void()> on_outdated = nullptr);

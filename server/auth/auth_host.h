@@ -33,6 +33,9 @@ struct AuthHost : MemberContext {
   // Returns the id of the store that this member belongs to, which is one incarnation of a cluster.
   // A restore or a forced recovery begins a new one.
   std::function<protocol::StoreId()> store = [] { return protocol::StoreId(); };
+  // Returns true while the member does not know whether its empty store is the cluster's
+  // (server/start/founding.h). Every call then needs a leader.
+  std::function<bool()> is_tentative = [] { return false; };
 
   // Returns an error if auth has yet to be bootstrapped. The member serves no clients until then.
   absl::Status CheckBootstrapped(const AuthTables& tables) const;

@@ -33,6 +33,7 @@ namespace fs = std::filesystem;
 constexpr std::string_view kLockFile = "LOCK";
 constexpr std::string_view kMemberFile = "member.json";
 constexpr std::string_view kMemberFileNew = "member.json.new";
+constexpr std::string_view kTentativeFile = "tentative.json";
 constexpr mode_t kDirMode = 0700;
 constexpr mode_t kFileMode = 0600;
 
@@ -261,8 +262,8 @@ absl::Status CheckSame(const std::string& path, const DataDir::Owner& found,
 }  // namespace
 
 absl::StatusOr<std::unique_ptr<DataDir>> DataDir::Open(base::Runtime* runtime,
-                                                       const std::string& path,
-                                                       const Owner& owner) {
+                                                       const std::string& path, const Owner& owner,
+                                                       bool tentative) {
   absl::StatusOr<std::string> found = CleanPath(path);
   if (!found.ok()) return found.status();
   const std::string& clean = *found;
@@ -276,11 +277,44 @@ absl::StatusOr<std::unique_ptr<DataDir>> DataDir::Open(base::Runtime* runtime,
   if (!lock.ok()) return lock.status();
   std::unique_ptr<DataDir> dir(new DataDir(clean, *lock));
   if (absl::Status status = CheckFreeSpace(clean, kFreeBytesMin); !status.ok()) return status;
+  dir->is_tentative_ = tentative && !Exists(fmt::format("{}/{}", clean, kMemberFile));
   if (absl::Status status = dir->TakeUp(runtime, owner); !status.ok()) return status;
   return dir;
 }
 
+absl::Status DataDir::DiscardIfTentative(const std::string& path) {
+  const std::string marker = fmt::format("{}/{}", path, kTentativeFile);
+  if (!Exists(marker)) return absl::OkStatus();
+  const absl::StatusOr<std::unique_ptr<DataDir>> held = Hold(path);
+  if (!held.ok()) return held.status();
+  // Somebody may have put a member's files back, on top of these.
+  std::vector<std::string> files;
+  if (!Exists(fmt::format("{}/{}", path, kMemberFile))) {
+    const DataDir& dir = **held;
+    files = {dir.log_dir(), dir.db_dir(), dir.snapshot_dir(), dir.freshness_record_path(),
+             dir.path() + "/disk-alarm"};
+  }
+  files.push_back(marker);  // It goes last, so that the next start finishes this.
+  for (const std::string& file : files) {
+    std::error_code error;
+    fs::remove_all(file, error);
+    if (error) return DataDirError("remove", file, error.value());
+    if (absl::Status status = SyncDir(path); !status.ok()) return status;
+  }
+  return absl::OkStatus();
+}
+
+absl::Status DataDir::Confirm() {
+  const std::lock_guard lock(writing_);
+  absl::Status status = base::RenameDurably(fmt::format("{}/{}", path_, kTentativeFile),
+                                            fmt::format("{}/{}", path_, kMemberFile), DataDirError);
+  if (status.ok()) is_tentative_ = false;
+  return status;
+}
+
 bool DataDir::IsInUse(const std::string& path) {
+  if (Exists(fmt::format("{}/{}", path, kTentativeFile)))
+    return Exists(fmt::format("{}/{}", path, kMemberFile));
   std::error_code error;
   for (fs::directory_iterator it(path, error), end; !error && it != end; it.increment(error)) {
     const std::string name = it->path().filename().string();
@@ -391,7 +425,7 @@ absl::Status DataDir::Create(base::Runtime* runtime, const Owner& owner) {
 }
 
 absl::Status DataDir::RaiseLevel(uint32_t level) {
-  std::lock_guard lock(raising_);
+  std::lock_guard lock(writing_);
   return level > level_ ? WriteMember(level) : absl::OkStatus();
 }
 
@@ -417,7 +451,8 @@ absl::Status DataDir::WriteMember(uint32_t level) {
     member["given_up"] = owner_.predecessor.given_up;
   }
   const std::string fresh = fmt::format("{}/{}", path_, kMemberFileNew);
-  const std::string final_name = fmt::format("{}/{}", path_, kMemberFile);
+  const std::string final_name =
+      fmt::format("{}/{}", path_, is_tentative_ ? kTentativeFile : kMemberFile);
   absl::Status status = base::WriteSynced(fresh, member.dump(2) + "\n", DataDirError);
   // The three directories must be on disk before the file that vouches for them.
   if (status.ok()) status = SyncDir(path_);
@@ -427,6 +462,7 @@ absl::Status DataDir::WriteMember(uint32_t level) {
 }
 
 absl::Status CheckDataDirIsPresent(const std::string& dir) {
+  if (Exists(fmt::format("{}/{}", dir, kTentativeFile))) return absl::OkStatus();
   const std::string path = fmt::format("{}/{}", dir, kMemberFile);
   struct stat info = {};
   if (stat(path.c_str(), &info) == 0 || errno != ENOENT) return absl::OkStatus();

@@ -5,6 +5,8 @@
 //                    directory this is, and the membership it began with; in format 3 also
 //                    {level, joined_at}; in either, if they apply, {store, replaces, given_up,
 //                    restored_from}, which earlier releases ignore
+//   DIR/tentative.json  the same, in place of member.json, until the member may take part in a new
+//                    cluster (server/start/founding.h); a start discards such a directory
 //   DIR/log/         the Raft log          (storage/log/segmented_log)
 //   DIR/db/          the state machine     (server/apply/state_machine)
 //   DIR/snap/        snapshots on their way in
@@ -87,16 +89,20 @@ class DataDir {
 
   // Creates the directory (not its parents) for `owner`, or takes up an existing one, which must be
   // the same member's; and holds its lock until destroyed. The lock also ends with the process,
-  // however it ends.
+  // however it ends. `tentative` applies only to a directory that is created.
   static absl::StatusOr<std::unique_ptr<DataDir>> Open(base::Runtime* runtime,
-                                                       const std::string& path, const Owner& owner);
+                                                       const std::string& path, const Owner& owner,
+                                                       bool tentative = false);
+  // Empties the directory if it is tentative, so that the flags decide again who the member is.
+  static absl::Status DiscardIfTentative(const std::string& path);
   // Only locks the directory (which is created if need be), for one who repairs it; nothing but the
   // destructor may be called. Same errors.
   static absl::StatusOr<std::unique_ptr<DataDir>> Hold(const std::string& path);
   // The same, but a directory that holds somebody else's files is refused and stays as it was.
   static absl::StatusOr<std::unique_ptr<DataDir>> HoldIfOurs(const std::string& path);
   ~DataDir();
-  // False if there is no such directory, or nothing in it but what a creation cut short leaves.
+  // False if there is no such directory, or nothing in it but what a creation cut short leaves, or
+  // if it is tentative.
   static bool IsInUse(const std::string& path);
   // ResourceExhausted: the file system of `path` has less left.
   static absl::Status CheckFreeSpace(const std::string& path, uint64_t bytes_min);
@@ -125,6 +131,10 @@ class DataDir {
   uint64_t disk_id() const { return disk_id_; }
   // True if this Open made the member.
   bool created() const { return created_; }
+  // While it is, the member must not vote or store an entry.
+  bool is_tentative() const { return is_tentative_.load(); }
+  // Ends that. Atomic, and durable when it returns OK.
+  absl::Status Confirm();
 
   // As in Owner. The level is never below that of the store, nor of a checkpoint of it.
   uint32_t level() const { return level_.load(); }
@@ -144,7 +154,8 @@ class DataDir {
   bool created_ = false;
   Owner owner_;  // as of Open
   std::string created_at_;
-  std::mutex raising_;
+  std::mutex writing_;  // Held while member.json changes.
+  std::atomic<bool> is_tentative_{false};
   std::atomic<uint32_t> level_{0};
 };
 

@@ -315,7 +315,8 @@ constexpr Flag kFlags[] = {
      "this member)",
      [](std::string_view v, Config* c) { return SetCluster(v, &c->initial_cluster); }},
     {"initial-cluster-state", "STATE",
-     "new to bootstrap a cluster, or existing to join a running one (default: new)",
+     "new to bootstrap a cluster once all of its members have started, or existing to join a "
+     "running one (default: new)",
      [](std::string_view v, Config* c) {
        return SetChoice(v, kClusterStates, &c->initial_cluster_state);
      },

@@ -195,6 +195,8 @@ void Health::HandleHealth(const HttpRequest& request, std::shared_ptr<HttpExchan
     LogRefusal(kHealth, reason);
     exchange->Send(PlainError(503, HealthJson(reason)));
   };
+  if (const absl::Status status = sources_.founding(); !status.ok())
+    return answer(fmt::format("RAFT NO LEADER: {}", base::Message(status)));
   const std::set<std::string> excluded = Excluded(request);
   const AlarmSet alarms = sources_.alarms();
   for (const AlarmSet::Alarm& alarm : alarms.alarms()) {
@@ -220,6 +222,7 @@ void Health::HandleChecks(const HttpRequest& request, std::shared_ptr<HttpExchan
   }
   auto round = std::make_shared<Round>(std::move(chosen), request.HasQuery("verbose"), request.path,
                                        std::move(exchange));
+  const absl::Status founding = sources_.founding();
   for (size_t i = 0; i < round->checks().size(); ++i) {
     const auto done = [round, i, all = checks_](absl::Status status) {
       Checks::Outcome& outcome = all->outcomes[round->checks()[i]];
@@ -227,12 +230,15 @@ void Health::HandleChecks(const HttpRequest& request, std::shared_ptr<HttpExchan
       outcome.last = status.ok() ? 1 : 0;
       round->Done(i, std::move(status));
     };
-    switch (kChecks[round->checks()[i]].kind) {
+    const Check& check = kChecks[round->checks()[i]];
+    switch (check.kind) {
       case Check::Kind::kSerializableRead:
-        sources_.read(true, done);
-        break;
       case Check::Kind::kLinearizableRead:
-        sources_.read(false, done);
+        if (!founding.ok() && std::string_view(check.type) == "readyz") {
+          done(founding);
+        } else {
+          sources_.read(check.kind == Check::Kind::kSerializableRead, done);
+        }
         break;
       case Check::Kind::kDataCorruption:
         done(sources_.alarms().Any(AlarmType::kCorrupt)

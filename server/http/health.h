@@ -33,6 +33,8 @@ struct HealthSources {
   using ReadDone = absl::AnyInvocable<void(absl::Status) &&>;
   std::function<void(bool serializable, ReadDone done)> read;
   std::function<raft::ThreadStalls()> stalls;
+  // An error while the member waits for the others of a new cluster. It is only live until then.
+  std::function<absl::Status()> founding = [] { return absl::OkStatus(); };
 };
 
 class Health {

@@ -63,6 +63,7 @@ absl::StatusOr<raft::v1::MembersReply> PeerMemberService::Members(
   reply.set_incarnation(store.incarnation);
   if (store.known()) reply.set_store(store.ToText());
   reply.set_is_unused(!IsInUse(*member_.machine, store));
+  reply.set_has_entries(status.last != Index());
   reply.set_membership(status.membership->Encode());
   reply.set_level(agreed_level_);
   reply.set_keeps_format(agreed_level_ < kMaxClusterVersion);

@@ -219,7 +219,9 @@ void PeerTransportImpl::SetNode(raft::RaftNode* node) {
 }
 
 Topology PeerTransportImpl::topology() {
-  const std::shared_ptr<const raft::Membership> membership = node_.load()->status().membership;
+  const raft::RaftNode* const node = node_.load();
+  if (node == nullptr) return {};
+  const std::shared_ptr<const raft::Membership> membership = node->status().membership;
   Topology topology;
   if (!options_.site.empty()) topology.sites[options_.self] = options_.site;
   {

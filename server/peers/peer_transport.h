@@ -105,7 +105,7 @@ class PeerTransport : public raft::Transport {
   // Once. Until then nobody is dialed and no call is served, so that the node may be
   // started with this transport first. The node must outlive the transport's Stop().
   virtual void SetNode(raft::RaftNode* node) = 0;
-  // Any thread, after SetNode.
+  // Any thread. It is empty until SetNode.
   virtual Topology topology() = 0;
   // Any thread. The member that relays to `to` while there is no stream to it; otherwise `to`.
   virtual NodeId NextHop(NodeId to) = 0;

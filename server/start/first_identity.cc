@@ -97,8 +97,16 @@ absl::StatusOr<Identity> FindIdentity(Messenger* messenger, const Config& config
                                       : joins             ? Join(messenger, config)
                                                           : IdentityOf(config);
   if (!identity.ok() || joins) return identity;
-  if (absl::Status fresh = CheckNeverStarted(messenger, config, *identity); !fresh.ok())
-    return fresh;
+  const std::vector<UrlAnswer> answers = AskOthers(messenger, config, identity->self);
+  if (WasAddedAgain(answers, config, *identity)) return Join(messenger, config);
+  if (absl::Status fresh = CheckNeverStarted(answers, config, *identity); !fresh.ok()) return fresh;
+  identity->is_tentative = !restore.has_value() && !answers.empty();
+  if (identity->is_tentative && config.force_new_cluster) {
+    return absl::FailedPreconditionError(
+        fmt::format("--force-new-cluster needs a member that has data, but {} is empty. Choose "
+                    "another member, or restore a backup",
+                    config.data_dir));
+  }
   if (restore.has_value()) {
     absl::StatusOr<Predecessor> predecessor =
         PredecessorOf(messenger, *restore, identity->cluster_id);

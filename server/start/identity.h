@@ -34,6 +34,8 @@ struct Identity {
   Index joined_at = {};
   protocol::StoreId joined = {};
   Predecessor predecessor = {};
+  // It has no data, and only the other members can tell whether the cluster is new (founding.h).
+  bool is_tentative = false;
 };
 
 NodeId MemberId(std::vector<std::string> peer_urls, std::string_view token);

@@ -79,6 +79,20 @@ std::optional<NodeId> Ourselves(const raft::Membership& membership, const Urls& 
   return found;
 }
 
+// Returns the member at our URLs if the flags made us a first member of that cluster. Its id shows
+// that, because it stays the same when --initial-cluster is updated, and is that of a restored
+// cluster's member too (restore_import.h). One that is about to be restored itself has another
+// cluster id than its flags give, and must not end up in this cluster.
+std::optional<NodeId> OurPlaceIn(const ClusterView& view, const Config& config,
+                                 const Identity& identity) {
+  const raft::Membership& membership = view.membership;
+  if (identity.cluster_id != ClusterId(identity.bootstrap.All()) ||
+      (!membership.Contains(identity.self) && !membership.Removed(identity.self)))
+    return std::nullopt;
+  if (membership.Contains(identity.self)) return identity.self;
+  return Ourselves(membership, Sorted(config.initial_advertise_peer_urls));
+}
+
 // As etcd asks it of a member that joins: --initial-cluster names the members there are, all of
 // them and nobody else. A typing error shows here, and not when the member is needed.
 absl::Status CheckNamesAll(const raft::Membership& membership, const Config& config) {
@@ -115,6 +129,7 @@ absl::StatusOr<ClusterView> Decode(const raft::v1::MembersReply& reply) {
   view.store = StoreIn(reply);
   if (!reply.store().empty()) view.joined = view.store;
   view.linearizable = reply.linearizable();
+  view.has_store = reply.has_entries() || reply.commit() > 0 || view.store.known();
   view.level = reply.data_level();
   if (view.level > 0) view.joined_at = Index(reply.commit());
   absl::StatusOr<raft::Membership> membership = raft::Membership::Decode(reply.membership());
@@ -180,6 +195,11 @@ std::vector<UrlAnswer> AskUrls(Messenger* messenger, const std::vector<std::stri
   return answers;
 }
 
+std::vector<UrlAnswer> AskOthers(Messenger* messenger, const Config& config, NodeId about,
+                                 const JoinTimes& times) {
+  return AskUrls(messenger, OtherUrls(config), about, times.ask);
+}
+
 absl::StatusOr<Identity> IdentityIn(const ClusterView& view, const Config& config) {
   const raft::Membership& membership = view.membership;
   const Urls ours = Sorted(config.initial_advertise_peer_urls);
@@ -215,14 +235,9 @@ absl::StatusOr<Identity> IdentityIn(const ClusterView& view, const Config& confi
 absl::Status CheckNeverStartedIn(const ClusterView& view, const Config& config,
                                  const Identity& identity) {
   if (view.cluster_id != identity.cluster_id) {
-    // The ids of the members come from the flags alone; that of a restored cluster does not
-    // (restore_import.h). So this is our place in the same cluster, restored. One that is about to
-    // be restored itself must not end up in another cluster.
-    const bool from_flags = identity.cluster_id == ClusterId(identity.bootstrap.All());
-    if (from_flags && view.membership.IsVoter(identity.self) &&
-        view.published.contains(identity.self)) {
-      return DataGone(config, AlreadyBootstrapped(config, identity.self, view.cluster_id));
-    }
+    const std::optional<NodeId> place = OurPlaceIn(view, config, identity);
+    if (place.has_value() && view.published.contains(*place))
+      return DataGone(config, AlreadyBootstrapped(config, *place, view.cluster_id));
     return Refuse(
         "member {:x} from --initial-cluster is already running in cluster {:x}, but the flags "
         "describe cluster {:x}. If this member has lost its data, set "
@@ -244,8 +259,7 @@ absl::Status CheckNeverStartedIn(const ClusterView& view, const Config& config,
   if (view.membership.Removed(identity.self)) {
     return Refuse(
         "this member ({:x}) was removed from cluster {:x}, which is still running: to bring it "
-        "back, run `holdfastctl member add {} --peer-urls={}` and start it with "
-        "--initial-cluster-state=existing",
+        "back, run `holdfastctl member add {} --peer-urls={}` and start it again",
         identity.self.value, identity.cluster_id, config.name,
         fmt::join(ToStrings(config.initial_advertise_peer_urls), ","));
   }
@@ -300,10 +314,17 @@ absl::Status CheckNobodyResponds(Messenger* messenger, const std::vector<std::st
   return absl::OkStatus();
 }
 
-absl::Status CheckNeverStarted(Messenger* messenger, const Config& config, const Identity& identity,
-                               const JoinTimes& times) {
-  const std::vector<UrlAnswer> answers =
-      AskUrls(messenger, OtherUrls(config), identity.self, times.ask);
+bool WasAddedAgain(const std::vector<UrlAnswer>& answers, const Config& config,
+                   const Identity& identity) {
+  return std::ranges::any_of(answers, [&](const UrlAnswer& answer) {
+    if (!answer.view.ok()) return false;
+    const std::optional<NodeId> place = OurPlaceIn(*answer.view, config, identity);
+    return place.has_value() && *place != identity.self && !answer.view->MayHaveStarted(*place);
+  });
+}
+
+absl::Status CheckNeverStarted(const std::vector<UrlAnswer>& answers, const Config& config,
+                               const Identity& identity) {
   // Not for one of several: a member with a wrong certificate would keep the sound ones from
   // starting.
   const auto barred = [](const UrlAnswer& answer) { return IsTlsMismatch(answer.view.status()); };

@@ -6,8 +6,8 @@
 // counts from then on.
 // --initial-cluster-state=new: the ids come from the flags. But a member that lost its disk looks
 // just like one that never started, and must not come back under its old id: it may have voted, and
-// acknowledged. So the others are asked here too, once; whoever is not up yet does not matter, for
-// they compare the disk id (peer_transport.h) when they meet us.
+// acknowledged. So the others are asked here too, and it waits for those that are not up yet
+// (founding.h).
 //
 // Threads: one, at start. All peers are asked at once.
 #pragma once
@@ -38,6 +38,7 @@ struct ClusterView {
   raft::Membership membership;
   std::map<NodeId, MemberAttributes> published;
   bool linearizable = false;  // else that member's own view, which may be old
+  bool has_store = false;     // The cluster has had a leader, so that member may have data.
   // What one that joins now has in its DataDir::Owner.
   uint32_t level = 0;
   Index joined_at = {};
@@ -69,11 +70,19 @@ std::vector<UrlAnswer> AskUrls(Messenger* messenger, const std::vector<std::stri
 absl::StatusOr<Identity> Join(Messenger* messenger, const Config& config,
                               const JoinTimes& times = {});
 
-// REQUIRES: config is valid, its state is new, there is no data directory, `identity` is ours.
+// As AskUrls, for the other members in --initial-cluster.
+std::vector<UrlAnswer> AskOthers(Messenger* messenger, const Config& config, NodeId about,
+                                 const JoinTimes& times = {});
+
+// REQUIRES, of both: config is valid, its state is new, there is no data directory, `identity` is
+// ours, and `answers` are those of AskOthers about it.
+// Returns whether this first member was removed and added again, so that it has to join.
+bool WasAddedAgain(const std::vector<UrlAnswer>& answers, const Config& config,
+                   const Identity& identity);
 // FailedPrecondition: the cluster runs already, and this member was part of it, or is not any more;
 // or the others are a different cluster.
-absl::Status CheckNeverStarted(Messenger* messenger, const Config& config, const Identity& identity,
-                               const JoinTimes& times = {});
+absl::Status CheckNeverStarted(const std::vector<UrlAnswer>& answers, const Config& config,
+                               const Identity& identity);
 
 // For a store that is about to replace `store`. FailedPrecondition, saying who it is, if a process
 // at one of `urls` cannot be asked, or is a member of that cluster or of a related store. Only the

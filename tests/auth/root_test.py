@@ -57,8 +57,9 @@ class Bootstrap(WithRootPassword):
                 member.get(serializable=True)
             return NO_NAME in str(caught.exception)
 
-        for member in (b, c):  # The first two members form a majority.
-            member.start()
+        b.start()
+        c.start()
+        for member in (b, c):
             eventually(lambda: auth_is_on(member))
         self.settle()
         a.put("first", c.login())

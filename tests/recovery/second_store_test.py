@@ -314,10 +314,13 @@ class Restored(OperatorTest):
 
 class Joiner(OperatorTest):
     def test_a_voter_that_never_published_its_name_is_rebuilt(self):
-        self.members = [self.new_member(name) for name in "abc"]
-        *running, late = self.members
-        for member in self.members:
-            member.flags.append(self.initial_cluster_flag())
+        # Only a restored cluster starts without one of its voters.
+        self.start_store(1)
+        self.ctl("snapshot", "save", self.folder / "backup")
+        self.kill_store()
+        *running, late = self.new_cluster("xyz")
+        self.restore(self.folder / "backup", self.members, "--copy")
+        shutil.rmtree(late.data)
         for member in running:
             member.start()
         for member in running:

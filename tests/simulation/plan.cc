@@ -210,7 +210,7 @@ class Planner {
                       "SaveSnapshotDuringRebuild", "ReplaceMachine", "AddAndRemoveMember",
                       "ForceNewCluster", "ForceStandby", "ForceLaggard", "ForceAnotherSurvivor",
                       "RestoreBackup", "RestoreElsewhere", "RestoreAfterForce", "RevertDisks",
-                      "RevertOneDisk", "RevertDisksAfterForce"}));
+                      "RevertOneDisk", "RevertDisksAfterForce", "LoseMostDisks"}));
     }
   }
 

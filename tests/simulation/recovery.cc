@@ -528,6 +528,45 @@ void LoseDisk(World& world, Dice dice) {
   kMemberRebuilt.Reach();
 }
 
+void LoseMostDisks(World& world, Dice dice) {
+  const Recovery recovery(world);
+  std::vector<Member*> wiped = world.cluster.Members();
+  Member* const survivor = dice.Pick(wiped);
+  std::erase(wiped, survivor);
+  if (wiped.empty()) return;
+  AwaitCaughtUp(world, survivor);
+  LogStory("stops all members, and starts all but {} with empty disks", survivor->name());
+  Cluster::Disable(survivor);
+  std::ranges::for_each(wiped, Cluster::Disable);
+  for (Member* member : wiped) {
+    fs::remove_all(member->DataDir());
+    member->joins = false;
+    member->may_fail = true;
+    world.cluster.Enable(member);
+    Sleep(dice.Seconds(0, 2));
+  }
+  const auto read_stale = [&world](const Member* member) {
+    auto request = RequestFor<etcdserverpb::RangeRequest>("/started");
+    request.set_serializable(true);
+    return EtcdClient(member->Address(), world.RootUser()).Range(request);
+  };
+  const auto check_wiped = [&] {
+    for (const Moment until = Now() + absl::Seconds(10); Now() < until; Sleep(absl::Seconds(1))) {
+      const Member* const member = dice.Pick(wiped);
+      Judge<"G1/empty-store-serves">().Expect(!IsReady(member) && !read_stale(member).status.ok(),
+                                              "{} serves without its data", member->name());
+    }
+  };
+  check_wiped();
+  LogStory("starts {} with its data", survivor->name());
+  world.cluster.Enable(survivor);
+  check_wiped();
+  world.Await(Judge<"G16/survivor-is-shut-out">(), "a stale read from " + survivor->name(),
+              [&] { return read_stale(survivor).status.ok(); });
+  std::ranges::for_each(wiped, Cluster::Disable);
+  AddLostMembersAgain(world, ForceFrom(world, survivor, dice), dice);
+}
+
 void DamageDisk(World& world, Dice dice) {
   const Recovery recovery(world);
   if (!MayDamageAnother()) return;

@@ -98,6 +98,7 @@ const std::map<std::string_view, StepKind> kStepKinds = {
     {"KillMember", {.plain = KillMember}},
     {"KillService", {.plain = KillService}},
     {"LoseDisk", {.plain = LoseDisk}},
+    {"LoseMostDisks", {.plain = LoseMostDisks}},
     {"LoseQuorumForLong", {.plain = LoseQuorumForLong}},
     {"MakeLoginCacheReadOnly", {.plain = MakeLoginCacheReadOnly, .needs = "accounts"}},
     {"MoveLeader", {.plain = MoveLeader}},

@@ -34,6 +34,8 @@ void MoveWrongClock(World& world, Dice dice);
 // recovery.cc: membership changes and the operator's recovery procedures.
 void MoveLeader(World& world, Dice dice);
 void LoseDisk(World& world, Dice dice);
+// All members but one lose their disks in an outage, and start with the flags of a new cluster.
+void LoseMostDisks(World& world, Dice dice);
 void DamageDisk(World& world, Dice dice);
 // Lets some reads or syncs of one member's disk fail for a while.
 void FailDisk(World& world, Dice dice);

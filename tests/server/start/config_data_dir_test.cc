@@ -65,6 +65,29 @@ TEST_F(DataDirTest, IsMadeOnceAndTakenUpAgain) {
   EXPECT_FALSE((*again)->created());
 }
 
+TEST_F(DataDirTest, IsDiscardedOnlyWhileItIsTentative) {
+  const auto open = [this] {
+    return DataDir::Open(base::Runtime::System(), dir(), Owner(), /*tentative=*/true).value();
+  };
+  {
+    const std::unique_ptr<DataDir> first = open();
+    Write("log/segment", "x");
+    EXPECT_TRUE(first->is_tentative());
+    EXPECT_FALSE(DataDir::IsInUse(dir()));
+    EXPECT_TRUE(CheckDataDirIsPresent(dir()).ok());
+    EXPECT_TRUE(absl::IsFailedPrecondition(DataDir::DiscardIfTentative(dir()))) << "it is locked";
+  }
+  ASSERT_TRUE(DataDir::DiscardIfTentative(dir()).ok());
+  EXPECT_FALSE(fs::exists(dir() + "/log/segment"));
+  ASSERT_TRUE(open()->Confirm().ok());
+  Write("log/segment", "x");
+  Write("tentative.json", "left over");
+  ASSERT_TRUE(DataDir::DiscardIfTentative(dir()).ok());
+  EXPECT_TRUE(fs::exists(dir() + "/log/segment"));
+  EXPECT_FALSE(fs::exists(dir() + "/tentative.json"));
+  EXPECT_FALSE(open()->is_tentative());
+}
+
 TEST_F(DataDirTest, RelativePathsAndALostFoundAreFine) {
   fs::create_directories(dir() + "/lost+found");
   const fs::path before = fs::current_path();

@@ -9,6 +9,7 @@
 #include "base/strings.h"
 #include "holdfast/raft.grpc.pb.h"
 #include "server/config/flags.h"
+#include "server/start/founding.h"
 #include "server/start/join.h"
 #include "storage/damage.h"
 #include "tests/server/peers/test_port.h"
@@ -142,6 +143,55 @@ TEST(Founding, AMemberThatHasRunIsRefused) {
               AllOf(HasSubstr("is already running in cluster 1"), HasSubstr("state=existing")));
 }
 
+// What a and b tell c about a cluster that has had no leader.
+std::vector<UrlAnswer> AnswersWithoutData(const Identity& identity) {
+  std::vector<UrlAnswer> answers;
+  for (const std::string url : {"http://127.0.0.1:1", "http://127.0.0.1:2"}) {
+    ClusterView view;
+    view.cluster_id = identity.cluster_id;
+    view.teller = MemberId({url}, "etcd-cluster");
+    view.membership = identity.bootstrap;
+    answers.push_back({url, view});
+  }
+  return answers;
+}
+
+TEST(Founding, NeedsEveryMemberWithoutDataOrAQuorum) {
+  const Config config = ConfigOf("c", kThree, "new");
+  const Identity identity = *IdentityOf(config);
+  std::vector<UrlAnswer> answers = AnswersWithoutData(identity);
+  const auto why_it_waits = [&] {
+    const absl::Status status = CheckMayFound(answers, config, identity);
+    EXPECT_TRUE(status.ok() || absl::IsUnavailable(status)) << status;
+    return TextOf(status);
+  };
+  EXPECT_EQ(why_it_waits(), "");
+  answers[1].view->has_store = true;
+  EXPECT_THAT(why_it_waits(), HasSubstr("the cluster has data at http://127.0.0.1:2."));
+  answers[1].view = answers[0].view;
+  EXPECT_THAT(why_it_waits(), HasSubstr("b at http://127.0.0.1:2 (another member responds there)"));
+  answers[1].view = absl::UnavailableError("refused");
+  EXPECT_THAT(why_it_waits(), HasSubstr("waiting for b at http://127.0.0.1:2 (refused):"));
+  answers[0].view->has_store = answers[0].view->linearizable = true;
+  EXPECT_EQ(why_it_waits(), "");
+}
+
+TEST(Founding, AFirstMemberThatWasAddedAgainJoins) {
+  const Config config = ConfigOf("c", kThree, "new");
+  Identity identity = *IdentityOf(config);
+  std::vector<UrlAnswer> answers = AnswersWithoutData(identity);
+  EXPECT_FALSE(WasAddedAgain(answers, config, identity));
+  raft::Membership& membership = answers[0].view->membership;
+  membership.voters.erase(identity.self);
+  membership.learners = {kNew};
+  membership.peer_urls[kNew] = {"http://127.0.0.1:3"};
+  EXPECT_FALSE(WasAddedAgain(answers, config, identity)) << "the token is another cluster's";
+  membership.removed = {identity.self};
+  EXPECT_TRUE(WasAddedAgain(answers, config, identity));
+  identity.cluster_id = 1;
+  EXPECT_FALSE(WasAddedAgain(answers, config, identity)) << "it is about to be restored";
+}
+
 // --- the asking ---
 
 // A member that says one thing after another; the last one for ever.
@@ -242,11 +292,6 @@ TEST(Join, AloneThereIsNobodyToAsk) {
       HasSubstr("names no other member"));
 }
 
-TEST(Founding, WhoeverIsNotUpDoesNotMatter) {
-  const Config config = ConfigOf("c", kThree, "new");
-  EXPECT_TRUE(CheckNeverStarted(TestPort().messenger(), config, *IdentityOf(config), kFast).ok());
-}
-
 TEST(Founding, OnePeerThatKnowsUsIsEnough) {
   Teller teller;
   const Config config =
@@ -257,7 +302,8 @@ TEST(Founding, OnePeerThatKnowsUsIsEnough) {
   view.linearizable = false;  // old news is news enough
   view.published[identity.self] = {.name = "c", .client_urls = {}};
   teller.Say({view});
-  EXPECT_THAT(TextOf(CheckNeverStarted(TestPort().messenger(), config, identity, kFast)),
+  const auto answers = AskOthers(TestPort().messenger(), config, identity.self, kFast);
+  EXPECT_THAT(TextOf(CheckMayFound(answers, config, identity)),
               HasSubstr("has already been bootstrapped"));
 }
 
