@@ -157,7 +157,7 @@ class Values(unittest.TestCase):
 
     def test_the_sidecar_names_its_readers_and_no_default(self) -> None:
         settings = json.loads(self.objects({})["ConfigMap", "kv-sidecar"]["data"]["agent.json"])
-        self.assertEqual(set(settings), {"endpoints", "tls", "listen", "prefixes"})
+        self.assertEqual(set(settings), {"endpoints", "tls", "listen", "disk_dir", "prefixes"})
         self.assertEqual((settings["listen"][0]["readers"], settings["prefixes"]), ("anybody", [{"prefix": "/config/"}]))
 
     def test_two_subcharts_share_no_name_and_no_label(self) -> None:
@@ -511,7 +511,8 @@ class Rendered(WithNodes):
         self.sh("kubectl delete -f objects.yaml --ignore-not-found --cascade=foreground")
         self.apply()
         self.sh("kubectl rollout status deployment/holdfast-backup")
-        self.assertEqual((self.value(), self.recorded_state()), ("", "existing"))
+        self.assertIn("no such key", self.sh("! ctl get /config/limits 2>&1"))
+        self.assertEqual(self.recorded_state(), "existing")
 
 
 class Versions(WithNodes):

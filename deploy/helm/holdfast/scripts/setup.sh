@@ -13,14 +13,14 @@ account=/var/run/secrets/kubernetes.io/serviceaccount
 # request METHOD PATH [JSON]. Sets `object` to the response, which is empty if a GET finds nothing.
 # The image has no curl.
 request() {
-  local host=$KUBERNETES_SERVICE_HOST check=-verify_hostname type=json json=${3:-} response status
-  [[ $host == *[a-z]* ]] || check=-verify_ip
+  local host=$KUBERNETES_SERVICE_HOST check=(-verify_hostname) type=json json=${3:-} response status
+  [[ $host == *[a-z]* ]] || check=(-noservername -verify_ip)
   [ "$1" != PATCH ] || type=merge-patch+json
   response=$(printf '%s\r\n' "$1 $2 HTTP/1.0" "Host: $host" "Content-Type: application/$type" \
     "Authorization: Bearer $(<$account/token)" "Content-Length: ${#json}" "" |
     cat - <(printf %s "$json") |
     timeout 30 openssl s_client -quiet -verify_quiet -verify_return_error -CAfile $account/ca.crt \
-      $check "$host" -connect "$host:$KUBERNETES_SERVICE_PORT") ||
+      "${check[@]}" "$host" -connect "$host:$KUBERNETES_SERVICE_PORT") ||
     { echo "no response from the API server at $host" >&2; return 1; }
   status=${response:9:3} object=${response#*$'\r\n\r\n'}
   case "$1 $status" in

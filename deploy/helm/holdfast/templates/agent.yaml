@@ -1,9 +1,11 @@
-{{- /* Takes the root and the listener for services. */}}
+{{- /* Takes the root and the listener for services. The default of disk_dir would need a user that
+       owns the volume or has a home directory. */}}
 {{- define "holdfast.agentSettings" -}}
 {{ dict "endpoints" (include "holdfast.endpoints" (first .) | splitList ",")
         "tls" (dict "ca_file" "/etc/holdfast/tls/ca.crt" "cert_file" "/etc/holdfast/tls/tls.crt"
                     "key_file" "/etc/holdfast/tls/tls.key")
         "listen" (list (last .) (dict "address" "0.0.0.0:2481" "serves" "health"))
+        "disk_dir" "/var/lib/holdfast-agent/copies"
         "prefixes" (first .).Values.agent.prefixes
    | toPrettyJson }}
 {{- end }}
