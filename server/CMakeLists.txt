@@ -75,6 +75,7 @@ add_library(holdfast_server STATIC
   auth/auth_service.cc auth/call_audit.cc auth/deny_file.cc auth/auth_interceptor.cc auth/identities.cc
   auth/jwt_tokens.cc auth/logins.cc auth/operator_files.cc auth/password_pool.cc
   auth/root_recovery.cc auth/rpc_permissions.cc auth/tokens.cc auth/auth_maintenance.cc
+  auth/ended_tokens.cc
   changes/change_plan.cc changes/changed_keys.cc changes/changes_service.cc changes/differences.cc
   changes/history_list.cc changes/revision_lookup.cc
   apply/apply_proposal.cc apply/apply_staging.cc apply/marker_writes.cc apply/revision_metadata.cc

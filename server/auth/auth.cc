@@ -13,7 +13,7 @@ Auth::Auth(AuthHost host, const Options& options)
       pool_(host_.runtime, {.cost = options.bcrypt_cost}),
       handler_(&host_, &pool_, options.password_min_length),
       auth_service_(NewAuthService(&handler_, &logins_)),
-      access_service_(NewAccessService(&handler_)),
+      access_service_(NewAccessService(&handler_, identities_.ended_tokens())),
       deny_file_(options.data_dir),
       maintenance_(&host_, &blocking_calls_, options.root_hash),
       recovery_(&host_, &blocking_calls_, options.data_dir) {

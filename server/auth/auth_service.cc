@@ -6,6 +6,7 @@
 
 #include "etcd/auth.pb.h"
 #include "holdfast/access.pb.h"
+#include "server/auth/identities.h"
 #include "wire/etcd/etcd_errors.h"
 
 namespace holdfast::server {
@@ -59,9 +60,9 @@ void FillPermissions(const AuthRole& role, pb::AuthRoleGetResponse* response) {
   }
 }
 
-void FillReadable(const CallerPermissions& permissions, v1::Readable* out) {
-  permissions.ForEachReadable(
-      [out](std::string_view begin, std::string_view end, uint64_t max_age_ms) {
+void FillPermitted(const CallerPermissions& permissions, AccessMode mode, v1::Readable* out) {
+  permissions.ForEachPermitted(
+      mode, [out](std::string_view begin, std::string_view end, uint64_t max_age_ms) {
         v1::Readable::Interval* const interval = out->add_intervals();
         interval->set_begin(std::string(begin));
         interval->set_end(std::string(end));
@@ -240,12 +241,13 @@ class AuthService final : public RpcService {
 
 class AccessService final : public RpcService {
  public:
-  explicit AccessService(AuthHandler* handler)
-      : RpcService("holdfast.v1.Access"), handler_(handler) {
+  AccessService(AuthHandler* handler, EndedTokens* ended_tokens)
+      : RpcService("holdfast.v1.Access"), handler_(handler), ended_tokens_(ended_tokens) {
     Serve("WhoAmI", &AccessService::WhoAmI);
     Serve("SetLimit", &AccessService::SetLimit);
     Serve("Limits", &AccessService::Limits);
     Serve("EndTokens", &AccessService::EndTokens);
+    Serve("LogOut", &AccessService::LogOut);
     Serve("RotateKey", &AccessService::RotateKey);
   }
 
@@ -261,7 +263,10 @@ class AccessService final : public RpcService {
         for (const std::string& role : permissions.tables().RolesOf(*user)) out->add_roles(role);
         out->set_by_certificate(context->caller().password_id == 0);
         out->set_max_age_ms(user->max_age_ms());
-        if (in->with_readable()) FillReadable(permissions, out->mutable_readable());
+        if (in->with_readable()) {
+          FillPermitted(permissions, AccessMode::kRead, out->mutable_readable());
+          FillPermitted(permissions, AccessMode::kWrite, out->mutable_writable());
+        }
       }
       return permissions.CheckUser();
     };
@@ -309,12 +314,24 @@ class AccessService final : public RpcService {
         out->mutable_header());
   }
 
+  Reactor* LogOut(CallContext* context, const v1::LogOutRequest*, v1::LogOutResponse* out) {
+    const std::string_view token = TokenOf(*context);
+    if (token.empty()) return FinishWith(context, grpc::Status());
+    Reactor* const reactor = context->DefaultReactor();
+    ended_tokens_->End(token, [reactor, out](uint32_t members_missed) {
+      out->set_members_missed(members_missed);
+      reactor->Finish(grpc::Status());
+    });
+    return reactor;
+  }
+
   Reactor* RotateKey(CallContext* context, const v1::RotateKeyRequest*,
                      v1::RotateKeyResponse* out) {
     return handler_->Change(context, WithNewKey(Change::ROTATE_KEY), out->mutable_header());
   }
 
   AuthHandler* const handler_;
+  EndedTokens* const ended_tokens_;
 };
 
 }  // namespace
@@ -323,8 +340,8 @@ std::unique_ptr<RpcService> NewAuthService(AuthHandler* handler, Logins* logins)
   return std::make_unique<AuthService>(handler, logins);
 }
 
-std::unique_ptr<RpcService> NewAccessService(AuthHandler* handler) {
-  return std::make_unique<AccessService>(handler);
+std::unique_ptr<RpcService> NewAccessService(AuthHandler* handler, EndedTokens* ended_tokens) {
+  return std::make_unique<AccessService>(handler, ended_tokens);
 }
 
 }  // namespace holdfast::server

@@ -33,6 +33,7 @@ TokenCheckResult Identities::Identify(const CallContext& context, const AuthTabl
     return {relayed};
   const std::string_view token = TokenOf(context);
   if (token.empty()) return {ByCertificate(context, tables)};
+  if (tables.enabled() && ended_tokens_.Contains(token)) return {};
   if (tables.enabled() && !Tokens::LooksLikeToken(token)) return ByJwt(token, tables);
   TokenCheckResult verdict = tokens_.Check(token, tables, member_.machine->logged_time_ms());
   // With auth disabled, a token identifies no user. It may still show that auth was just enabled.

@@ -13,6 +13,7 @@
 
 #include "absl/status/statusor.h"
 #include "server/apply/state_machine.h"
+#include "server/auth/ended_tokens.h"
 #include "server/auth/jwt_tokens.h"
 #include "server/auth/tokens.h"
 #include "server/rpc/member_context.h"
@@ -59,6 +60,7 @@ class Identities {
   // stay in use.
   bool jwt_keys_failing() const { return jwt_keys_failing_; }
   const Tokens& tokens() const { return tokens_; }
+  EndedTokens* ended_tokens() { return &ended_tokens_; }
 
  private:
   // Only JWTs use the wall clock, because other programs that issue or verify them do.
@@ -74,6 +76,7 @@ class Identities {
   const Options options_;
   const MemberContext member_;
   Tokens tokens_;
+  EndedTokens ended_tokens_{member_};
   // Held while the key files are read. It is separate so that no call waits for the disk.
   std::mutex load_mutex_;
   // The fingerprint of the key files at the last attempt to load them.

@@ -149,6 +149,7 @@ constexpr RpcPermission kRpcPermissions[] = {
     {"/etcdserverpb.Auth/RoleGrantPermission", RootOnly},
     {"/etcdserverpb.Auth/RoleRevokePermission", RootOnly},
     {"/holdfast.v1.Access/WhoAmI", AnyUser},
+    {"/holdfast.v1.Access/LogOut", AnyUser},
     {"/holdfast.v1.Access/SetLimit", RootOnly},
     {"/holdfast.v1.Access/Limits", RootOnly},
     {"/holdfast.v1.Access/EndTokens", RootOnly},

@@ -36,6 +36,8 @@ inline constexpr std::string_view kSnapshotPath = "/holdfast.raft.v1.Peer/Instal
 inline constexpr std::string_view kCensusPath = "/holdfast.raft.v1.PeerRollouts/Census";
 // The unary call that asks a member for its part of `holdfastctl doctor`.
 inline constexpr std::string_view kCheckupPath = "/holdfast.raft.v1.PeerOverview/Checkup";
+// The unary call that tells a member of a token whose holder has logged out.
+inline constexpr std::string_view kEndTokenPath = "/holdfast.raft.v1.PeerAuth/EndToken";
 
 // Returns FailedPrecondition if the binary of `member` is too old for the cluster version of the
 // data (Auth G2), that is, if `supported_version`, the highest that the binary supports, is below

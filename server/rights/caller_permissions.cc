@@ -145,15 +145,14 @@ absl::Status CallerPermissions::CheckReadPrefix(std::string_view prefix) const {
   return CheckKeys(AccessMode::kRead, storage::KeySpan::Of(prefix, base::PrefixEnd(prefix)));
 }
 
-void CallerPermissions::ForEachReadable(ReadableVisitor visit) const {
+void CallerPermissions::ForEachPermitted(AccessMode mode, IntervalVisitor visit) const {
   for (const GrantedRole& granted : roles_) {
     const uint64_t max_age_ms = granted.role != nullptr ? granted.role->record.max_age_ms() : 0;
     if (granted.is_root) {
       visit(storage::KeySpan::kZero, KeyIntervals::kUnbounded, max_age_ms);
     } else if (granted.role != nullptr) {
-      granted.keys(AccessMode::kRead).ForEach([&](std::string_view begin, std::string_view end) {
-        visit(begin, end, max_age_ms);
-      });
+      granted.keys(mode).ForEach(
+          [&](std::string_view begin, std::string_view end) { visit(begin, end, max_age_ms); });
     }
   }
 }

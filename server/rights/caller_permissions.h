@@ -62,12 +62,12 @@ class CallerPermissions {
   // Requires that the user's roles together permit this access to the whole range.
   absl::Status CheckKeys(AccessMode mode, storage::KeySpan keys) const;
   absl::Status CheckReadPrefix(std::string_view prefix) const;
-  // ForEachReadable visits each interval that one of the user's roles may read, with that role's
+  // ForEachPermitted visits each interval that one of the user's roles may use, with that role's
   // age limit, or 0 if it has none. An empty `end` means no upper bound. It visits nothing if
   // user() is null, even if everything is permitted, and it does not apply CheckUser.
-  using ReadableVisitor =
+  using IntervalVisitor =
       absl::FunctionRef<void(std::string_view begin, std::string_view end, uint64_t max_age_ms)>;
-  void ForEachReadable(ReadableVisitor visit) const;
+  void ForEachPermitted(AccessMode mode, IntervalVisitor visit) const;
   // Checks all keys that the request names. It does not check the keys attached to the request's
   // leases, which only the store knows: use CheckLease for those.
   template <class Request>

@@ -26,7 +26,7 @@ BUILD, SOURCE = Path(sys.argv[1]).resolve(), Path(sys.argv[2]).resolve()
 DENIED, NO_NAME, BAD_TOKEN = (f"etcdserver: {text}" for text in ("permission denied", "user name is empty", "invalid auth token"))
 OPEN = {"Auth/Authenticate", "Auth/AuthStatus", "Health/Check", "Health/Watch"}
 # These methods do not deny an empty request from a user without roles.
-OPEN_TO_USERS = re.compile(r"KV/(?!Compact)|Lease/|Sessions/|Exchange/|Mirror/Report|Maintenance/(Status|Alarm)|Access/WhoAmI"
+OPEN_TO_USERS = re.compile(r"KV/(?!Compact)|Lease/|Sessions/|Exchange/|Mirror/Report|Maintenance/(Status|Alarm)|Access/(WhoAmI|LogOut)"
                            r"|Cluster/MemberList|Members/MemberRoles|Election/(Proclaim|Resign)|Lock/Unlock"
                            r"|Overview/|Changes/(Restore|Repairs)|Rollouts/")
 
@@ -105,7 +105,7 @@ class Auth(OneMember):
     def assert_every_method_is_guarded(self, *flags):
         self.start(*flags)
         _, _, bob = self.enable_auth_with_users()
-        methods = list(client_methods())
+        methods = sorted(client_methods(), key=lambda one: one[1] == "Access/LogOut")  # That one ends the token.
         self.assertGreater(len(methods), 60)
         for package, method in methods:
             for token, text in (("", NO_NAME), (bob.token[:-1], BAD_TOKEN), (bob.token, DENIED)):

@@ -78,6 +78,7 @@ const std::vector<GatewayRoute>& GatewayRoutes() {
       {"/v3/holdfast/rollout/mark-bad", "holdfast.v1.Rollouts.MarkBad"},
       {"/v3/holdfast/overview", "holdfast.v1.Overview.Get"},
       {"/v3/holdfast/whoami", "holdfast.v1.Access.WhoAmI"},
+      {"/v3/holdfast/logout", "holdfast.v1.Access.LogOut"},
   };
   return *routes;
 }
