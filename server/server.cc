@@ -440,7 +440,7 @@ void ServerImpl::MakeComponents(const absl::StatusOr<std::string>& root_hash) {
                                     .resolve_revision = resolve_revision});
   Add<OverviewService>(OverviewService::Options{
       .data_dir = config_.data_dir,
-      .clients = std::bind_front(&ClientTable::Visit, mirrors->client_table()),
+      .clients = std::bind_front(&ClientTable::VisitWithCurrentLinks, mirrors->client_table()),
       .topology = [this] { return replica_->topology(); },
       .client_table = mirrors->client_table(),
       .setup = {.platform = config_.is_in_kubernetes ? kKubernetes : kSystemd,

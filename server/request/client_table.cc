@@ -3,6 +3,7 @@
 #include <fmt/format.h>
 
 #include <algorithm>
+#include <optional>
 #include <utility>
 #include <vector>
 
@@ -196,10 +197,30 @@ void ClientTable::VisitConnected(const MirrorVisitor& visit) {
   const base::ClockSample now = clock_->Sample();
   for (const auto& client : all) {
     for (int i = 0; i < client->report.prefixes_size(); ++i) {
-      const v1::PrefixReport& mirror = client->report.prefixes(i);
-      if (client->watched[i] && !watches().Has(mirror.prefix(), client->peer)) continue;
-      visit(client->report, mirror, client->peer, base::Elapsed(client->heard, now));
+      if (HasDisconnected(*client, i)) continue;
+      visit(client->report, client->report.prefixes(i), client->peer,
+            base::Elapsed(client->heard, now));
     }
+  }
+}
+
+bool ClientTable::HasDisconnected(const Client& client, int mirror) const {
+  return client.watched[mirror] &&
+         !watches().Has(client.report.prefixes(mirror).prefix(), client.peer);
+}
+
+void ClientTable::VisitWithCurrentLinks(const Visitor& visit) {
+  const auto all = Current();
+  const base::ClockSample now = clock_->Sample();
+  for (const auto& client : all) {
+    std::optional<v1::ReportRequest> changed;
+    for (int i = 0; i < client->report.prefixes_size(); ++i) {
+      if (!HasDisconnected(*client, i)) continue;
+      if (!changed.has_value()) changed = client->report;
+      changed->mutable_prefixes(i)->set_link("disconnected");
+    }
+    visit(changed.has_value() ? *changed : client->report, client->peer,
+          base::Elapsed(client->heard, now));
   }
 }
 

@@ -57,6 +57,8 @@ class ClientTable {
   using Visitor = std::function<void(const v1::ReportRequest& report, std::string_view peer,
                                      absl::Duration heard_ago)>;
   void Visit(const Visitor& visit);
+  // Likewise, but a mirror whose watch on this member has ended since has the link `disconnected`.
+  void VisitWithCurrentLinks(const Visitor& visit);
   // Visits each mirror, except those whose watch on this member has ended since their report.
   using MirrorVisitor = std::function<void(const v1::ReportRequest&, const v1::PrefixReport&,
                                            const std::string& peer, absl::Duration heard_ago)>;
@@ -99,6 +101,7 @@ class ClientTable {
   using Clients = std::list<std::shared_ptr<const Client>>;
 
   std::vector<std::shared_ptr<const Client>> Current();
+  bool HasDisconnected(const Client& client, int mirror) const;
   void Remove(Clients::iterator client);
   void Expire();
   void Remember(const Client& client, bool has_left);

@@ -83,7 +83,11 @@ class CensusWriter {
     mirror_state.set_source(mirror.source());
     mirror_state.set_disk_failing(mirror.disk_failing());
     mirror_state.set_refused_revision(mirror.refused_revision());
-    if (mirror.refused_revision() != 0) mirror_state.set_refused_why(mirror.refused_why());
+    if (mirror.refused_revision() != 0) {
+      mirror_state.set_refused_why(mirror.refused_why());
+      // Libraries before 0.15.0 do not say what holds an update back.
+      mirror_state.set_ignores_accept(!mirror.hold().empty() && !mirror.awaits_accept());
+    }
     bytes_ += kEntryHeadBytes + mirror_state.ByteSizeLong();
     return interned_[KeyOf(mirror_state.name(), mirror_state)] = {.index = index};
   }
@@ -119,6 +123,7 @@ void AddToGroup(const ClientCensus::Client& client, const ClientCensus::Saying& 
   if (mirror_state.refused_revision() > group->refused_revision()) {
     group->set_refused_revision(mirror_state.refused_revision());
     group->set_refused_why(mirror_state.refused_why());
+    group->set_ignores_accept(mirror_state.ignores_accept());
   }
   if (!client.peer().empty() && group->peers_size() < kGroupPeersMax &&
       std::ranges::count(group->peers(), client.peer()) == 0) {
