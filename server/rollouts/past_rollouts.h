@@ -13,8 +13,8 @@
 
 namespace holdfast::server {
 
-// Returns the waiting rollout (proposed but not started), the current one and up to `past` earlier
-// ones, newest first. Returns an error if the disk read fails.
+// Returns the waiting rollout (proposed but not started), the current one and up to `past` that
+// have ended, even without a start, newest first. Returns an error if the disk read fails.
 absl::StatusOr<std::vector<v1::Rollout>> ListRollouts(const storage::MvccStore::View& view,
                                                       const StagedPrefix& staged, size_t past);
 
