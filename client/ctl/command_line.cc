@@ -887,7 +887,10 @@ std::string UsageText(const CLI::App& app, const CLI::ParseError& error) {
   const std::vector<std::string> unknown = app.remaining(true);
   std::string text = error.what();
   if ((extras || missing) && !unknown.empty()) {
-    text = ExtraArgumentMessage(app, unknown.front());
+    // An extra argument may be a password, which must not be repeated.
+    const bool is_secret = RedactExtraArgument(app, unknown.back()) == "...";
+    text = is_secret ? "" : RightOrderOf(command, unknown);
+    if (text.empty()) text = ExtraArgumentMessage(app, unknown.front());
   } else if (missing && command.get_require_subcommand_min() > 0) {
     text =
         fmt::format("a command is missing: {} has {}", name, fmt::join(CommandsOf(command), ", "));

@@ -2,9 +2,14 @@
 
 #include <memory>
 #include <string>
+#include <vector>
+
+#include <fmt/format.h>
+#include <fmt/ranges.h>
 
 #include "absl/strings/ascii.h"
 #include "absl/time/clock.h"
+#include "base/shell_line.h"
 #include "base/strings.h"
 #include "client/call/wire.h"
 #include "client/ctl/changes/moment.h"
@@ -104,7 +109,10 @@ void AddDiff(CLI::App& app, ChangesArgs& args) {
   const CLI::Option* const prefix =
       AddScope(diff, args, "Only keys with this prefix; default: all keys");
   AddShowSecrets(diff, args);
-  diff.callback([&args, from, to, prefix] {
+  diff.callback([&args, &diff, from, to, prefix] {
+    if (const std::string order = CanOnlyBePrefix(*from) ? RightOrderOf(diff, {}) : "";
+        !order.empty())
+      throw CLI::ValidationError(order);
     args.from = MomentOrThrow("FROM", *from);
     const bool has_prefix = prefix->count() > 0;
     if (!has_prefix && CanOnlyBePrefix(*to)) {
@@ -166,6 +174,38 @@ void AddUndo(CLI::App& app, CommandLine& line) {
 }
 
 }  // namespace
+
+std::string RightOrderOf(const CLI::App& command, const std::vector<std::string>& extras) {
+  const bool is_diff = command.get_name() == "diff";
+  if (!is_diff && (command.get_name() != "rollback" || command.count("--to") > 0)) return "";
+  std::vector<std::string> words;
+  for (const CLI::Option* const option : command.get_options()) {
+    if (option->get_positional()) words.append_range(option->results());
+  }
+  for (const std::string& extra : extras) {
+    if (extra.starts_with("--to=")) {
+      words.push_back(extra.substr(extra.find('=') + 1));
+    } else if (extra != "--to") {
+      words.push_back(extra);
+    }
+  }
+  std::vector<std::string> moments;
+  std::vector<std::string> prefixes;
+  for (const std::string& word : words) {
+    if (!CanOnlyBePrefix(word) && !ParseMoment(word, absl::Now()).ok()) return "";
+    (CanOnlyBePrefix(word) ? prefixes : moments).push_back(base::ShellWord(word));
+  }
+  if (moments.empty() || moments.size() > (is_diff ? 2U : 1U) || prefixes.size() > 1) return "";
+  if (!is_diff) {
+    return fmt::format(
+        "rollback takes its revision or time with --to: holdfastctl rollback {} --to {}",
+        prefixes.empty() ? "PREFIX" : prefixes.front(), moments.front());
+  }
+  moments.append_range(prefixes);
+  return fmt::format(
+      "diff takes its revisions or times first, without an option: holdfastctl diff {}",
+      fmt::join(moments, " "));
+}
 
 std::string CheckReasonOption(const std::string& text) {
   // `--why $UNSET --dry-run` must not take --dry-run as the reason and make a real change.

@@ -1,6 +1,9 @@
 // Declares the options of holdfastctl history, diff, rollback, undo and accept.
 #pragma once
 
+#include <string>
+#include <vector>
+
 #include "client/ctl/command_line.h"
 
 namespace holdfast::ctl {
@@ -15,5 +18,9 @@ void DeclareChanges(CLI::App& app, CommandLine& line);
 CLI::Option* AddWhy(CLI::App& command, Common& common);
 // Returns why `text` is not a valid reason for the history, or "" if it is valid.
 std::string CheckReasonOption(const std::string& text);
+
+// If `command` is `diff` or `rollback`, and its arguments with the unexpected `extras` are in the
+// form of the other, returns a message with the right command line. Otherwise returns "".
+std::string RightOrderOf(const CLI::App& command, const std::vector<std::string>& extras);
 
 }  // namespace holdfast::ctl
