@@ -77,7 +77,8 @@ add_library(holdfast_server STATIC
   auth/root_recovery.cc auth/rpc_permissions.cc auth/tokens.cc auth/auth_maintenance.cc
   auth/ended_tokens.cc
   changes/change_plan.cc changes/changed_keys.cc changes/changes_service.cc changes/differences.cc
-  changes/history_list.cc changes/revision_lookup.cc
+  changes/history_list.cc changes/revision_lookup.cc changes/plan_warnings.cc
+  changes/revocations.cc rollouts/steering_plan.cc
   apply/apply_proposal.cc apply/apply_staging.cc apply/marker_writes.cc apply/revision_metadata.cc
   apply/credential_prefixes.cc rollouts/failed_changes.cc rollouts/fleet_status.cc rollouts/steering.cc
   rollouts/chosen_mirrors.cc rollouts/trial_decision.cc rollouts/verdicts.cc
@@ -106,7 +107,7 @@ target_link_libraries(holdfast_server
          holdfast_messages holdfast_mvcc holdfast_raft_log holdfast_raft holdfast_recovery_request
          absl::any_invocable absl::flat_hash_set absl::function_ref absl::hash
          absl::inlined_vector absl::span
-  PRIVATE holdfast_deps::prometheus-cpp-core OpenSSL::Crypto holdfast_deps::xxhash)
+  PRIVATE holdfast_account_changes holdfast_deps::prometheus-cpp-core OpenSSL::Crypto holdfast_deps::xxhash)
 
 # Unlike a program's own source, an object library uses the precompiled headers.
 add_library(holdfastd_main OBJECT main.cc)

@@ -419,9 +419,10 @@ void ServerImpl::MakeComponents(const absl::StatusOr<std::string>& root_hash) {
                     .bcrypt_cost = config_.bcrypt_cost,
                     .password_min_length = config_.password_min_length,
                     .root_hash = root_hash}));
-  Add<ChangesService>();
-  Add<Rollouts>(config_.site, config_.max_request_bytes,
-                std::bind_front(&ClientTable::FindRevocations, mirrors->client_table()), board);
+  Rollouts* const rollouts =
+      Add<Rollouts>(config_.site, config_.max_request_bytes,
+                    std::bind_front(&ClientTable::FindRevocations, mirrors->client_table()), board);
+  Add<ChangesService>(std::bind_front(&Rollouts::FindCredentials, rollouts));
   Add<LimitedPrefixes>();
   Add<Leases>(Leases::Options{
       .heartbeat_interval = config_.heartbeat_interval,

@@ -53,8 +53,6 @@ add_library(holdfast_ctl STATIC
   changes/interrupt_message.cc
   changes/line_diff.cc
   changes/moment.cc
-  changes/plan_warnings.cc
-  changes/restored_access.cc
   changes/revert_command.cc
   # apply, export
   files/apply_command.cc
@@ -98,7 +96,7 @@ target_include_directories(holdfast_ctl PUBLIC ${PROJECT_SOURCE_DIR})
 target_link_libraries(holdfast_ctl PUBLIC
   holdfast::holdfast holdfast_api holdfast_warnings spdlog::spdlog
   nlohmann_json::nlohmann_json CLI11::CLI11 holdfast_terminal
-  PRIVATE holdfast_certificate holdfast_recovery_request holdfast_key_files crypt OpenSSL::Crypto
+  PRIVATE holdfast_account_changes holdfast_certificate holdfast_recovery_request holdfast_key_files crypt OpenSSL::Crypto
           holdfast_deps::yaml tomlplusplus::tomlplusplus)
 
 add_executable(holdfastctl main.cc)

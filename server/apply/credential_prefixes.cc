@@ -16,8 +16,9 @@ void AddCredentialPrefix(const std::string& prefix, const std::string& who,
 }
 
 bool IsCredentialKey(const CredentialPrefixes& credentials, std::string_view key) {
-  return std::ranges::any_of(credentials,
-                             [key](const auto& one) { return key.starts_with(one.first); });
+  const auto holds_key = [key](std::string_view prefix) { return key.starts_with(prefix); };
+  return std::ranges::any_of(kWellKnownCredentialPrefixes, holds_key) ||
+         std::ranges::any_of(credentials, holds_key, &CredentialPrefixes::value_type::first);
 }
 
 std::string CredentialPrefixMessage(const CredentialPrefixes::value_type& credentials) {

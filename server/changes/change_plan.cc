@@ -9,12 +9,15 @@
 #include <vector>
 
 #include "base/user_text.h"
+#include "protocol/account_changes.h"
 #include "protocol/large_values.h"
 #include "server/apply/marker_keys.h"
 #include "server/apply/marker_writes.h"
 #include "server/changes/changed_keys.h"
 #include "server/changes/differences.h"
+#include "server/changes/plan_warnings.h"
 #include "server/changes/revision_lookup.h"
+#include "server/changes/revocations.h"
 #include "server/request/write_metadata.h"
 
 namespace holdfast::server {
@@ -74,6 +77,11 @@ std::optional<protocol::Manifest> ManifestOf(const ChangedKey& changed) {
   return protocol::Manifest::Decode(changed.older->value);
 }
 
+void HideSecret(const std::string& key, v1::Difference::Side* side) {
+  if (auto hidden = protocol::WithSecretHidden(key, side->value()))
+    side->set_value(*std::move(hidden));
+}
+
 class RestorePlanner {
  public:
   RestorePlanner(HistorySearch* search, const PlanContext& context,
@@ -91,16 +99,20 @@ class RestorePlanner {
   absl::Status ChooseTask();
   absl::Status ChooseUndo();
   absl::Status ChooseResumed();
+  absl::Status VisitKeys();
   bool VisitKey(const ChangedKey& changed);
+  void List(const ChangedKey& changed, std::string why, v1::KeyList* list);
   absl::Status CheckNoConflict(const ChangedKey& changed);
   // Returns whether the key must be written in a revision of its own (Changes H11).
   bool NeedsOwnRevision(std::string_view key) const;
   // Assigns the key to a batch. Returns true if that is the batch being planned.
   bool AssignToBatch(const ChangedKey& changed);
-  void AddWrite(const ChangedKey& changed);
+  void AddWrite(const ChangedKey& changed, bool is_credential);
   bool IsNeededPart(const ChangedKey& part, const Upload& upload);
   void RequireParts(const Upload& upload, size_t parts, bool expires);
   absl::Status DescribeTarget();
+  absl::Status FinishDryRun();
+  absl::Status CheckMayRunInBatches();
   absl::Status AddRollbackMarker();
   absl::Status AddOwnApproval();
   // Returns the marker of the unfinished rollback that this one resumes or replaces, or null.
@@ -114,6 +126,10 @@ class RestorePlanner {
   DifferencePage page_;
   std::vector<RollbackMarker> markers_;
   v1::Repair task_;  // The rollback's state before this batch.
+  CredentialPrefixes credentials_;
+  std::optional<OverruledRollouts> rollouts_;  // Only in a dry run.
+  size_t listed_bytes_ = 0;
+  int64_t kubernetes_keys_ = 0;
   ChangePlan plan_;
   etcdserverpb::TxnRequest missing_parts_;  // Of large values. They are written first.
   size_t missing_bytes_ = 0;
@@ -132,18 +148,7 @@ absl::StatusOr<ChangePlan> RestorePlanner::Run() {
   if (!markers.ok()) return markers.status();
   markers_ = *std::move(markers);
   if (absl::Status status = ChooseTask(); !status.ok()) return status;
-  const int64_t newer = task_.undo() ? task_.to_revision() + 1 : search_->state().revision;
-  absl::Status status = ForEachChangedKey(
-      search_, scope_, task_.to_revision(), newer, task_.next_key(),
-      [this](const ChangedKey& changed) {
-        if (!HasExpired(changed.older, context_.cluster_time) || WasRenewed(changed)) {
-          return VisitKey(changed);
-        }
-        ChangedKey without_old_version = changed;
-        without_old_version.older.reset();
-        return VisitKey(without_old_version);
-      },
-      /*only_a_few=*/request_.resume() && NeedsOwnRevision(task_.next_key()));
+  absl::Status status = VisitKeys();
   if (!status.ok()) return status;
   const RollbackMarker* const marker = OwnMarker();
   // The same rollback keeps its first revision, even if its first call is sent again.
@@ -153,8 +158,7 @@ absl::StatusOr<ChangePlan> RestorePlanner::Run() {
   }
   if (status = DescribeTarget(); !status.ok()) return status;
   if (request_.dry_run()) {
-    // The marker key has to be deleted even if no key is left to restore.
-    response_->set_parts(std::max<int64_t>(batches_, marker != nullptr ? 1 : 0));
+    if (status = FinishDryRun(); !status.ok()) return status;
     return ChangePlan();
   }
   status = AddOwnApproval();
@@ -171,7 +175,7 @@ absl::StatusOr<ChangePlan> RestorePlanner::Run() {
     AddDelete(RollbackMarkerKey(marker->rollback.prefix()), &plan_.txn);
   }
   plan_.note.set_kind(task_.undo() ? Note::UNDO : Note::ROLLBACK);
-  plan_.note.set_revision(task_.undo() ? newer : task_.to_revision());
+  plan_.note.set_revision(task_.to_revision() + (task_.undo() ? 1 : 0));
   plan_.note.set_why(task_.why());
   return std::move(plan_);
 }
@@ -235,6 +239,40 @@ absl::Status RestorePlanner::ChooseResumed() {
   return absl::OkStatus();
 }
 
+absl::Status RestorePlanner::VisitKeys() {
+  // The batches share one answer, because a member that is down delays each question.
+  if (!task_.undo() && !request_.resume()) {
+    for (const auto& [prefix, who] : context_.find_credentials(scope_.prefix()))
+      task_.add_credential_prefixes(prefix);
+  }
+  for (const std::string& prefix : task_.credential_prefixes()) credentials_.try_emplace(prefix);
+  if (request_.dry_run()) {
+    rollouts_.emplace(search_, scope_);
+    if (!task_.undo()) rollouts_->AddScope(scope_);
+  }
+  const int64_t newer = task_.undo() ? task_.to_revision() + 1 : search_->state().revision;
+  return ForEachChangedKey(
+      search_, scope_, task_.to_revision(), newer, task_.next_key(),
+      [this](const ChangedKey& changed) {
+        if (!HasExpired(changed.older, context_.cluster_time) || WasRenewed(changed)) {
+          return VisitKey(changed);
+        }
+        ChangedKey without_old_version = changed;
+        without_old_version.older.reset();
+        return VisitKey(without_old_version);
+      });
+}
+
+void RestorePlanner::List(const ChangedKey& changed, std::string why, v1::KeyList* list) {
+  list->set_count(list->count() + 1);
+  listed_bytes_ += changed.key.size() + why.size();
+  if (listed_bytes_ > kKeyListBytesMax) return;
+  v1::KeyList::Key* const listed = list->add_keys();
+  listed->set_key(std::string(changed.key));
+  listed->set_why(std::move(why));
+  listed->set_revision(changed.last_revision);
+}
+
 bool RestorePlanner::VisitKey(const ChangedKey& changed) {
   // This check comes first, so that nothing is revealed about a key that the caller may not read.
   if (task_.undo() && !search_->UpdateStatus(MayChange(*context_.permissions,
@@ -251,20 +289,32 @@ bool RestorePlanner::VisitKey(const ChangedKey& changed) {
   const std::optional<Upload> upload = Upload::OfPart(changed.key);
   if (upload.has_value() && !IsNeededPart(changed, *upload)) return search_->status().ok();
   v1::Tally* const tally = response_->mutable_tally();
+  const bool is_counted = request_.dry_run() || next_key_.empty();
   // Leased keys are skipped, so that a dead client's lock does not come back and a live service's
   // registration is not removed (Changes H7).
   if (WasRenewed(changed) || Leased(changed.now) || Leased(changed.older) ||
       Leased(changed.newer)) {
-    if (request_.dry_run() || next_key_.empty()) tally->set_leased(tally->leased() + 1);
+    if (!is_counted) return true;
+    tally->set_leased(tally->leased() + 1);
+    List(changed, WasRenewed(changed) ? "only its TTL was renewed" : "it has or had a lease",
+         response_->mutable_skipped());
     return true;
+  }
+  const AccessChange access = AccessChangeOf(search_, credentials_, changed, task_.to_revision());
+  if (!access.regained.empty() && !task_.undo()) {
+    if (is_counted) List(changed, "otherwise " + access.regained, response_->mutable_skipped());
+    return search_->status().ok();
   }
   if (!search_->UpdateStatus(CheckNoConflict(changed))) return false;
   const bool in_this_batch = AssignToBatch(changed);
   if (request_.dry_run() || in_this_batch) CountDifference(changed.now, changed.older, tally);
-  if (request_.dry_run()) {
+  if (rollouts_.has_value()) {
     page_.Add(changed.key, changed.now, changed.older);
+    rollouts_->AddKey(changed.key);
+    if (!access.regained.empty()) List(changed, access.regained, response_->mutable_revived());
+    if (changed.key.starts_with(kKubernetesPrefix)) ++kubernetes_keys_;
   } else if (in_this_batch) {
-    AddWrite(changed);
+    AddWrite(changed, access.is_credential);
   }
   // The first call checks all batches, so that a problem in a later batch is found before anything
   // is written.
@@ -328,12 +378,12 @@ bool RestorePlanner::AssignToBatch(const ChangedKey& changed) {
   return batches_ == 1;
 }
 
-void RestorePlanner::AddWrite(const ChangedKey& changed) {
+void RestorePlanner::AddWrite(const ChangedKey& changed, bool is_credential) {
   RequireUnchanged(changed.key, changed.now.has_value() ? changed.now->mod_revision : 0,
                    &plan_.txn);
-  if (request_.seen_revision() == 0 && (!task_.undo() || task_.force())) {
+  if (request_.seen_revision() == 0 && (task_.undo() ? task_.force() : !is_credential)) {
     // The key is overwritten whatever its value is, so that a job that keeps writing it cannot
-    // block the rollback.
+    // block the rollback. A credential is not, because the write might be a revocation.
     etcdserverpb::Compare& compare = *plan_.txn.mutable_compare()->rbegin();
     compare.set_target(etcdserverpb::Compare::LEASE);
     compare.set_lease(0);
@@ -398,9 +448,34 @@ absl::Status RestorePlanner::DescribeTarget() {
   return absl::OkStatus();
 }
 
-// Records the progress in the batch's own transaction, so that a half-finished rollback is always
-// visible (Changes H6).
-absl::Status RestorePlanner::AddRollbackMarker() {
+absl::Status RestorePlanner::FinishDryRun() {
+  if (!next_key_.empty() && request_.in_parts()) {
+    if (absl::Status status = CheckMayRunInBatches(); !status.ok()) return status;
+  }
+  // The marker key has to be deleted even if no key is left to restore.
+  response_->set_parts(std::max<int64_t>(batches_, OwnMarker() != nullptr ? 1 : 0));
+  for (v1::Difference& one : *response_->mutable_differences()) {
+    if (request_.hide_hashes() && one.has_before()) HideSecret(one.key(), one.mutable_before());
+    if (request_.hide_hashes() && one.has_after()) HideSecret(one.key(), one.mutable_after());
+  }
+  if (rollouts_.has_value()) rollouts_->Describe(response_);
+  if (kubernetes_keys_ > batches_) {
+    response_->add_warnings(
+        "Several keys under /registry/ will share a revision, which confuses the caches of "
+        "Kubernetes: restart the API servers afterwards.");
+  }
+  if (!common_prefix_.has_value() && response_->parts() == 0 && response_->rollouts().empty())
+    response_->set_refusal(DescribeEmptyScope(search_, scope_, request_.undo()));
+  // A time such as 10m stands for this revision if the cluster is younger than that.
+  if (request_.to().has_unix_ms() && task_.to_revision() <= 1 && response_->tally().removed() > 0) {
+    response_->set_refusal(
+        "That time is before the cluster's first write, so this rollback only deletes keys. Choose "
+        "a revision from the history, or name revision 1 if you mean it.");
+  }
+  return search_->status();
+}
+
+absl::Status RestorePlanner::CheckMayRunInBatches() {
   if (!request_.in_parts() && !request_.resume()) {
     return absl::FailedPreconditionError(
         fmt::format("holdfast: this takes {} revisions, because one revision holds at most {} keys "
@@ -426,6 +501,13 @@ absl::Status RestorePlanner::AddRollbackMarker() {
         "holdfast: {} rollbacks are unfinished; nothing was written: resume or abandon some",
         markers_.size()));
   }
+  return absl::OkStatus();
+}
+
+// Records the progress in the batch's own transaction, so that a half-finished rollback is always
+// visible (Changes H6).
+absl::Status RestorePlanner::AddRollbackMarker() {
+  if (absl::Status status = CheckMayRunInBatches(); !status.ok()) return status;
   // A very long key is truncated. Resuming from an earlier key is safe, because restored keys are
   // not written twice.
   task_.set_next_key(next_key_.substr(0, kChangePrefixBytesMax));
@@ -495,18 +577,25 @@ void FinishRestore(int64_t written_revision, v1::RestoreResponse* response) {
   }
 }
 
-absl::StatusOr<ChangePlan> PlanAccept(const HistorySearch& search, const PlanContext& context,
-                                      const v1::AcceptRequest& request) {
+absl::StatusOr<ChangePlan> PlanAccept(HistorySearch* search, const PlanContext& context,
+                                      const v1::AcceptRequest& request,
+                                      v1::AcceptResponse* response) {
+  const KeyScope scope(request.prefix(), false);
   absl::Status status = CheckPrefixAndWhy(request.prefix(), request.why());
-  status.Update(MayChange(*context.permissions, KeyScope(request.prefix(), false).span()));
+  status.Update(MayChange(*context.permissions, scope.span()));
   if (!status.ok()) return status;
+  // This is no refusal, because mirrors may be rejecting a replaced store that lacks the prefix.
+  response->clear_warnings();
+  if (std::string warning = DescribeEmptyScope(search, scope, 0); !warning.empty())
+    response->add_warnings(std::move(warning));
   ChangePlan plan;
   plan.note.set_kind(Note::ACCEPT);
   plan.note.set_why(request.why());
   v1::Acceptance approval;
   approval.set_prefix(request.prefix());
   approval.set_incarnation(context.incarnation);
-  status = AddApproval(search.view(), AcceptedKey(request.prefix()), approval, &plan.txn);
+  status = AddApproval(search->view(), AcceptedKey(request.prefix()), approval, &plan.txn);
+  status.Update(search->status());
   if (!status.ok()) return status;
   return plan;
 }

@@ -13,11 +13,14 @@
 
 #include <cstddef>
 #include <cstdint>
+#include <functional>
+#include <string>
 
 #include "absl/status/statusor.h"
 #include "absl/time/time.h"
 #include "etcd/rpc.pb.h"
 #include "holdfast/changes.pb.h"
+#include "server/apply/credential_prefixes.h"
 #include "server/changes/search.h"
 #include "server/rights/caller_permissions.h"
 
@@ -29,6 +32,12 @@ inline constexpr size_t kChangePrefixBytesMax = size_t{8} << 10;
 // revision wrote. Further ones are only counted.
 inline constexpr int kConflictsShownMax = 10;
 
+// A list of skipped or revived keys ends at about this size. Further keys are only counted.
+inline constexpr size_t kKeyListBytesMax = size_t{4} << 20;
+
+// Returns the parts of a prefix that clients mirror as credentials. It may block.
+using FindCredentials = std::function<CredentialPrefixes(const std::string& prefix)>;
+
 // The inputs of a plan other than the data. The permissions are those at the view's position in the
 // Raft log.
 struct PlanContext {
@@ -37,8 +46,9 @@ struct PlanContext {
   // The id of the cluster's current incarnation, which a restore from a backup or a forced recovery
   // changes. Marker keys record it.
   uint64_t incarnation = 0;
-  absl::Time now = {};           // This member's wall clock.
-  absl::Time cluster_time = {};  // The time by which keys expire.
+  absl::Time now = {};                         // This member's wall clock.
+  absl::Time cluster_time = {};                // The time by which keys expire.
+  FindCredentials find_credentials = nullptr;  // PlanRestore needs it.
 };
 
 struct ChangePlan {
@@ -63,8 +73,9 @@ absl::StatusOr<ChangePlan> PlanRestore(HistorySearch* search, const PlanContext&
 void FinishRestore(int64_t written_revision, v1::RestoreResponse* response);
 
 // Plans the marker key that lets all changes so far under a prefix pass the guards of mirrors.
-absl::StatusOr<ChangePlan> PlanAccept(const HistorySearch& search, const PlanContext& context,
-                                      const v1::AcceptRequest& request);
+absl::StatusOr<ChangePlan> PlanAccept(HistorySearch* search, const PlanContext& context,
+                                      const v1::AcceptRequest& request,
+                                      v1::AcceptResponse* response);
 // Plans the deletion of an unfinished rollback's marker key.
 absl::StatusOr<ChangePlan> PlanAbandon(const HistorySearch& search, const PlanContext& context,
                                        const v1::AbandonRequest& request);

@@ -40,17 +40,16 @@ bool HasMoreKeys(HistorySearch* search, const KeyScope& scope, std::string* from
 // Returns the sorted keys of the events in (older, newer]. Returns nullopt if it is cheaper to scan
 // the prefix's keys, or if there are too many keys to keep in memory.
 std::optional<std::vector<std::string>> KeysByHistory(HistorySearch* search, const KeyScope& scope,
-                                                      int64_t older, int64_t newer,
-                                                      std::string_view start_key) {
+                                                      int64_t older, int64_t newer) {
   std::vector<std::string> keys;
   size_t kept_bytes = 0;
   WastedReads wasted(search->limits());
-  std::string counted_to(std::max<std::string_view>(scope.prefix(), start_key));
+  std::string counted_to = scope.prefix();
   bool worth_it = true;
   const auto of_none = [](std::string_view /*key*/) { return false; };
   search->UpdateStatus(search->view().ScanHistory(older + 1, of_none, [&](const EventView& event) {
     if (event.revision > newer) return false;
-    if (event.kv.key >= start_key && scope.Contains(event.kv.key)) {
+    if (scope.Contains(event.kv.key)) {
       keys.emplace_back(event.kv.key);
       kept_bytes += event.kv.key.size() + kKeptKeyOverhead;
       worth_it = kept_bytes <= search->limits().kept_bytes;
@@ -93,16 +92,17 @@ bool SameContent(const KeyState& a, const KeyState& b) {
 
 absl::Status ForEachChangedKey(HistorySearch* search, const KeyScope& scope, int64_t older,
                                int64_t newer, std::string_view start_key,
-                               absl::FunctionRef<bool(const ChangedKey&)> visit, bool only_a_few) {
+                               absl::FunctionRef<bool(const ChangedKey&)> visit) {
   const auto visit_key = [&](std::string_view key) {
     if (!scope.Contains(key)) return true;
     const ChangedKey states = ReadStates(search, key, older, newer);
     return search->status().ok() && (SameContent(states.older, states.newer) || visit(states));
   };
+  // A call that continues another scans the keys, so that all of them together take linear time.
   if (scope.one_key()) {
     if (scope.prefix() >= start_key) visit_key(scope.prefix());
-  } else if (const auto keys = only_a_few ? std::nullopt
-                                          : KeysByHistory(search, scope, older, newer, start_key)) {
+  } else if (const auto keys =
+                 start_key.empty() ? KeysByHistory(search, scope, older, newer) : std::nullopt) {
     for (const std::string& key : *keys) {
       if (!visit_key(key)) break;
     }

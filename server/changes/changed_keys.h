@@ -34,13 +34,11 @@ struct ChangedKey {
 
 // Visits the keys in `scope` that differ between the revisions `older` and `newer`, in key order
 // from `start_key` on, until `visit` returns false. It keeps one key's values in memory at a time,
-// and up to SearchLimits::kept_bytes of keys. Set `only_a_few` if `visit` wants only the next few
-// keys, so that scanning the history since `older` would not pay off. Returns a disk error, or
-// Cancelled if the search was cancelled.
+// and up to SearchLimits::kept_bytes of keys. Returns a disk error, or Cancelled if the search was
+// cancelled.
 // REQUIRES: both revisions are readable, and older <= newer.
 absl::Status ForEachChangedKey(HistorySearch* search, const KeyScope& scope, int64_t older,
                                int64_t newer, std::string_view start_key,
-                               absl::FunctionRef<bool(const ChangedKey&)> visit,
-                               bool only_a_few = false);
+                               absl::FunctionRef<bool(const ChangedKey&)> visit);
 
 }  // namespace holdfast::server

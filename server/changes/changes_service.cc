@@ -71,16 +71,21 @@ struct ChangesService::Call {
   std::optional<absl::Duration> age = absl::ZeroDuration();
   // The result of catching up with the leader, for a serializable read that was denied at first.
   std::optional<absl::Status> caught_up;
+  // Later attempts reuse this, so that they follow their view without a delay.
+  std::optional<CredentialPrefixes> credentials;
   int attempts = 0;
   bool has_asked_for_reserve = false;
   int64_t planned_at = 0;  // The revision of the last attempt's view.
 };
 
-ChangesService::ChangesService(const MemberContext& member)
-    : RpcService("holdfast.v1.Changes"), member_(member) {
+ChangesService::ChangesService(const MemberContext& member, FindCredentials find_credentials)
+    : RpcService("holdfast.v1.Changes"),
+      member_(member),
+      find_credentials_(std::move(find_credentials)) {
   Serve("History", &ChangesService::History);
   Serve("Diff", &ChangesService::Diff);
   Serve("Restore", &ChangesService::Restore);
+  Serve("Revert", &ChangesService::Restore);
   Serve("Accept", &ChangesService::Accept);
   Serve("Repairs", &ChangesService::Repairs);
   Serve("Abandon", &ChangesService::Abandon);
@@ -132,7 +137,7 @@ ChangesService::Reactor* ChangesService::Accept(CallContext* context,
                                                 v1::AcceptResponse* response) {
   return Begin(context, CallKind::kWrite, response,
                [=](HistorySearch* search, const PlanContext& terms) {
-                 return PlanAccept(*search, terms, *request);
+                 return PlanAccept(search, terms, *request, response);
                });
 }
 
@@ -217,8 +222,13 @@ void ChangesService::Evaluate(const CallPtr& call) {
   const AttributeGate* const gate = member_.admission->attribute_gate();
   const std::optional<ClusterTime> voted = gate != nullptr ? gate->Now() : std::nullopt;
   const absl::Time cluster_time = voted.has_value() ? voted->earliest : now;
-  absl::StatusOr<ChangePlan> plan =
-      call->work(&search, {&reading.rights, member_.machine->incarnation(), now, cluster_time});
+  const auto find_credentials = [this, &call](const std::string& prefix) {
+    if (!call->credentials.has_value()) call->credentials = find_credentials_(prefix);
+    return *call->credentials;
+  };
+  absl::StatusOr<ChangePlan> plan = call->work(
+      &search,
+      {&reading.rights, member_.machine->incarnation(), now, cluster_time, find_credentials});
   if (!plan.ok()) return End(call, absl::IsCancelled(plan.status()) ? ErrStopped() : plan.status());
   if (plan->txn.success().empty()) return End(call, member_.admission->CheckTrust(), revision);
   // A marker key must name an incarnation.

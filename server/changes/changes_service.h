@@ -39,7 +39,7 @@ class ChangesService : public Component, public RpcService {
   // The most calls that may wait for a thread of one pool. Further calls are told to retry.
   static constexpr size_t kWaitingMax = 256;
 
-  explicit ChangesService(const MemberContext& member);
+  ChangesService(const MemberContext& member, FindCredentials find_credentials);
   ~ChangesService() override { ChangesService::Stop(); }
 
   std::vector<RpcService*> client_services() override { return {this}; }
@@ -78,6 +78,7 @@ class ChangesService : public Component, public RpcService {
   void End(const CallPtr& call, absl::Status status, int64_t revision = 0);
 
   const MemberContext member_;
+  const FindCredentials find_credentials_;
   std::atomic<bool> stopping_ = false;
   ScanPool reads_{member_.runtime, 2, kWaitingMax};
   ScanPool plans_{member_.runtime, 1, kWaitingMax};

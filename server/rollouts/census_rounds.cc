@@ -1,7 +1,9 @@
 #include "server/rollouts/census_rounds.h"
 
 #include <algorithm>
+#include <string>
 #include <utility>
+#include <vector>
 
 #include "server/peers/peer_calls.h"
 
@@ -31,23 +33,27 @@ CensusRounds::CensusRounds(const MemberContext& member, const RolloutCache* cach
 }
 
 v1::Census CensusRounds::LocalCensus(const v1::CensusRequest& request) const {
-  if (request.revocations_in().empty() && !request.all_revocations()) {
+  if (!request.has_revocations_in() && !request.all_revocations()) {
     return check_ins_->TakeCensus(request.rollout(), member_.runtime->Now());
   }
-  v1::Census census;
-  const RolloutCache::State state = cache_->Recent();
-  CredentialPrefixes in_staged;
+  std::vector<std::string> asked;
+  if (request.has_revocations_in()) {
+    asked.push_back(request.revocations_in());
+  } else {
+    const RolloutCache::State state = cache_->Recent();
+    for (const auto& [staged, records] : state->prefixes) asked.push_back(staged);
+  }
+  CredentialPrefixes found;
   for (const auto& [prefix, who] : find_credentials_()) {
-    if (!request.all_revocations()) {
-      if (PrefixesOverlap(prefix, request.revocations_in())) census.set_holds_revocations(who);
-      continue;
-    }
-    for (const auto& [staged, records] : state->prefixes) {
-      if (!PrefixesOverlap(prefix, staged)) continue;
-      AddCredentialPrefix(prefix.size() > staged.size() ? prefix : staged, who, staged, &in_staged);
+    for (const std::string& scope : asked) {
+      if (!PrefixesOverlap(prefix, scope)) continue;
+      AddCredentialPrefix(prefix.size() > scope.size() ? prefix : scope, who, scope, &found);
     }
   }
-  for (const auto& [prefix, who] : in_staged) {
+  v1::Census census;
+  census.set_lists_revocations(true);
+  for (const auto& [prefix, who] : found) {
+    if (request.has_revocations_in()) census.set_holds_revocations(who);
     v1::Census::Revocations* const credentials = census.add_revocations();
     credentials->set_prefix(prefix);
     credentials->set_who(who);
@@ -84,6 +90,20 @@ CensusRounds::Censuses CensusRounds::Ask(const v1::CensusRequest& request, absl:
   using Replies = Peers::Replies<v1::Census>;
   const auto ask = [&](auto done) { member_.peers->AskAll(kAskCensus, request, timeout, done); };
   return Collect(request, BackgroundTask().Await<absl::StatusOr<Replies>>(ask).value_or(Replies()));
+}
+
+CredentialPrefixes CensusRounds::FindCredentials(const std::string& prefix,
+                                                 absl::Duration timeout) {
+  v1::CensusRequest request;
+  request.set_revocations_in(prefix);
+  const Censuses censuses = Ask(request, timeout);
+  CredentialPrefixes found = CredentialPrefixesIn(censuses);
+  for (const auto& [member, census] : censuses) {
+    // Such a member tells only whether there are any, and not even that for the empty prefix.
+    if (!census.lists_revocations() && (prefix.empty() || !census.holds_revocations().empty()))
+      found.try_emplace(prefix, census.holds_revocations());
+  }
+  return found;
 }
 
 CredentialPrefixes CredentialPrefixesIn(const CensusRounds::Censuses& censuses) {

@@ -59,6 +59,8 @@ class CensusRounds {
   // Asks every member once, and waits up to `timeout` for the responses. The result includes this
   // member's census, and omits the members that have not responded.
   Censuses Ask(const v1::CensusRequest& request, absl::Duration timeout);
+  // Returns the parts of `prefix` that the clients of the responding members mirror as credentials.
+  CredentialPrefixes FindCredentials(const std::string& prefix, absl::Duration timeout);
   void Stop() { pool_.Stop(); }
 
  private:

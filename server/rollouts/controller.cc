@@ -91,13 +91,13 @@ RolloutDecision Decide(const v1::Rollout& rollout, const ControllerRound& round,
   return DecideFromMemory(rollout, round, *memory);
 }
 
-v1::RolloutProgress ProgressOf(const v1::Rollout& rollout, const ControllerRound& round) {
+RolloutDecision DecideAtOnce(const v1::Rollout& rollout, const ControllerRound& round) {
   ControllerMemory memory;
   UpdateMemory(rollout, round, &memory);
   memory.since = -absl::InfiniteDuration();
   for (auto& [id, member] : memory.members) member.since = memory.since;
   GiveUpOnUnheardMirrors(rollout, round.now, &memory);
-  return DecideFromMemory(rollout, round, memory).progress;
+  return DecideFromMemory(rollout, round, memory);
 }
 
 }  // namespace holdfast::server

@@ -87,8 +87,8 @@ struct RolloutDecision {
 RolloutDecision Decide(const v1::Rollout& rollout, const ControllerRound& round,
                        ControllerMemory* memory);
 
-// Returns the progress counts from a single round, for a member that is not the leader. `left_ms`
-// is not set for a rollout that is being watched.
-v1::RolloutProgress ProgressOf(const v1::Rollout& rollout, const ControllerRound& round);
+// Returns the decision from a single round, for a member that is not the leader. The progress has
+// no `left_ms` for a rollout that is being watched.
+RolloutDecision DecideAtOnce(const v1::Rollout& rollout, const ControllerRound& round);
 
 }  // namespace holdfast::server

@@ -27,6 +27,11 @@ class Rollouts : public Component {
         driver_(parts_) {}
   ~Rollouts() override { Rollouts::Stop(); }
 
+  // Asks all members which parts of `prefix` their clients mirror as credentials. It blocks.
+  CredentialPrefixes FindCredentials(const std::string& prefix) {
+    return censuses_.FindCredentials(prefix, RolloutsService::kCensusTimeout);
+  }
+
   std::vector<RpcService*> client_services() override { return {&service_}; }
   void Stop() override {
     writer_.Stop();

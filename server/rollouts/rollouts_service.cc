@@ -144,6 +144,7 @@ RolloutsService::RolloutsService(const RolloutParts& parts, std::string site,
   Serve("Preview",
         &Self::Enqueue<&Self::Preview, &Self::reads_, v1::ProposeRequest, v1::PreviewResponse>);
   Serve("Steer", &Self::Enqueue<&Self::Steer, &Self::steering_, Order, v1::SteerResponse>);
+  Serve("Plan", &Self::Enqueue<&Self::Plan, &Self::reads_, Order, v1::SteerPlan>);
   Serve("Status", &Self::Enqueue<&Self::Status, &Self::reads_, v1::RolloutStatusRequest,
                                  v1::RolloutStatusResponse>);
   Serve("CheckIn", &Self::CheckIn);
@@ -239,16 +240,12 @@ absl::Status RolloutsService::SetLimits(CallContext& context, const v1::SetLimit
 
 absl::Status RolloutsService::CheckNoCredentials(const std::string& prefix) const {
   if (parts_.cache->Recent()->prefixes.contains(prefix)) return absl::OkStatus();
-  v1::CensusRequest census_request;
-  census_request.set_revocations_in(prefix);
-  for (const auto& [member, census] : parts_.censuses->Ask(census_request, kCensusTimeout)) {
-    if (census.holds_revocations().empty()) continue;
-    return absl::FailedPreconditionError(fmt::format(
-        "holdfast: {} cannot be staged, because {} mirrors keys of it as credentials, with a "
-        "fail-closed policy or as accounts, and a revocation must take effect at once",
-        base::EscapeForMessage(prefix), base::EscapeForMessage(census.holds_revocations())));
-  }
-  return absl::OkStatus();
+  const CredentialPrefixes found = parts_.censuses->FindCredentials(prefix, kCensusTimeout);
+  if (found.empty()) return absl::OkStatus();
+  return absl::FailedPreconditionError(fmt::format(
+      "holdfast: {} cannot be staged, because {} mirrors keys of it as credentials, with a "
+      "fail-closed policy or as accounts, and a revocation must take effect at once",
+      base::EscapeForMessage(prefix), base::EscapeForMessage(found.begin()->second)));
 }
 
 absl::Status RolloutsService::RaiseClusterVersion(const Feature& feature) const {
@@ -317,6 +314,7 @@ absl::Status RolloutsService::Status(CallContext& context, const v1::RolloutStat
       }
       v1::Rollout* const listed = shown.add_rollouts();
       *listed = WithoutInternalFields(rollout);
+      ListActions(reading.rights, staged, rollout, listed);
       // The proposer can always see the rollout, but may not be allowed to read the old values.
       const std::string end = rollout.keys() == 1 ? "" : base::PrefixEnd(rollout.scope());
       if (request.differences() == 0 || rollout.state() > v1::Rollout::WATCHING ||
@@ -348,18 +346,21 @@ absl::Status RolloutsService::Status(CallContext& context, const v1::RolloutStat
   return absl::OkStatus();
 }
 
-v1::RolloutProgress RolloutsService::CurrentProgress(const v1::Rollout& rollout,
-                                                     absl::Duration deadline) const {
+ControllerRound RolloutsService::CurrentRound(const v1::Rollout& rollout,
+                                              absl::Duration deadline) const {
   // This leaves enough time for the members that respond, even if an unreachable one has used up
   // the deadline.
   constexpr absl::Duration kTimeoutMin = absl::Milliseconds(50);
   v1::CensusRequest census_request;
   census_request.set_rollout(rollout.id());
-  const ControllerRound round = {
-      .now = parts_.runtime->Now(),
-      .censuses = parts_.censuses->Ask(census_request,
-                                       std::max(deadline - parts_.runtime->Now(), kTimeoutMin))};
-  v1::RolloutProgress progress = ProgressOf(rollout, round);
+  return {.now = parts_.runtime->Now(),
+          .censuses = parts_.censuses->Ask(
+              census_request, std::max(deadline - parts_.runtime->Now(), kTimeoutMin))};
+}
+
+v1::RolloutProgress RolloutsService::CurrentProgress(const v1::Rollout& rollout,
+                                                     absl::Duration deadline) const {
+  v1::RolloutProgress progress = DecideAtOnce(rollout, CurrentRound(rollout, deadline)).progress;
   const int64_t elapsed_ms = absl::ToUnixMillis(parts_.runtime->WallTime()) - rollout.changed_ms();
   // So early in a rollout, it is normal that mirrors have not checked in yet.
   if (elapsed_ms >= 0 && absl::Milliseconds(elapsed_ms) < kFirstCheckInsWithin &&

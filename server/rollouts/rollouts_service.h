@@ -70,6 +70,7 @@ class RolloutsService : public RpcService {
                        v1::PreviewResponse* response);
   absl::Status Steer(CallContext& context, const v1::SteerRequest& request,
                      v1::SteerResponse* response);
+  absl::Status Plan(CallContext& context, const v1::SteerRequest& request, v1::SteerPlan* response);
   absl::Status Status(CallContext& context, const v1::RolloutStatusRequest& request,
                       v1::RolloutStatusResponse* response);
 
@@ -81,7 +82,13 @@ class RolloutsService : public RpcService {
   // Returns the record without the fields that only members need.
   static v1::Rollout WithoutInternalFields(v1::Rollout rollout);
 
-  // Steer, and the methods from here to Advance, are defined in steering.cc.
+  // Steer, Plan, and the methods from here to Advance, are defined in steering.cc.
+  // Returns the rollout that `order` means, or why the caller cannot give that order now.
+  static absl::StatusOr<const v1::Rollout*> CheckOrder(const CallerPermissions& permissions,
+                                                       const StagedPrefix& staged,
+                                                       const v1::SteerRequest& order);
+  static void ListActions(const CallerPermissions& permissions, const StagedPrefix& staged,
+                          const v1::Rollout& rollout, v1::Rollout* listed);
   absl::Status SteerOne(CallContext& context, v1::SteerRequest* order, v1::SteerResponse* response);
   absl::Status OverruleAfterPush(CallContext& context, v1::SteerRequest order,
                                  v1::SteerResponse* response);
@@ -99,8 +106,7 @@ class RolloutsService : public RpcService {
   absl::Status TryToSteer(CallContext& context, v1::SteerRequest* order,
                           std::optional<int32_t>* step, v1::SteerResponse* response);
   // Moves the waiting proposal forward: ends the watch time of the previous rollout if there is
-  // one, and otherwise starts the proposal. Returns FailedPrecondition if the previous rollout is
-  // still on trial.
+  // one, and otherwise starts the proposal. REQUIRES: no rollout is on trial.
   absl::Status Advance(CallContext& context, const StagedPrefix& staged, bool is_push,
                        etcdserverpb::ResponseHeader* header) const;
 
@@ -113,6 +119,7 @@ class RolloutsService : public RpcService {
   void StartIfIdle(const std::string& key) const;
   absl::Status Write(CallContext& context, RolloutPlan plan,
                      etcdserverpb::ResponseHeader* header) const;
+  ControllerRound CurrentRound(const v1::Rollout& rollout, absl::Duration deadline) const;
   v1::RolloutProgress CurrentProgress(const v1::Rollout& rollout, absl::Duration deadline) const;
 
   const RolloutParts parts_;

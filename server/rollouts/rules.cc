@@ -10,14 +10,12 @@
 #include "base/strings.h"
 #include "base/user_text.h"
 #include "protocol/labels.h"
+#include "server/apply/credential_prefixes.h"
 #include "server/apply/staging_keys.h"
 
 namespace holdfast::server {
 namespace {
 
-// The prefixes under which the manual and `holdfastctl accounts` keep credentials.
-constexpr std::array<std::string_view, 3> kWellKnownCredentialPrefixes = {
-    "/accounts/", "/accounts-signing/", "/auth/"};
 constexpr std::string_view kApprovalStep = "approval";
 
 absl::Status InvalidRule(std::string_view why) {

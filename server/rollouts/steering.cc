@@ -1,5 +1,5 @@
 // Implements the Steer RPC, with which an operator halts, advances, pushes, confirms or overrules a
-// rollout (Rollout S14).
+// rollout (Rollout S14), and the Plan RPC, which describes that beforehand.
 #include <fmt/format.h>
 
 #include <algorithm>
@@ -12,6 +12,7 @@
 #include "server/request/write_metadata.h"
 #include "server/rollouts/past_rollouts.h"
 #include "server/rollouts/rollouts_service.h"
+#include "server/rollouts/steering_plan.h"
 
 namespace holdfast::server {
 namespace {
@@ -53,15 +54,28 @@ std::string DoneBy(std::string_view verb, const CallerPermissions& permissions,
 
 RolloutPlan PlanNext(const RolloutPlanner& planner, const StagedPrefix& staged,
                      const std::string& why) {
-  v1::Rollout next = *staged.in_progress();
-  const auto step = static_cast<size_t>(next.step());
-  if (step >= staged.steps.size() || !staged.steps[step].is_approval) next.set_hurried(true);
-  // After the last step, the rollout may still be waiting for canaries or other services.
-  if (step < staged.steps.size()) next.set_step(next.step() + 1);
-  next.clear_step_first();
-  RolloutPlan plan = planner.Update(next);
+  RolloutPlan plan = planner.Update(WithStepEnded(*staged.in_progress(), staged.steps));
   plan.note.set_why(why);
   return plan;
+}
+
+// Returns the step counted from 1, or 0 for a rollout that waits.
+int32_t StepNumberOf(const v1::Rollout& rollout) {
+  return rollout.state() == v1::Rollout::WAITING ? 0 : rollout.step() + 1;
+}
+
+// Validates the request, and returns it with NEXT in place of NEXT_AT_STEP.
+absl::StatusOr<Steering> OrderOf(const Steering& request) {
+  if (request.action() < Steering::HALT || request.action() > Steering::NEXT_AT_STEP) {
+    return absl::InvalidArgumentError(
+        "holdfast: the action must be HALT, NEXT, PUSH, CONFIRM, OVERRULE or NEXT_AT_STEP");
+  }
+  if (request.action() == Steering::NEXT_AT_STEP && request.step() <= 0) {
+    return absl::InvalidArgumentError("holdfast: NEXT_AT_STEP needs a step, counted from 1");
+  }
+  Steering order = request;
+  if (order.action() == Steering::NEXT_AT_STEP) order.set_action(Steering::NEXT);
+  return order;
 }
 
 // REQUIRES: the key is not before the span.
@@ -131,21 +145,71 @@ std::optional<v1::Rollout> DroppedSince(const storage::MvccStore::View& view,
 
 }  // namespace
 
+absl::StatusOr<const v1::Rollout*> RolloutsService::CheckOrder(const CallerPermissions& permissions,
+                                                               const StagedPrefix& staged,
+                                                               const Steering& order) {
+  const absl::StatusOr<const v1::Rollout*> found = TargetOf(staged, order);
+  if (!found.ok()) return found.status();
+  const v1::Rollout& target = **found;
+  absl::Status verdict = CheckScopePermission(permissions, AccessMode::kWrite, target);
+  if (verdict.ok() && order.action() != Steering::HALT) verdict = MayPush(permissions);
+  if (!verdict.ok()) return verdict;
+  const int32_t step = StepNumberOf(target);
+  if (order.action() == Steering::NEXT && order.step() != 0 && order.step() != step) {
+    return absl::FailedPreconditionError(
+        fmt::format("holdfast: rollout {} is {}, not at step {}; nothing was changed", target.id(),
+                    step == 0 ? "waiting" : fmt::format("at step {}", step), order.step()));
+  }
+  const v1::Rollout* const before = staged.in_progress();
+  if (order.action() != Steering::HALT && step == 0 && before != nullptr &&
+      before->state() == v1::Rollout::TRYING) {
+    return absl::FailedPreconditionError(
+        fmt::format("holdfast: {} is being tried first; nothing was changed: halt or push that one",
+                    NameOfRollout(*before)));
+  }
+  return &target;
+}
+
+void RolloutsService::ListActions(const CallerPermissions& permissions, const StagedPrefix& staged,
+                                  const v1::Rollout& rollout, v1::Rollout* listed) {
+  Steering order;
+  order.set_id(rollout.id());
+  for (const auto action : {Steering::HALT, Steering::NEXT, Steering::PUSH, Steering::CONFIRM}) {
+    order.set_action(action);
+    if (CheckOrder(permissions, staged, order).ok()) listed->add_actions(action);
+  }
+}
+
+absl::Status RolloutsService::Plan(CallContext& context, const Steering& request,
+                                   v1::SteerPlan* response) {
+  const absl::StatusOr<Steering> order = OrderOf(request);
+  if (!order.ok()) return order.status();
+  if (order->action() == Steering::OVERRULE)
+    return absl::InvalidArgumentError("holdfast: OVERRULE has no plan of its own");
+  const absl::StatusOr<RolloutCache::State> state = NewestState();
+  if (!state.ok()) return state.status();
+  const StagedPrefix* const staged = (*state)->Find(order->prefix());
+  if (staged == nullptr) return NotStaged(order->prefix());
+  const auto target = CheckOrder(PermissionsOf(context), *staged, *order);
+  if (!target.ok()) return target.status();
+  *response = DescribeOrder(*staged, **target, order->action(), [&] {
+    return CurrentRound(**target, parts_.runtime->Now() + kCensusTimeout);
+  });
+  response->set_id((*target)->id());
+  response->set_step(StepNumberOf(**target));
+  response->mutable_header()->set_revision((*state)->revision);
+  return absl::OkStatus();
+}
+
 absl::Status RolloutsService::Steer(CallContext& context, const Steering& request,
                                     v1::SteerResponse* response) {
-  if (request.action() < Steering::HALT || request.action() > Steering::NEXT_AT_STEP) {
-    return absl::InvalidArgumentError(
-        "holdfast: the action must be HALT, NEXT, PUSH, CONFIRM, OVERRULE or NEXT_AT_STEP");
-  }
-  if (request.action() == Steering::NEXT_AT_STEP && request.step() <= 0) {
-    return absl::InvalidArgumentError("holdfast: NEXT_AT_STEP needs a step, counted from 1");
-  }
+  absl::StatusOr<Steering> valid = OrderOf(request);
+  if (!valid.ok()) return valid.status();
   if (request.action() == Steering::PUSH && base::Trim(request.why()).empty()) {
     return absl::InvalidArgumentError("holdfast: a push needs a reason");
   }
   if (request.action() == Steering::OVERRULE) return Overrule(context, request, response);
-  Steering order = request;
-  if (order.action() == Steering::NEXT_AT_STEP) order.set_action(Steering::NEXT);
+  Steering order = *std::move(valid);
   std::vector<v1::Rollout> halted;
   absl::Status status;
   if (order.action() == Steering::HALT && order.id() == 0)
@@ -228,21 +292,13 @@ absl::Status RolloutsService::TryToSteer(CallContext& context, Steering* order,
   if (!state.ok()) return state.status();
   const StagedPrefix* const staged = (*state)->Find(order->prefix());
   if (staged == nullptr) return NotStaged(order->prefix());
-  const absl::StatusOr<const v1::Rollout*> found = TargetOf(*staged, *order);
+  const CallerPermissions permissions = PermissionsOf(context);
+  const absl::StatusOr<const v1::Rollout*> found = CheckOrder(permissions, *staged, *order);
   if (!found.ok()) return found.status();
   const v1::Rollout& target = **found;
-  const CallerPermissions permissions = PermissionsOf(context);
-  absl::Status verdict = CheckScopePermission(permissions, AccessMode::kWrite, target);
-  if (verdict.ok() && action != Steering::HALT) verdict = MayPush(permissions);
-  if (!verdict.ok()) return verdict;
   order->set_id(target.id());
   const bool is_waiting = target.state() == v1::Rollout::WAITING;
-  const int32_t step_now = is_waiting ? 0 : target.step() + 1;
-  if (action == Steering::NEXT && order->step() != 0 && order->step() != step_now) {
-    return absl::FailedPreconditionError(
-        fmt::format("holdfast: rollout {} is {}, not at step {}; nothing was changed", target.id(),
-                    is_waiting ? "waiting" : fmt::format("at step {}", step_now), order->step()));
-  }
+  const int32_t step_now = StepNumberOf(target);
   if (std::exchange(*step, step_now).value_or(step_now) != step_now && action == Steering::NEXT) {
     response->mutable_rollout()->set_id(target.id());
     response->mutable_rollout()->set_state(target.state());
@@ -309,11 +365,6 @@ absl::Status RolloutsService::PlanAndWrite(CallContext& context, const StagedPre
 absl::Status RolloutsService::Advance(CallContext& context, const StagedPrefix& staged,
                                       bool is_push, etcdserverpb::ResponseHeader* header) const {
   const v1::Rollout* const before = staged.in_progress();
-  if (before != nullptr && before->state() == v1::Rollout::TRYING) {
-    return absl::FailedPreconditionError(
-        fmt::format("holdfast: {} is being tried first; nothing was changed: halt or push that one",
-                    NameOfRollout(*before)));
-  }
   absl::StatusOr<RolloutPlan> plan =
       parts_.writer->MakePlan(staged, [&](const RolloutPlanner& planner) {
         return before != nullptr ? planner.End(v1::Rollout::COMMITTED, "") : planner.Start(is_push);

@@ -28,7 +28,7 @@ OPEN = {"Auth/Authenticate", "Auth/AuthStatus", "Health/Check", "Health/Watch"}
 # These methods do not deny an empty request from a user without roles.
 OPEN_TO_USERS = re.compile(r"KV/(?!Compact)|Lease/|Sessions/|Exchange/|Mirror/Report|Maintenance/(Status|Alarm)|Access/(WhoAmI|LogOut)"
                            r"|Cluster/MemberList|Members/MemberRoles|Election/(Proclaim|Resign)|Lock/Unlock"
-                           r"|Overview/|Changes/(Restore|Repairs)|Rollouts/")
+                           r"|Overview/|Changes/(Restore|Revert|Repairs)|Rollouts/")
 
 
 def client_methods():

@@ -11,6 +11,7 @@ import unicodedata
 
 from ctl.changes_base import MIB, Changes, b64
 from ctl.shell import REFUSED, ROOT, UNAVAILABLE, USAGE, main, read_until
+from harness.waiting import eventually
 
 DEPLOY = "--user deploy:sesame-d"
 
@@ -20,7 +21,7 @@ class OneMember(Changes):
         super().setUp()
         self.serve()
 
-    def test_secrets_are_hidden_and_accounts_that_come_back_are_named(self) -> None:
+    def test_secrets_are_hidden_and_a_rollback_lists_the_accounts_that_it_skips(self) -> None:
         for name in ("ann", "bob", "eve"):
             self.ctl(f"accounts add {name} --cost 4", given=b"sesame\n")
         api_key = self.ctl("accounts key ann").split(".")[0]
@@ -57,13 +58,16 @@ class OneMember(Changes):
                 self.put(f"/a/{number}", "1")
             plan = self.ctl(f"rollback '' --to {good} --dry-run")
             self.assertFalse([secret for secret in secrets if secret in plan + self.said])
-            for warning in ("in 4 account records", "eve: a disabled user is enabled",
-                            "bob: a removed user comes back", "ann: an old password works again",
-                            f"{api_key}: a removed API key works again"):
-                self.assertIn(warning, self.said)
+            for line in ("Skipped: 6 keys", "users/bob: otherwise a removed user comes back",
+                         f"eve: otherwise a disabled user is enabled, ended sessions work again (revision {disabled})",
+                         "ann: otherwise an old password works again", f"{api_key}: otherwise a removed API key works again"):
+                self.assertIn(line, plan)
+        revoked = self.held("/accounts")
+        self.assertEqual(len(self.json(f"rollback '' --to {good} --yes")["plan"]["skips"]), 6)
+        self.assertEqual((self.held("/accounts"), self.held("/a/")), (revoked, {}))
         self.assertEqual(self.json(f"undo {disabled} --dry-run")["plan"]["revived"], 1)
-        self.ctl(f"rollback /a/ --to {good} --dry-run")
-        self.assertNotIn("WARNING", self.said)
+        self.assertRegex(self.ask(f"undo {disabled}", "yes\n"), r'(?s)"hash":"\(hidden \w+\)".*give revoked access back.*users/eve')
+        self.assertNotIn(b"disabled", self.held("/accounts/users/")["eve"])
         self.ctl("snapshot save backup")
         self.ctl("snapshot restore --copy backup --data-dir restored")
         self.assertIn("WARNING: accounts revert to the backup", self.said)
@@ -111,13 +115,13 @@ revision {good} """)
             self.assertEqual(self.held("/c/"), expected)
         self.assertIn(f"undo of {bad + 3}", self.ctl("history /c/ --limit 1"))
 
-    def test_a_target_before_the_first_write_is_warned_of(self) -> None:
-        first = self.put("/c/limits", "200")
-        self.put("/c/new", "1")
-        self.ctl("rollback /c/ --to 10m --dry-run")
-        self.assertIn("only deletes keys", self.said)
-        self.ctl(f"rollback /c/ --to {first} --dry-run")
-        self.assertNotIn("only deletes keys", self.said)
+    def test_a_time_before_the_first_write_is_refused(self) -> None:
+        self.put("/c/limits", "200")
+        for option in ("--dry-run", "--yes"):
+            self.assertIn("only deletes keys", self.ctl(f"rollback /c/ --to 10m {option}", REFUSED))
+        self.assertEqual(self.held("/c/"), {"limits": b"200"})
+        self.ctl("rollback /c/ --to 1 --yes")
+        self.assertEqual(self.held("/c/"), {})
 
     def test_json_one_key_and_accept(self) -> None:
         self.put("/k2", "old")
@@ -182,7 +186,7 @@ revision {good} """)
         self.put("/s/service", "up", lease=live)
         self.put("/s/plain", "new")
         self.assertRegex(self.ctl("history /s/"), "(?s)with a lease.*end of a lease")
-        self.assertIn("Skipped: 2 keys with a lease or a renewed TTL", self.ctl(f"rollback /s/ --to {then} -y"))
+        self.assertIn("Skipped: 2 keys.\n    /s/lock: it has or had a lease", self.ctl(f"rollback /s/ --to {then} -y"))
         self.assertEqual(self.held("/s/"), {"plain": b"old", "service": b"up"})
 
     def test_large_and_binary_values(self) -> None:
@@ -258,6 +262,19 @@ class OtherSetups(Changes):
         for line in (f"rollback /k --to {then} -y", "accept /k"):
             self.assertIn("no leader", self.ctl(f"{line} --timeout 1s", UNAVAILABLE))
 
+    def test_a_rollback_skips_what_a_client_of_another_member_mirrors_as_credentials(self) -> None:
+        first, *_, last = self.serve(3).split(",")
+        self.put("/c/setting", "good")
+        good = self.put("/c/tokens/ann", "1")
+        self.write("agent.json", json.dumps({"endpoints": [first], "listen": [{"address": self.address()}], "prefixes": [
+            {"prefix": "/c/tokens/", "policy": "fail-closed", "max_age": "1h", "memory_only": True}]}).encode())
+        self.spawn("holdfast-agent --config agent.json")
+        eventually(lambda: "/c/tokens/" in self.ctl("clients"), "the agent's report")
+        self.ctl("del /c/tokens/ann")
+        self.put("/c/setting", "bad")
+        self.assertIn("/c/tokens/ann: otherwise", self.ctl(f"rollback /c/ --to {good} -y", ENDPOINTS=last))
+        self.assertEqual(self.held("/c/"), {"setting": b"good"})
+
     def test_an_etcd_endpoint_is_named_and_skipped(self) -> None:
         etcd = self.serve(program="etcd")
         for line in ("history", "diff 1", "rollback /k --to 1 -y", "undo 1 -y", "accept /k"):
@@ -294,6 +311,9 @@ class OtherSetups(Changes):
             "rollback /k --to 5 --resume": "excludes", "rollback /k --abandon --dry-run": "excludes",
             "rollback '' --one-key --to 5": "key is missing", "undo 0": "out of range", "undo 10m": "whole number",
             "diff /k": "not a revision or a time", "diff 5 nwo": "diff FROM now PREFIX",
+            "diff /k --to 5": "holdfastctl diff 5 /k", "diff /k 5 7": "holdfastctl diff 5 7 /k",
+            "diff 5 /k --to=7": "holdfastctl diff 5 7 /k", "diff 5 --to 7 /k": "holdfastctl diff 5 7 /k",
+            "rollback 5 /k": "holdfastctl rollback /k --to 5", "rollback /k 10m": "holdfastctl rollback /k --to 10m",
             "diff 5 2025/11/18": "not a revision or a time",
             "history --limit 1001": "1 to 1000", "accept": "PREFIX", f"put k v --why {'ö' * 129}": "258 bytes",
             "del k --why \udcff": "UTF-8", "undo 5 -y --why --dry-run": "has no value",

@@ -63,14 +63,14 @@ class EverydayUse(Changes):
         self.assertEqual(self.revision(), revision)
         self.assertEqual(self.ctl("del '' --prefix --accept"), "1\n")
 
-    def test_a_prefix_that_matches_nothing_is_warned_of(self) -> None:
+    def test_a_prefix_that_matches_nothing_is_refused(self) -> None:
         before, changed = self.put("/app/a", "1"), self.put("/app/a", "2")
         for line, words in ((f"undo {changed} 4", "one at a time"),
                             (f"undo {changed} /ap/", "did not change /ap/"),
                             (f"rollback /ap/ --to {before}", "no changes to /ap/"),
                             (f"rollback '/app/*' --to {before}", "ordinary character")):
-            self.ctl(line + " --yes")
-            self.assertIn(words, self.said)
+            for option in ("--dry-run", "--yes"):
+                self.assertIn(words, self.ctl(f"{line} {option}", REFUSED))
         self.assertEqual(self.revision(), changed)
         for line in (f"undo {changed} /app/", f"undo {changed} /app/", f"rollback /app/ --to {before}"):
             self.ctl(line + " --yes")

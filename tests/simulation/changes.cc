@@ -55,6 +55,10 @@ Command& RunAndRecord(World& world, Command::Kind kind, const std::vector<std::s
   command.ended = Now();
   command.exit_code = result.exit_code;
   command.rollout = RolloutIdInOutput(result);
+  // A rollback lists the keys that it leaves alone, because a gateway mirrors them as credentials.
+  std::erase_if(command.desired, [&result](const auto& one) {
+    return (result.output + result.errors).contains("    " + one.first + ": otherwise ");
+  });
   return command;
 }
 
@@ -249,7 +253,8 @@ void HurryBadChange(World& world, Dice dice) {
   const std::string value = world.NewValue(HarmfulLabel(world.settings.harm_kind));
   const int64_t id =
       ChangeKey(world, AppKey(dice.Below(kAppKeys)), value, ChangeMode::kNoWait, dice).rollout;
-  const std::vector<std::string> next = {"rollout", "next", kAppConfig, fmt::format("--id={}", id)};
+  const std::vector<std::string> next = {"rollout", "next", kAppConfig, "--yes",
+                                         fmt::format("--id={}", id)};
   // The command fails once the rollout has been committed or halted.
   while (id != 0 && RunAndRecord(world, Command::Kind::kHurry, next).exit_code == 0)
     Sleep(dice.Seconds(0, 0.5));
@@ -375,8 +380,10 @@ void HaltRollout(World& world, Dice /*dice*/) {
 
 void HurryRollout(World& world, Dice dice) {
   if (!world.is_staged) return;
-  RunAndRecord(world, Command::Kind::kHurry,
-               {"rollout", dice.Pick({"next", "push"}), kAppConfig, "--why=hurry"});
+  std::vector<std::string> arguments = {"rollout", dice.Pick({"next", "push"}), kAppConfig,
+                                        "--why=hurry"};
+  if (arguments[1] == "next") arguments.emplace_back("--yes");
+  RunAndRecord(world, Command::Kind::kHurry, arguments);
 }
 
 // The operator removes the harmful values that are left, and approves the result.

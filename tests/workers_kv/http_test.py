@@ -214,6 +214,8 @@ class LargeValues(OneMember):
         eventually(lambda: len(self.stored(self.kv.prefix)) == 21)
         deleted = json.loads(self.ctl("-w", "json", "del", key))["header"]["revision"]
         eventually(lambda: not self.stored(self.kv.prefix))
+        self.assertIn("Skipped: 1 key", self.ctl("rollback", self.kv.prefix, "--to", str(deleted - 1), "--yes"))
+        self.assertFalse(self.stored(self.kv.prefix))
         undo = run("holdfastctl", "--endpoints", self.member.client, "undo", str(deleted), "--yes")
         self.assertIn("a key of Workers KV comes back", undo.stderr)
         self.assertTrue(self.kv.get("k").body == good)

@@ -7,7 +7,7 @@
 #include <fmt/format.h>
 
 #include "client/ctl/backup/backup_directory.h"
-#include "client/ctl/changes/restored_access.h"
+#include "protocol/account_changes.h"
 #include "protocol/staging_prefixes.h"
 
 namespace holdfast::ctl {
@@ -19,7 +19,7 @@ using FrameVisitor = std::function<absl::Status(const backup::v1::Frame&)>;
 // newest.
 void NoteFrame(const backup::v1::Frame& frame, VerifiedChain* chain) {
   const auto inspect = [chain](const mvccpb::KeyValue& kv) {
-    chain->has_accounts = chain->has_accounts || IsAccountRecord(kv.key(), kv.value());
+    chain->has_accounts = chain->has_accounts || protocol::IsAccountRecord(kv.key(), kv.value());
     // The record of a deletion has only a key.
     if (kv.version() == 0 || (chain->revision != 0 && kv.mod_revision() > chain->revision)) return;
     chain->had_attributes |= kv.holdfast_expires() != 0 || !kv.holdfast_metadata().empty();

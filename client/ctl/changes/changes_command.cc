@@ -12,7 +12,6 @@
 #include "client/ctl/changes/changes_remote.h"
 #include "client/ctl/changes/changes_text.h"
 #include "client/ctl/changes/moment.h"
-#include "client/ctl/changes/plan_warnings.h"
 #include "client/ctl/changes/shown_values.h"
 #include "client/ctl/output.h"
 
@@ -177,12 +176,12 @@ ExitCode ShowDiff(const Common& common, const ChangesArgs& args, Io io) {
 ExitCode AcceptPrefix(const Common& common, const ChangesArgs& args, Io io) {
   auto remote = ChangesRemote::Open(common, args.call_timeout);
   if (!remote.ok()) return Complain(remote.status(), io.err);
-  io.err << UnchangedPrefixWarning(args, &*remote);
   v1::AcceptRequest request;
   request.set_prefix(args.prefix);
   request.set_why(common.why);
   const auto response = remote->Write(&ChangesRemote::Stub::Accept, request);
   if (!response.ok()) return ReportChangeError(response.status(), args, io);
+  io.err << WarningsText(response->warnings());
   if (common.json) {
     io.out << SafeJson({{"header", HeaderJson(response->header())}}) << "\n";
   } else {

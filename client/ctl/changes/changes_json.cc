@@ -1,6 +1,7 @@
 #include "client/ctl/changes/changes_json.h"
 
 #include <utility>
+#include <vector>
 
 #include <nlohmann/json.hpp>
 
@@ -35,6 +36,16 @@ json SideJson(bool present, const v1::Difference::Side& side, Values values) {
   out["value"] = absl::Base64Escape(side.value());
   if (!side.metadata().empty()) out["metadata"] = absl::Base64Escape(side.metadata());
   return out;
+}
+
+json KeyListJson(const v1::KeyList& list) {
+  json keys = json::array();
+  for (const v1::KeyList::Key& one : list.keys()) {
+    keys.push_back({{"key", absl::Base64Escape(one.key())},
+                    {"what", one.why()},
+                    {"revision", one.revision()}});
+  }
+  return keys;
 }
 
 }  // namespace
@@ -91,13 +102,21 @@ json PlanJson(const v1::RestoreResponse& dry_run, int64_t undone, Values values)
                          {"revision", conflict.revision()},
                          {"note", RevisionMetadataJson(conflict.has_note(), conflict.note())}});
   }
-  json out = {{"from_revision", dry_run.header().revision()},
-              {"to_revision", dry_run.to_revision()},
-              {"tally", TallyJson(dry_run.tally())},
-              {"parts", dry_run.parts()},
-              {"differences", std::move(differences)},
-              {"changed_since", dry_run.changed_since()},
-              {"conflicts", std::move(conflicts)}};
+  json out = {
+      {"from_revision", dry_run.header().revision()},
+      {"to_revision", dry_run.to_revision()},
+      {"tally", TallyJson(dry_run.tally())},
+      {"parts", dry_run.parts()},
+      {"differences", std::move(differences)},
+      {"changed_since", dry_run.changed_since()},
+      {"conflicts", std::move(conflicts)},
+      {"skipped", dry_run.skipped().count()},
+      {"skips", KeyListJson(dry_run.skipped())},
+      {"warnings", std::vector<std::string>(dry_run.warnings().begin(), dry_run.warnings().end())}};
+  if (dry_run.has_revived()) {
+    out["revived"] = dry_run.revived().count();
+    out["revivals"] = KeyListJson(dry_run.revived());
+  }
   if (undone != 0) {
     out["undone"] = {{"revision", undone},
                      {"note", RevisionMetadataJson(dry_run.has_to_note(), dry_run.to_note())}};

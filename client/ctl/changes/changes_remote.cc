@@ -107,8 +107,7 @@ ChangesRemote::Reply ChangesRemote::CallEndpoint(const Route& route, CallMode mo
   if (status.ok() || IsAccessDenied(status)) return {Kind::kFinal, status};
   if (absl::IsUnimplemented(status)) {
     return {Kind::kNoService,
-            absl::UnimplementedError(
-                "it keeps no history of changes: it is etcd, or a Holdfast release before 0.11.0")};
+            absl::UnimplementedError("it is etcd, or a Holdfast release that lacks this call")};
   }
   if (!result.has_value()) return {Kind::kUnreachable, status};
   const internal::Outcome outcome =

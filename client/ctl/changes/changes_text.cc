@@ -143,6 +143,26 @@ std::string DifferenceText(const v1::Difference& difference, Values values, size
                      text ? UnifiedDiff(before, after, lines_max) : "");
 }
 
+std::string KeyReasonText(std::string_view key, std::string_view why) {
+  return fmt::format("    {}: {}\n", NameText(key), NameText(why));
+}
+
+std::string KeyListText(const v1::KeyList& list) {
+  std::string out;
+  for (const v1::KeyList::Key& one : list.keys())
+    out += KeyReasonText(one.key(), fmt::format("{} (revision {})", one.why(), one.revision()));
+  if (const int64_t more = list.count() - list.keys_size(); more > 0)
+    out += fmt::format("    and {}\n", Pluralize(more, "more key"));
+  return out;
+}
+
+std::string WarningsText(const google::protobuf::RepeatedPtrField<std::string>& warnings) {
+  std::string out;
+  for (const std::string& warning : warnings)
+    out += fmt::format("holdfastctl: warning: {}\n", NameText(warning));
+  return out;
+}
+
 std::string UnfinishedRollbackText(const Common& common, const v1::Repair& rollback) {
   const Scope scope = {rollback.prefix()};
   std::string out = rollback.undo() ? fmt::format("Unfinished undo of revision {} in {}",

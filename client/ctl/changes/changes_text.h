@@ -42,6 +42,12 @@ std::string RevisionText(const v1::Revision& revision);
 // With hidden values, the result is one line, such as "change  /config/limits".
 std::string DifferenceText(const v1::Difference& difference, Values values,
                            size_t lines_max = std::numeric_limits<size_t>::max());
+// Returns an indented line with a key and what there is to say about it.
+std::string KeyReasonText(std::string_view key, std::string_view why);
+// Returns such a line for each key of the list, with the revision that last changed it.
+std::string KeyListText(const v1::KeyList& list);
+// Returns a line for standard error for each of a member's warnings.
+std::string WarningsText(const google::protobuf::RepeatedPtrField<std::string>& warnings);
 // Describes an unfinished rollback or undo, with the commands that resume or abandon it. It uses
 // `common` as SuggestedCommand does.
 std::string UnfinishedRollbackText(const Common& common, const v1::Repair& rollback);

@@ -1,18 +1,18 @@
 // Implements holdfastctl rollback and undo: a dry run, a confirmation, and then one batch after
-// another (Changes H4 to H7).
+// another (Changes H4 to H7). The member makes the plan and its warnings (Changes H14).
 //
 // A call whose response is lost is sent again, which is safe. But the second response describes
 // only what was left to do: "nothing to change" and "nothing to resume" may both mean that the
 // first call succeeded. After a lost response, the command therefore never reports a definite
 // failure, and prints no key counts.
 #include <optional>
+#include <set>
 #include <string>
 #include <utility>
 
 #include <fmt/format.h>
 #include <nlohmann/json.hpp>
 
-#include "absl/strings/escaping.h"
 #include "base/strings.h"
 #include "base/user_text.h"
 #include "client/ctl/changes/changes_command.h"
@@ -20,11 +20,8 @@
 #include "client/ctl/changes/changes_remote.h"
 #include "client/ctl/changes/changes_text.h"
 #include "client/ctl/changes/interrupt_message.h"
-#include "client/ctl/changes/plan_warnings.h"
-#include "client/ctl/changes/restored_access.h"
 #include "client/ctl/changes/shown_values.h"
 #include "client/ctl/rollouts/rollout_commands.h"
-#include "holdfast/account_records.h"
 
 namespace holdfast::ctl {
 namespace {
@@ -32,13 +29,18 @@ namespace {
 // How much of the dry run the preview shows. `diff` shows everything.
 constexpr int64_t kPlanKeysShown = 20;
 constexpr size_t kPlanLinesPerKey = 40;
-constexpr int64_t kKeysCheckedPerPage = 10'000;
+constexpr size_t kRefusalBytesShown = 1000;
 // If each batch has one key, progress is printed once per this many keys.
 constexpr int64_t kKeysPerProgressLine = 500;
 // The command gives up after this many consecutive lost responses.
 constexpr int kLostResponsesMax = 5;
 
 int64_t KeysIn(const v1::Tally& tally) { return tally.added() + tally.changed() + tally.removed(); }
+
+std::string SkippedText(const v1::KeyList& skipped) {
+  if (skipped.count() == 0) return "";
+  return fmt::format("Skipped: {}.\n{}", Pluralize(skipped.count(), "key"), KeyListText(skipped));
+}
 
 class RevertCommand {
  public:
@@ -54,12 +56,13 @@ class RevertCommand {
   using Stub = ChangesRemote::Stub;
 
   absl::Status Plan();
-  void FindRestoredAccess();
+  void ShowPlan(bool asks);
   std::string PlanText(Values values) const;
-  nlohmann::json PlanAsJson() const;
+  nlohmann::json PlanAsJson() const { return PlanJson(plan_, undone_, values_); }
   // Prints the result of a run that has changed nothing, and returns `code`.
   ExitCode FinishUnchanged(ExitCode code, std::string_view message);
   ExitCode Execute();
+  void ShowNewlySkipped(const v1::KeyList& skipped);
   void RecordBatch(const v1::RestoreResponse& response);
   bool IsComplete();
   // Returns whether the store still lists this revert as unfinished. If not, another client has
@@ -94,7 +97,7 @@ class RevertCommand {
   const Values values_ = ValuesOfOutput(args_.show_secrets, io_);
 
   v1::RestoreResponse plan_;
-  RestoredAccess restored_access_;
+  std::set<std::string> shown_as_skipped_;
   etcdserverpb::ResponseHeader header_;  // From the last response.
   int64_t undone_ = args_.undo;          // The revision to undo, or 0 for a rollback.
   bool force_ = args_.force;
@@ -111,25 +114,26 @@ class RevertCommand {
 };
 
 ExitCode RevertCommand::Run() {
-  if (const absl::Status status = Plan(); !status.ok())
-    return ReportChangeError(status, args_, io_);
-  FindRestoredAccess();
-  const bool asks = !args_.dry_run && !args_.yes && io_.terminal;
-  // If the user is asked to confirm, the preview goes to standard error, so that it is visible even
-  // if standard output is redirected.
-  if (asks) {
-    io_.err << PlanText(Values::kShown);
-  } else {
-    if (values_ == Values::kHidden && !plan_.differences().empty()) io_.err << kValuesAreHidden;
-    if (!common_.json) io_.out << PlanText(values_) << std::flush;
+  const absl::Status planned = Plan();
+  if (absl::IsUnimplemented(planned)) {
+    io_.err << fmt::format(
+        "holdfastctl: {}\nholdfastctl: nothing was changed: a member of release 1.0.0 or older "
+        "cannot tell whether this {} gives revoked access back, so use an upgraded one as the "
+        "endpoint\n",
+        base::Message(planned), name());
+    return kRefused;
   }
-  io_.err << restored_access_.Warning();
-  if (!args_.resume) io_.err << RevertPlanWarnings(plan_, args_, &remote_);
-  if (args_.grouping == v1::KEY_BY_KEY && plan_.parts() < KeysIn(plan_.tally())) {
-    return FinishUnchanged(kRefused, "nothing was changed: the member is too old for --key-by-key");
+  if (!planned.ok()) return ReportChangeError(planned, args_, io_);
+  const bool asks = !args_.dry_run && !args_.yes && io_.terminal;
+  ShowPlan(asks);
+  if (!plan_.refusal().empty()) {
+    return FinishUnchanged(
+        kRefused,
+        "nothing was changed. " + base::EscapeForMessage(plan_.refusal(), kRefusalBytesShown));
   }
   // A resumed revert runs even with no keys left, because its progress record must be removed.
-  if (plan_.parts() == 0 && !args_.resume) return FinishUnchanged(kOk, "");
+  const bool writes = plan_.parts() > 0 || args_.resume;
+  if (!writes && plan_.rollouts().empty()) return FinishUnchanged(kOk, "");
   if (plan_.changed_since() > 0 && !force_) {
     return FinishUnchanged(kRefused, "nothing was changed. To overwrite those later changes too: " +
                                          PlannedLine(true));
@@ -141,7 +145,24 @@ ExitCode RevertCommand::Run() {
         "nothing was changed: there is no terminal to ask for confirmation; add --yes to proceed");
   }
   if (asks && !SaysYes(io_)) return FinishUnchanged(kUsage, "nothing was changed");
-  return Execute();
+  return writes ? Execute() : FinishUnchanged(kOk, "");
+}
+
+void RevertCommand::ShowPlan(bool asks) {
+  // If the user is asked to confirm, the preview goes to standard error, so that it is visible even
+  // if standard output is redirected.
+  if (asks) {
+    io_.err << PlanText(Values::kShown);
+  } else {
+    if (values_ == Values::kHidden && !plan_.differences().empty()) io_.err << kValuesAreHidden;
+    if (!common_.json) io_.out << PlanText(values_) << std::flush;
+  }
+  for (const v1::KeyList::Key& one : plan_.skipped().keys()) shown_as_skipped_.insert(one.key());
+  if (plan_.has_revived()) {
+    io_.err << fmt::format("holdfastctl: warning: this may give revoked access back, in {}:\n{}",
+                           Pluralize(plan_.revived().count(), "key"), KeyListText(plan_.revived()));
+  }
+  io_.err << WarningsText(plan_.warnings());
 }
 
 absl::Status RevertCommand::Plan() {
@@ -150,8 +171,9 @@ absl::Status RevertCommand::Plan() {
   if (args_.resume) request.set_resume(true);
   request.set_dry_run(true);
   request.set_limit(kPlanKeysShown);
-  auto plan = args_.dry_run ? remote_.ReadOrStale(&Stub::Restore, request, io_.err)
-                            : remote_.Read(&Stub::Restore, request);
+  request.set_hide_hashes(!args_.show_secrets);
+  auto plan = args_.dry_run ? remote_.ReadOrStale(&Stub::Revert, request, io_.err)
+                            : remote_.Read(&Stub::Revert, request);
   if (!plan.ok()) return plan.status();
   plan_ = *std::move(plan);
   header_ = plan_.header();
@@ -166,37 +188,6 @@ absl::Status RevertCommand::Plan() {
   grouping_ = unfinished_rollback->grouping();
   first_revision_ = unfinished_rollback->first_revision();
   return absl::OkStatus();
-}
-
-// The plan lists only its first keys, so for a larger one this reads the diff page by page.
-void RevertCommand::FindRestoredAccess() {
-  if (KeysIn(plan_.tally()) <= plan_.differences_size()) {
-    for (const v1::Difference& one : plan_.differences()) restored_access_.CheckDifference(one);
-    return;
-  }
-  v1::DiffRequest request;
-  request.set_prefix(args_.prefix);
-  request.set_one_key(args_.one_key);
-  request.mutable_from()->set_revision(undone_ != 0 ? undone_ : plan_.header().revision());
-  request.mutable_to()->set_revision(plan_.to_revision());
-  request.set_limit(kKeysCheckedPerPage);
-  request.set_max_value_bytes(accounts::kRecordBytesMax);
-  do {
-    const auto page = remote_.ReadOrStale(&Stub::Diff, request, io_.err);
-    restored_access_.complete = page.ok();
-    if (!page.ok()) return;
-    for (const v1::Difference& one : page->differences()) restored_access_.CheckDifference(one);
-    request.set_start_key(page->next_key());
-  } while (!request.start_key().empty());
-}
-
-nlohmann::json RevertCommand::PlanAsJson() const {
-  nlohmann::json plan = PlanJson(plan_, undone_, values_);
-  if (restored_access_.count > 0) plan["revived"] = restored_access_.count;
-  for (const RestoredAccess::Finding& one : restored_access_.listed) {
-    plan["revivals"].push_back({{"key", absl::Base64Escape(one.key)}, {"what", one.description}});
-  }
-  return plan;
 }
 
 std::string RevertCommand::PlanText(Values values) const {
@@ -227,9 +218,11 @@ std::string RevertCommand::PlanText(Values values) const {
   if (plan_.changed_since() > 0) {
     out += fmt::format("Changed since: {}.\n", Pluralize(plan_.changed_since(), "key"));
   }
-  if (tally.leased() > 0) {
-    out += fmt::format("Skipped: {} with a lease or a renewed TTL.\n",
-                       Pluralize(tally.leased(), "key"));
+  out += SkippedText(plan_.skipped());
+  if (plan_.skipped().count() > tally.leased()) {
+    out +=
+        fmt::format("A rollback gives no access back. To revert such a change: {} undo REVISION\n",
+                    common_.program);
   }
   if (KeysIn(tally) == 0) return out + "No key has to be changed.\n";
   return out + fmt::format("To do: {} to add, {} to change, {} to remove; in {}.\n",
@@ -259,7 +252,7 @@ ExitCode RevertCommand::Execute() {
   InterruptMessage interrupt_message(InterruptedText());
   int lost_in_a_row = 0;
   while (true) {
-    const auto response = remote_.Write(&Stub::Restore, request);
+    const auto response = remote_.Write(&Stub::Revert, request);
     if (absl::IsUnknown(response.status())) {
       response_lost_ = true;
       first_response_lost_ |= !request.resume();
@@ -295,8 +288,19 @@ ExitCode RevertCommand::Execute() {
   }
 }
 
+// Access may have been revoked since the preview.
+void RevertCommand::ShowNewlySkipped(const v1::KeyList& skipped) {
+  v1::KeyList added;
+  for (const v1::KeyList::Key& one : skipped.keys()) {
+    if (shown_as_skipped_.insert(one.key()).second) *added.add_keys() = one;
+  }
+  added.set_count(added.keys_size());
+  io_.err << SkippedText(added);
+}
+
 void RevertCommand::RecordBatch(const v1::RestoreResponse& response) {
   header_ = response.header();
+  ShowNewlySkipped(response.skipped());
   if (response.revision() == 0) return;
   ++batches_done_;
   last_revision_ = response.revision();
@@ -314,7 +318,7 @@ bool RevertCommand::IsComplete() {
   v1::RestoreRequest request = PlannedRequest();
   request.set_dry_run(true);
   request.set_limit(1);
-  const auto rest = remote_.Read(&Stub::Restore, request);
+  const auto rest = remote_.Read(&Stub::Revert, request);
   return rest.ok() && rest->parts() == 0;
 }
 
@@ -351,7 +355,7 @@ void RevertCommand::FindLostRevision() {
 ExitCode RevertCommand::ReportDone() {
   if (first_response_lost_ && !in_batches_) FindLostRevision();
   if (last_revision_ == 0 && !response_lost_ && !in_batches_) {
-    return FinishUnchanged(kOk, "nothing was changed: the keys already have the target values");
+    return FinishUnchanged(kOk, "nothing was changed: no key is left to revert");
   }
   if (in_batches_ && grouping_ == v1::KEY_BY_KEY) {
     io_.err << "If the guards of mirrors reject these changes: "
@@ -477,7 +481,7 @@ ExitCode RunRevert(const Common& common, const ChangesArgs& args, Io io) {
   if (!remote.ok()) return Complain(remote.status(), io.err);
   RevertCommand revert(&common, &args, io, &*remote);
   const ExitCode code = revert.Run();
-  if (code != kOk || args.dry_run || args.resume || !revert.IsRollback()) return code;
+  if (code != kOk || args.dry_run || !revert.IsRollback()) return code;
   // Earlier rollouts must not change the keys again, including those that the rollback did not have
   // to write (Rollout S14).
   return OverruleRollouts(common,

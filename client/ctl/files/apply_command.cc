@@ -21,7 +21,6 @@
 #include "client/ctl/changes/changes_remote.h"
 #include "client/ctl/changes/changes_text.h"
 #include "client/ctl/changes/interrupt_message.h"
-#include "client/ctl/changes/restored_access.h"
 #include "client/ctl/changes/shown_values.h"
 #include "client/ctl/clients/served.h"
 #include "client/ctl/files/apply_plan.h"
@@ -32,6 +31,7 @@
 #include "client/ctl/rollouts/rollout_commands.h"
 #include "etcd/rpc.grpc.pb.h"
 #include "holdfast/rollouts.grpc.pb.h"
+#include "protocol/account_changes.h"
 
 namespace holdfast::ctl {
 namespace {
@@ -299,12 +299,15 @@ std::string ApplyCommand::GuardWarning() const {
 }
 
 std::string ApplyCommand::Warnings() const {
-  RestoredAccess access;
+  std::string text;
   for (const v1::Difference& one : plan_.differences) {
-    if (IsAccountRecord(one.key(), one.after().value())) access.CheckDifference(one);
+    const std::string regained =
+        protocol::AccessRegained(one.key(), one.before().value(), one.after().value());
+    if (!regained.empty()) text += KeyReasonText(one.key(), regained);
   }
-  std::string text =
-      access.count == 0 ? "" : "If the source is older than the accounts:\n" + access.Warning();
+  if (!text.empty())
+    text.insert(
+        0, "If the source is older than the accounts, this restores access that was revoked:\n");
   if (skipped_.empty()) return text;
   return fmt::format(
       "{}holdfastctl: warning: skipped {} of the source, such as {}, because the "

@@ -4,8 +4,10 @@
 
 #include <algorithm>
 #include <iostream>
+#include <optional>
 #include <thread>
 #include <utility>
+#include <vector>
 
 #include <fmt/format.h>
 #include <nlohmann/json.hpp>
@@ -16,6 +18,7 @@
 #include "client/call/wire.h"
 #include "client/ctl/changes/changes_json.h"
 #include "client/ctl/changes/changes_remote.h"
+#include "client/ctl/changes/changes_text.h"
 #include "client/ctl/changes/shown_values.h"
 #include "client/ctl/clients/served.h"
 #include "client/ctl/output.h"
@@ -29,6 +32,7 @@ namespace {
 using RolloutsStub = v1::Rollouts::Stub;
 
 constexpr int kDifferencesShown = 10;
+constexpr size_t kEffectBytesShown = 1000;
 constexpr absl::Duration kFollowEvery = absl::Milliseconds(250);
 // Mirrors need a moment to check in, so progress before this time would only show that there are
 // none.
@@ -149,18 +153,47 @@ void PrintOtherRollouts(const v1::SteerResponse& response, Io io) {
   }
 }
 
-void WarnOfOlderMember(ChangesRemote& remote, Io io) {
-  const auto status = remote.Read(&RolloutsStub::Status, v1::RolloutStatusRequest());
-  if (!status.ok()) return;
-  for (const auto& staged : status->prefixes()) {
-    for (const v1::Rollout& rollout : staged.rollouts()) {
-      if (rollout.state() > v1::Rollout::WATCHING) continue;
-      io.err << fmt::format(
-          "holdfastctl: warning: this member is of an older release, so rollout {} of {} goes on "
-          "unless one of its keys was written\n",
-          rollout.id(), base::EscapeForMessage(rollout.prefix()));
+// Shows the member's plan for `rollout next`, and binds `request` to its rollout and step. Returns
+// an exit code if the command ends here.
+std::optional<ExitCode> ConfirmNext(const Common& common, const RolloutArgs& args,
+                                    ChangesRemote& remote, v1::SteerRequest* request, Io io) {
+  absl::StatusOr<v1::SteerPlan> plan = remote.Read(&RolloutsStub::Plan, *request);
+  if (absl::IsUnimplemented(plan.status())) {
+    if (args.yes && !args.dry_run) return std::nullopt;
+    io.err << "holdfastctl: nothing was changed: no endpoint can tell whether this commits the "
+              "change, so use an upgraded member as the endpoint, or add --yes\n";
+    return kRefused;
+  }
+  if (!plan.ok()) return ReportRolloutError(plan.status(), io);
+  const std::string effect = base::EscapeForMessage(plan->effect(), kEffectBytesShown);
+  if (args.dry_run && common.json) {
+    const std::vector<std::string> warnings(plan->warnings().begin(), plan->warnings().end());
+    io.out << SafeJson({{"header", HeaderJson(plan->header())},
+                        {"plan",
+                         {{"id", plan->id()},
+                          {"step", plan->step()},
+                          {"effect", plan->effect()},
+                          {"warnings", warnings}}}})
+           << "\n"
+           << std::flush;
+  } else {
+    (args.dry_run ? io.out : io.err) << effect << "\n" << std::flush;
+  }
+  io.err << WarningsText(plan->warnings());
+  if (!plan->warnings().empty() && !args.yes) {
+    if (!io.terminal) {
+      io.err << "holdfastctl: nothing was changed: add --yes if you mean that\n";
+      return kRefused;
+    }
+    if (!args.dry_run && !SaysYes(io)) {
+      io.err << "holdfastctl: nothing was changed\n";
+      return kUsage;
     }
   }
+  if (args.dry_run) return kOk;
+  request->set_id(plan->id());
+  request->set_step(plan->step());
+  return std::nullopt;
 }
 
 std::string SteeredText(v1::SteerRequest::Action action, const v1::SteerResponse& response) {
@@ -279,10 +312,6 @@ ExitCode OverruleRollouts(const Common& common, const std::vector<Op>& writes, u
       remote.ok() ? remote->Write(&RolloutsStub::Steer, request) : remote.status();
   if (response.ok()) PrintOtherRollouts(*response, io);
   if (response.ok() || absl::IsUnimplemented(response.status())) return kOk;
-  if (remote.ok() && absl::IsInvalidArgument(response.status())) {
-    WarnOfOlderMember(*remote, io);
-    return kOk;
-  }
   if (absl::IsFailedPrecondition(response.status())) return Complain(response.status(), io.err);
   io.err << fmt::format(
       "holdfastctl: the keys are right, but an earlier rollout may still change them ({}): see "
@@ -300,12 +329,10 @@ ExitCode SteerRollout(const Common& common, const RolloutArgs& args, Io io) {
   request.set_id(args.id);
   request.set_step(args.step);
   request.set_why(common.why);
-  const auto response = remote->Write(&RolloutsStub::Steer, request);
-  if (base::Message(response.status()).ends_with("the action must be HALT, NEXT or PUSH")) {
-    io.err << "holdfastctl: this member is of release 0.13.0, which has neither `rollout confirm` "
-              "nor --step, and nothing was changed: use an upgraded member as the endpoint\n";
-    return kRefused;
+  if (args.action == v1::SteerRequest::NEXT) {
+    if (const auto code = ConfirmNext(common, args, *remote, &request, io)) return *code;
   }
+  const auto response = remote->Write(&RolloutsStub::Steer, request);
   if (!response.ok()) return ReportRolloutError(response.status(), io);
   PrintOtherRollouts(*response, io);
   io.out << (common.json

@@ -42,6 +42,8 @@ struct RolloutArgs {
   bool wait = false;
   // Like `wait`, but also waits for the time after the commit in which it may be reverted.
   bool waits_for_watch = false;
+  bool dry_run = false;       // Only print what the action would do.
+  bool yes = false;           // Do not ask for confirmation.
   bool show_secrets = false;  // Print values even without a terminal.
 
   // The options of `canary`: a shell command that exits with 0 if a change is good, its time limit,

@@ -251,9 +251,12 @@ void AddRollout(CLI::App& app, CommandLine& line) {
       "halt", v1::SteerRequest::HALT,
       "Drop the changes that are being tried or waiting, and revert one that was just committed");
   add_action("next", v1::SteerRequest::NEXT, "End the current step now, or approve it");
-  rollout.get_subcommand("next")
-      ->add_option("--step", args.step, "Only if the rollout is at this step")
+  CLI::App& next = *rollout.get_subcommand("next");
+  next.add_option("--step", args.step, "Only if the rollout is at this step")
       ->transform(IntegerInRange(1, INT32_MAX));
+  next.add_flag("--dry-run", args.dry_run, "Show what would follow, without changing anything");
+  next.add_flag("-y,--yes", args.yes,
+                "Go on even if that skips the later steps, or ends the watch of another rollout");
   add_action("confirm", v1::SteerRequest::CONFIRM,
              "End the watch after the commit now, so that the change stays");
   add_action("push", v1::SteerRequest::PUSH, "In an emergency, commit the change for everyone now")

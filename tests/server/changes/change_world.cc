@@ -21,7 +21,11 @@ CallerPermissions ChangeWorld::permissions() const {
 }
 
 PlanContext ChangeWorld::PlanContextOf(const CallerPermissions& caller_permissions) const {
-  return {&caller_permissions, kIncarnation, absl::FromUnixMillis(now_ms)};
+  return {&caller_permissions,
+          kIncarnation,
+          absl::FromUnixMillis(now_ms),
+          {},
+          [this](const std::string&) { return credentials; }};
 }
 
 ApplyResult ChangeWorld::Apply(Command command, command::v1::Note metadata) {
@@ -119,7 +123,10 @@ absl::StatusOr<v1::RestoreResponse> ChangeWorld::Restore(const std::string& requ
 absl::Status ChangeWorld::Accept(const std::string& prefix) {
   v1::AcceptRequest request;
   request.set_prefix(prefix);
-  const auto plan = PlanAccept(HistorySearch(view().get()), PlanContextOf(permissions()), request);
+  const auto seen = view();
+  HistorySearch search(seen.get());
+  v1::AcceptResponse response;
+  const auto plan = PlanAccept(&search, PlanContextOf(permissions()), request, &response);
   return plan.ok() ? Write(*plan).status() : plan.status();
 }
 

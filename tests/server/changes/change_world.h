@@ -74,7 +74,8 @@ class ChangeWorld {
   // If set, commands carry no revision metadata, like those of an older release.
   bool old_release = false;
   int64_t now_ms = kBeginMs;
-  AlarmSet alarms;  // The cluster's active alarms, which applied commands see.
+  CredentialPrefixes credentials;  // What clients mirror as credentials.
+  AlarmSet alarms;                 // The cluster's active alarms, which applied commands see.
 
  private:
   Caller caller() const;

@@ -276,6 +276,14 @@ class Overruling(Staged):
             self.assertIn(f"Rollout {rollout}: halted: overruled by", self.ctl(*command))
             self.assertEqual(self.rollout()["state"], "halted")
 
+    def test_a_rollback_that_only_halts_a_trial_asks_too(self):
+        self.stage("--step-time=1h")
+        revision = str(self.store.put("/other", "1"))
+        self.propose("new")
+        rollout = self.await_state("trying")["id"]
+        self.assertIn(f"This halts rollout {rollout}", self.ctl("rollback", "/config/", "--to", revision, code=USAGE))
+        self.assertEqual(self.rollout()["state"], "trying")
+
     def test_a_push_of_the_library_that_writes_nothing_halts_a_trial(self):
         self.stage("--step-time=1h")
         self.mirror()
@@ -328,6 +336,23 @@ class Overruling(Staged):
         self.assertIn("reverted", self.ctl("rollout", "halt", "/config/"))
         self.assertEqual(self.store.get("/config/a").value, "old")
         self.ctl("rollout", "status", "--wait-for-watch", code=REFUSED)
+
+    def test_next_commits_ahead_of_the_later_steps_only_with_yes(self):
+        self.stage("--steps=1, 50%, 75%", "--step-time=1h")
+        for _ in range(3):
+            self.mirror(name="web")
+        self.propose("new")
+        await_result(lambda: [self.status()["progress"][field] for field in ("mirrors", "serving")] == [3, 1])
+        self.assertIn("Step 2 begins", self.ctl("rollout", "next", "/config/", "--dry-run"))
+        self.ctl("rollout", "halt", "/config/")
+        self.ctl("rule", "set", "/config/", "--staged", "--steps=1, 1%, 10%")
+        self.propose("newer")
+        await_result(lambda: [self.status()["progress"][field] for field in ("mirrors", "serving")] == [3, 1])
+        for options in ["--dry-run"], []:
+            self.assertIn("is then committed", self.ctl("rollout", "next", "/config/", *options, code=REFUSED))
+        self.assertEqual((self.rollout()["step"], self.stored()), (0, "old"))
+        self.ctl("rollout", "next", "/config/", "--yes")
+        self.await_state("watching")
 
     def test_next_counts_no_step_beyond_the_last(self):
         self.stage("--steps=1", "--step-time=1h")
@@ -612,15 +637,14 @@ class Failures(Staged):
         self.ctl("put", "/config/a", "1")
 
     @needs_old_releases
-    def test_a_member_that_cannot_check_the_step_ends_no_step(self):
+    def test_a_member_that_cannot_plan_changes_nothing(self):
         self.member, *_ = self.found(old_program(BEFORE_0_13), NEW, NEW)
         self.endpoints = self.member.client
         self.ctl("rule", "set", "/config/", "--staged", "--steps=1", "--step-time=1h")
         self.propose("new")
         self.await_state("trying")
-        for words in ("next", "--step=2"), ("confirm",):
-            output = self.ctl("rollout", *words, "/config/", code=REFUSED)
-            self.assertIn("use an upgraded member", output)
+        for words in ("rollout", "next", "/config/"), ("rollback", "/config/", "--to=1", "--yes"), ("undo", "2", "--yes"):
+            self.assertIn("use an upgraded", self.ctl(*words, code=REFUSED))
         self.assertEqual(self.rollout()["state"], "trying")
 
 
