@@ -13,11 +13,12 @@ target_link_libraries(holdfast_load_admission PUBLIC holdfast_base)
 
 # The files of the operators' page, as a source file.
 set(page_bytes ${CMAKE_CURRENT_BINARY_DIR}/page_bytes.cc)
+file(GLOB page_files CONFIGURE_DEPENDS ui/page/*.html ui/page/*.css ui/page/*.js)
 add_custom_command(
   OUTPUT ${page_bytes}
   COMMAND ${CMAKE_COMMAND} -DPAGE=${CMAKE_CURRENT_SOURCE_DIR}/ui/page -DOUTPUT=${page_bytes}
           -P ${CMAKE_CURRENT_SOURCE_DIR}/ui/page_bytes.cmake
-  DEPENDS ui/page_bytes.cmake ui/page/index.html ui/page/ui.css ui/page/ui.js ui/page/rollouts.js
+  DEPENDS ui/page_bytes.cmake ${page_files}
   VERBATIM)
 
 # One library for all folders, so that its units are full (cmake/units.cmake). A test checks which

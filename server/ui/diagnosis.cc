@@ -36,13 +36,14 @@ class ClusterExaminer {
 
   void CheckQuorum(const std::map<uint64_t, uint64_t>& successors) const {
     if (!has_leader_) {
-      AddProblem({"no-quorum", "",
-                  fmt::format("there is no leader, and {} of {} members respond, so writes fail",
-                              up_.size(), overview_.members_size()),
-                  "Get the members running, and check their peer ports. Only if a majority is lost "
-                  "for good, see docs/run/recover.md. This shows the state of each",
-                  platform_.show_state},
-                 problems_);
+      AddProblem(
+          {"no-quorum", "",
+           fmt::format("{} of {} members respond, and have no leader, so writes to them fail",
+                       up_.size(), overview_.members_size()),
+           "Get the members running, and check their peer ports. Only if a majority is lost "
+           "for good, see docs/run/recover.md. This shows the state of each",
+           platform_.show_state},
+          problems_);
     }
     for (const Member& member : overview_.members()) CheckMember(member, successors);
     constexpr std::string_view kAddMember = "holdfastctl member add NAME --peer-urls URL";

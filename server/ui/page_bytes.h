@@ -1,14 +1,15 @@
-// The contents of the web UI's files in server/ui/page/. The build generates the definitions
-// (page_bytes.cmake).
+// The web UI's files in server/ui/page/. The build generates the definition (page_bytes.cmake).
 #pragma once
 
+#include <span>
 #include <string_view>
 
 namespace holdfast::server {
 
-extern const std::string_view kPageHtml;
-extern const std::string_view kPageCss;
-extern const std::string_view kPageScript;
-extern const std::string_view kPageRolloutsScript;
+struct PageFile {
+  std::string_view name;
+  std::string_view bytes;
+};
+std::span<const PageFile> PageFiles();
 
 }  // namespace holdfast::server

@@ -1,6 +1,7 @@
 #include "server/ui/page_files.h"
 
 #include <algorithm>
+#include <span>
 #include <string>
 #include <string_view>
 
@@ -15,17 +16,18 @@ constexpr int kNotAllowed = 405;
 constexpr char kHome[] = "/ui/";
 constexpr std::string_view kHomeWithoutSlash = "/ui";
 
-struct PageFile {
-  std::string_view path;
-  const char* content_type;
-  const std::string_view* bytes;
-};
-constexpr PageFile kPageFiles[] = {
-    {kHome, "text/html; charset=utf-8", &kPageHtml},
-    {"/ui/ui.css", "text/css; charset=utf-8", &kPageCss},
-    {"/ui/ui.js", "text/javascript; charset=utf-8", &kPageScript},
-    {"/ui/rollouts.js", "text/javascript; charset=utf-8", &kPageRolloutsScript},
-};
+const PageFile* FindPageFile(std::string_view path) {
+  if (!path.starts_with(kHome)) return nullptr;
+  const std::string_view name = path == kHome ? "index.html" : path.substr(path.find('/', 1) + 1);
+  const std::span<const PageFile> files = PageFiles();
+  const auto file = std::ranges::find(files, name, &PageFile::name);
+  return file == files.end() ? nullptr : &*file;
+}
+
+const char* ContentTypeOf(const PageFile& file) {
+  if (file.name.ends_with(".js")) return "text/javascript; charset=utf-8";
+  return file.name.ends_with(".css") ? "text/css; charset=utf-8" : "text/html; charset=utf-8";
+}
 
 // The UI loads nothing from other origins, and cannot be embedded in a frame (Page U3).
 constexpr char kContentPolicy[] =
@@ -45,8 +47,8 @@ HttpHeaders HeadersOfFiles() {
 }  // namespace
 
 std::optional<HttpResponse> ServeWebUiFile(const HttpRequest& request) {
-  const PageFile* const file = std::ranges::find(kPageFiles, request.path, &PageFile::path);
-  const bool is_file = file != std::end(kPageFiles);
+  const PageFile* const file = FindPageFile(request.path);
+  const bool is_file = file != nullptr;
   if (!is_file && request.path != kHomeWithoutSlash) return std::nullopt;
   if (request.method != "GET" && request.method != "HEAD") {
     HttpResponse refusal = PlainError(kNotAllowed, "Method Not Allowed");
@@ -59,8 +61,8 @@ std::optional<HttpResponse> ServeWebUiFile(const HttpRequest& request) {
     redirect.headers.emplace_back("Location", kHome);
     return redirect;
   }
-  return HttpResponse{.content_type = file->content_type,
-                      .body = std::string(*file->bytes),
+  return HttpResponse{.content_type = ContentTypeOf(*file),
+                      .body = std::string(file->bytes),
                       .headers = HeadersOfFiles()};
 }
 

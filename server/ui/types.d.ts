@@ -20,14 +20,18 @@ interface PreviewOptions {
   intro?: Child;     // Shown above the result of the dry run.
   seen?: Int64;      // The revision at which `intro` was read. No later write is overwritten.
   consent?: string;  // The label of a checkbox that must be selected before anything is written.
+  isRollback?: boolean;  // For a request that resumes, which does not tell.
 }
 
-/** A command for a rollout, which is shown as a button. */
-interface Command {
-  label: string;
-  action: 'HALT' | 'NEXT' | 'PUSH' | 'CONFIRM';
-  effect: Child;  // Explains the command before the operator confirms it.
+/** One of the tabs. */
+interface View {
+  tab: 'Cluster' | 'Keys' | 'Rollouts';
+  refresh(force: boolean): unknown;  // With `force`, it reloads everything, even a large prefix.
+  render(): Child;
 }
+
+/** The keys that contain a text. With `more`, the search has stopped early. */
+interface Matches extends Reply { keys: Bytes[], more: boolean }
 
 /** A line of a diff: ' ', '-' or '+', and its text. */
 type Line = [string, string];
@@ -52,7 +56,10 @@ interface TxnReply extends Reply {
 }
 
 interface Interval { begin?: Base64, end?: Base64 }
-interface WhoAmI extends Reply { user?: string, readable?: {intervals?: Interval[]} }
+interface WhoAmI extends Reply {
+  user?: string, auth_version?: Int64, readable?: {intervals?: Interval[]},
+  writable?: {intervals?: Interval[]},
+}
 
 interface MemberState {
   version?: string, leader?: Int64, term?: Int64, revision?: Int64, age_ms?: Int64,
@@ -67,7 +74,7 @@ interface Member {
 interface ClientGroup {
   name?: string, prefix?: Base64, link?: string, source?: string, refused_why?: string,
   refused_revision?: Int64, count: Int64, lowest_revision?: Int64, highest_revision?: Int64,
-  peers?: string[], heard_ms_ago?: Int64, disk_failing?: Int64,
+  peers?: string[], heard_ms_ago?: Int64, disk_failing?: Int64, ignores_accept?: boolean,
 }
 interface WriteGroup {
   state?: string, count: Int64, hold?: string, awaits_accept?: boolean, prefix?: Base64,
@@ -109,9 +116,11 @@ interface Repair {
 }
 interface Repairs extends Reply { repairs?: Repair[] }
 interface RestoreRequest extends Scope { to?: {revision: Int64}, undo?: Int64, resume?: boolean }
+interface KeyList { count?: Int64, keys?: {key: Base64, why: string, revision: Int64}[] }
 interface Restored extends Reply, Diff {
   to_revision: Int64, to_note?: Note, revision?: Int64, unfinished?: Repair, parts?: Int64,
   changed_since?: Int64, conflicts?: {key: Base64, revision: Int64, note?: Note}[],
+  skipped?: KeyList, revived?: KeyList, rollouts?: Int64[], warnings?: string[], refusal?: string,
 }
 
 interface Rule {
@@ -123,7 +132,7 @@ interface Rollout {
   proposed_ms?: Int64, keys?: Int64, bytes?: Int64, scope?: Base64, accept?: boolean,
   plain?: boolean, base_revision?: Int64, step?: number, committed_revision?: Int64,
   reverted_revision?: Int64, outcome?: string, changed_ms?: Int64, caveat?: string,
-  evidence?: string,
+  evidence?: string, actions?: string[],
 }
 interface RolloutProgress {
   steps?: number, step?: string, mirrors?: Int64, unable?: Int64, serving?: Int64, failed?: Int64,
@@ -139,4 +148,5 @@ interface PrefixLimits {
 }
 interface LimitedPrefix { limits: PrefixLimits; bytes?: Int64; keys?: Int64; counting?: boolean }
 interface RolloutStatus extends Reply { prefixes?: StagedPrefix[]; limited?: LimitedPrefix[] }
-interface Steered extends Reply { rollout: Rollout }
+interface Steered extends Reply { rollout: Rollout, others?: Rollout[] }
+interface SteerPlan { step?: number, effect?: string, warnings?: string[] }

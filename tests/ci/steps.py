@@ -25,7 +25,7 @@ Levels = dict[str, list[Step]]
 # Without these, some tests of the web UI, fork() in servers, upgrades and lint are skipped or fail.
 SETUP = ("./dev setup chromium python3-gunicorn python3-gevent python3-eventlet python3-celery "
          "python3-uvloop uwsgi-core uwsgi-plugin-python3 libhttp-parser2.9 systemd-container "
-         "clang-tidy-22")
+         "clang-tidy-22 libnss3-tools")
 FRESH_SEED = f"HOLDFAST_SEED={2 + secrets.randbelow(10**9)}"
 
 PUSH = [

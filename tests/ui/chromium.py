@@ -9,6 +9,7 @@ import shutil
 import signal
 import subprocess
 import tempfile
+from pathlib import Path
 
 from harness.waiting import PATIENCE, WaitTimeout, eventually
 
@@ -29,8 +30,12 @@ for (const name of ['setTimeout', 'setInterval']) {
 
 
 class Chromium:
-    def __init__(self) -> None:
+    def __init__(self, identity: Path | None = None) -> None:
+        """`identity` is a PKCS #12 file without a password, which it presents to every server that asks."""
         self._profile = tempfile.TemporaryDirectory(ignore_cleanup_errors=True)
+        environment = os.environ | ({"HOME": self._profile.name} if identity else {})
+        if identity:
+            self._install(identity)
         flags = ["--headless", "--remote-debugging-pipe", f"--user-data-dir={self._profile.name}", "--no-first-run",
                  "--disable-background-networking", "--disable-component-update", "--disable-sync", "--disable-gpu",
                  "--disable-dev-shm-usage", "--no-proxy-server", "--hide-scrollbars",
@@ -42,9 +47,18 @@ class Chromium:
         # Chromium reads commands from descriptor 3 and writes responses to descriptor 4.
         self._process = subprocess.Popen(
             ["sh", "-c", 'exec "$@" 3<&0 4>&1 </dev/null >&2', "sh", PROGRAM, *flags], start_new_session=True,
-            stdin=subprocess.PIPE, stdout=subprocess.PIPE, stderr=self._log)
+            env=environment, stdin=subprocess.PIPE, stdout=subprocess.PIPE, stderr=self._log)
         self._ids, self._unread = itertools.count(1), b""
         self.events: list[dict] = []
+
+    def _install(self, identity: Path) -> None:
+        home = Path(self._profile.name)
+        for folder in (".pki/nssdb", "Default"):
+            (home / folder).mkdir(parents=True)
+        for command in (["certutil", "-N", "--empty-password"], ["pk12util", "-i", identity, "-W", ""]):
+            subprocess.run([*command, "-d", f"sql:{home}/.pki/nssdb"], check=True, capture_output=True, timeout=PATIENCE)
+        choice = {"auto_select_certificate": {"*,*": {"setting": {"filters": [{}]}}}}
+        (home / "Default/Preferences").write_text(json.dumps({"profile": {"content_settings": {"exceptions": choice}}}))
 
     def close(self) -> None:
         os.killpg(self._process.pid, signal.SIGKILL)

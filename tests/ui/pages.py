@@ -141,8 +141,23 @@ class Pages(Cluster):
             env={"PATH": os.defpath, "TMPDIR": str(self.folder)}, stdout=subprocess.DEVNULL))
         self.addCleanup(canary.kill)
 
+    def ctl(self, *words: str, given: str = "") -> str:
+        done = subprocess.run([NEW.with_name("holdfastctl"), "--endpoints", self.members[0].client, *words],
+                              input=given, capture_output=True, text=True, timeout=PATIENCE)
+        self.assertEqual(done.returncode, 0, done.stderr)
+        return done.stdout
+
+    def agent(self, prefix: str) -> subprocess.Popen:
+        """Runs an agent named edge, whose mirror of `prefix` has guards, until the test ends."""
+        settings = self.folder / "edge.json"
+        settings.write_text(json.dumps({"name": "edge", "endpoints": [self.members[0].client], "listen": [{"address": self.address()}],
+                                        "prefixes": [{"prefix": prefix, "policy": "fail-static", "memory_only": True}]}))
+        agent = self.enterContext(subprocess.Popen([NEW.with_name("holdfast-agent"), "--config", settings], stderr=subprocess.DEVNULL))
+        self.addCleanup(agent.kill)
+        return agent
+
     def visit(self, **place: Text) -> None:
-        self.tab.go(f"http://{self.members[0].client}/ui/#" + "&".join(f"{name}={quote(at)}" for name, at in place.items()))
+        self.tab.go(f"{self.members[0].url}/ui/#" + "&".join(f"{name}={quote(at)}" for name, at in place.items()))
 
     def log_in(self, name: str, password: str | None = None) -> None:
         self.tab.until(lambda: self.tab.focused() == "name", "the login")

@@ -79,8 +79,9 @@ class Viewing(Staged):
         number = member.propose({"/c/b": "new"})
         self.visit(keys="/c/")
         tab.click("Roll back to here", entry(good))
+        tab.sees(f"This halts rollout {number} of /c/", "dialog")
         self.confirm("Roll back")
-        tab.sees("Done", "#said")
+        tab.sees(f"Rollout {number} was halted", "#said")
         tab.click("Rollouts")
         self.has_state(number, "halted")
 
@@ -155,19 +156,42 @@ class Steering(Staged):
         self.command("Halt", second)
         tab.sees(f"Rollout {second} was halted", "#said")
         self.assertEqual([member.rollout(n)["state"] for n in (first, second)], ["TRYING", "HALTED"])
+        self.has_state(second, "halted")
         self.command("Halt", first, HTML)
         self.has_state(first, "halted")
         self.assertRegex(tab.text(rollout(first)), "stopped by .*: " + HTML)
         self.assertEqual((member.value("/c/a"), self.buttons(first)), ("old", ["Diff"]))
 
+    def test_a_replaced_proposal_stays_in_the_list(self):
+        tab, member = self.tab, self.start_staged()
+        first, replaced, waiting = (member.propose({"/c/a": value}) for value in "123")
+        self.visit(rollouts="")
+        tab.sees(f"Replaced before its start: rollout {waiting}", rollout(replaced))
+        self.assertEqual(tab.texts("#view h3"), [f"Rollout {n}" for n in (waiting, replaced, first)])
+        tab.click("Diff", rollout(replaced))
+        self.assertEqual(self.diff(rollout(replaced)), ["-old", "+2"])
+
+    def test_next_warns_if_the_later_steps_add_no_mirror(self):
+        tab, member = self.tab, self.start_staged()
+        self.canary("/c/")
+        number = member.propose({"/c/a": "new"})
+        self.visit(rollouts="")
+        tab.sees("Step 1 of 3 (1): served by 1 of 1 mirror", rollout(number))
+        tab.click("Next", rollout(number))
+        tab.sees("The later steps add no mirror, so they end at once. The change is then committed", "dialog .warn")
+        self.confirm("Next")
+        self.has_state(number, "watching")
+
     def test_next_up_to_the_commit_and_revert(self):
         tab, member = self.tab, self.start_staged(steps="1, 10%")
         number = member.propose({"/c/a": "new"})
         self.visit(rollouts="")
-        self.command("Next", number)
+        tab.click("Next", rollout(number))
+        tab.sees("Step 2 begins", "dialog")
+        self.confirm("Next")
         tab.sees("Step 2 of 2 (10%)", rollout(number))
         tab.click("Next", rollout(number))
-        tab.sees("This is the last step", "dialog")
+        tab.sees("The change is then committed for all readers", "dialog")
         self.confirm("Next")
         self.has_state(number, "watching")
         self.assertEqual((member.value("/c/a"), self.buttons(number)), ("new", ["Revert", "Confirm", "Diff"]))
@@ -218,6 +242,7 @@ class Steering(Staged):
         first = member.propose({"/c/a": "1"})
         self.visit(rollouts="")
         tab.click("Next", rollout(first))
+        tab.sees("Step 1 of 3 ends now", "dialog")
         member.steer("/c/", "NEXT")
         self.confirm("Next")
         tab.sees("is at step 2, not at step 1", "dialog")
@@ -225,6 +250,7 @@ class Steering(Staged):
         tab.click("Cancel")
 
         tab.click("Push", rollout(first))
+        tab.sees("Push only in an emergency", "dialog")
         member.steer("/c/", "HALT")
         second = member.propose({"/c/a": "2"})
         self.confirm("Push", "now")
@@ -258,10 +284,7 @@ class Restricted(Staged):
         self.assertNotRegex(tab.text(), "secret|hush")
         tab.click("Diff", rollout(number))
         tab.sees(f"you need permission to read holdfast/sets/{number}/", rollout(number))
-        for label in ("Next", "Push"):
-            self.command(label, number, "please")
-            tab.sees("needs permission to write the key holdfast/push", "dialog")
-            tab.click("Cancel")
+        self.assertEqual(self.buttons(number), ["Halt", "Diff"])
 
         for _ in range(3):
             member.steer("/c/", "NEXT", token=root)

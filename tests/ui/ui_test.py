@@ -1,7 +1,7 @@
 #!/usr/bin/env python3
 """Tests the web UI in a real Chromium, with real members (Page U4).
 
-ui_test.py BUILD_DIR [TEST...]          (built: holdfastd)
+ui_test.py BUILD_DIR [TEST...]          (built: holdfastd, holdfast-agent)
 ui_test.py BUILD_DIR --pictures [DIR]   the screenshots of docs/run/web-ui.md (in docs/images), and the time to load
 """
 
@@ -13,18 +13,19 @@ import threading
 import unittest
 from pathlib import Path
 
+from harness.waiting import eventually
+from peers.network import ENDS, Network
 from ui import chromium
 from ui.pages import Pages, b64, entry
 
 HTML = '<img src=x onerror="window.hacked=1"><script>window.hacked=1</script>'
-FILES = {"": "index.html", "ui.css": "ui.css", "ui.js": "ui.js", "rollouts.js": "rollouts.js"}
 
 
 class CheckedPages(Pages):
     """Checks that in each test the page calls no other origin, obeys its CSP and throws nothing."""
 
     def tearDown(self):
-        origin = f"http://{self.members[0].client}/"
+        origin = self.members[0].url + "/"
         for url in (event["request"]["url"] for event in self.tab.events("Network.requestWillBeSent")):
             self.assertTrue(url.startswith((origin + "ui/", origin + "v3/", "blob:" + origin)), url)
         # The browser logs each call that is rejected or gets no response, and tests cause such
@@ -67,18 +68,18 @@ class Viewing(CheckedPages):
         self.tab.sees("<b>shop</b> (1 mirror)", "#outlook")
         for other in self.members[1:]:
             other.kill()
-        self.tab.sees("no-quorum: there is no leader, and 1 of 3 members respond", "#problems")
+        self.tab.sees("no-quorum: 1 of 3 members respond, and have no leader", "#problems")
         self.tab.sees("member-down: ", "#problems")
         self.assertLess(self.tab.js("document.querySelector('#members').getBoundingClientRect().bottom"), 800)
         self.assert_fits_a_phone()
 
-    def test_the_four_files_of_the_page_are_served(self):
-        member = self.start()
-        served = {name: member.file(f"/ui/{path}") for path, name in FILES.items()}
-        self.assertEqual(served, {path.name: path.read_bytes() for path in (Path(__file__).parents[2] / "server/ui/page").iterdir()})
+    def test_all_files_of_the_page_are_loaded_at_once(self):
+        self.start()
         self.visit()
         self.tab.sees("Leader: a", "#head")
         self.assertEqual(self.tab.events("Log.entryAdded"), [])
+        named = self.tab.js("[...document.querySelectorAll('link, script')].map(node => (node.href ?? node.src).split('/').pop())")
+        self.assertEqual({*named, "index.html"}, {path.name for path in (Path(__file__).parents[2] / "server/ui/page").iterdir()})
 
     def test_a_hidden_page_sends_no_requests(self):
         self.start()
@@ -117,9 +118,45 @@ class Viewing(CheckedPages):
         self.visit()
         tab.sees(f"Revision {revision + 1}: {HTML}", "#clients")
         self.assertNotIn("\u2066", tab.text())
-        self.assertEqual(tab.texts("#clients td")[:3], [HTML + " ×\u00a01", "/h/\\u202e", "<i>live"])
+        self.assertEqual(tab.texts("#clients td")[:2] + tab.texts("#clients .pill"), [HTML + " ×\u00a01", "/h/\\u202e", "<i>live"])
         self.assertEqual(tab.texts("main :is(img, script, i)"), [])
         self.assert_fits_a_phone()
+
+    def test_keys_that_differ_in_spaces_look_different(self):
+        tab, member = self.tab, self.start()
+        member.write({f"/odd/{name}": "" for name in (" ", " a b", "a  b", "a b", "a b ", "a /b")})
+        self.visit(keys="/odd/")
+        tab.sees("6 keys", "#keys")
+        self.assertEqual(tab.text("#keys li").replace("\\u0020", "_").split("\n"), ["_", "_a b", "a__b", "a_/b", "a b", "a b_"])
+
+    def test_a_part_of_a_key_is_found(self):
+        tab, member = self.tab, self.start()
+        member.fill("/big/", 10_001)
+        member.write({"/config/limits": "rps", "/other/limits/a": "1"})
+        self.visit(keys="limits")
+        tab.sees("contain the text", "#keys")
+        self.assertEqual(tab.texts("#matches li"), ["/config/limits", "/other/limits/a"])
+        tab.click("limits", "#matches")
+        tab.sees("rps", "#value")
+
+    def test_the_history_goes_on_while_a_diff_is_open(self):
+        tab, member = self.tab, self.start()
+        first = member.write({"k": "first"})
+        self.visit(key="k")
+        tab.click("Diff", entry(first))
+        self.assertEqual(self.diff("#history"), ["+first"])
+        newest = [member.write({"k": str(n)}) for n in range(25)][-1]
+        tab.sees(f"Revision {newest}", "#history")
+        self.assertEqual(self.diff(entry(first)), ["+first"])
+        tab.click("Diff", entry(first))
+        tab.until(lambda: len(tab.texts("#history li")) == 20, "the old revision to go")
+
+    def test_the_keys_of_the_members_cannot_be_edited(self):
+        tab, member = self.tab, self.start()
+        member.call("holdfast/change/accept", prefix=b64("/c/"))
+        self.visit(key="holdfast/accepted//c/")
+        tab.sees("The members maintain this key", "#value")
+        self.assertEqual(tab.texts("#value button"), ["Download"])
 
     def test_values_that_are_no_plain_text(self):
         tab, member = self.tab, self.start()
@@ -236,7 +273,7 @@ class Writing(CheckedPages):
         tab.sees("/c/lock", "#history")
         tab.click("Roll back to here", entry(good))
         tab.sees(": 1 re-created, 1 deleted", "dialog")
-        tab.sees("1 key with a lease or a renewed TTL will be skipped", "dialog")
+        tab.sees("1 key will be skipped:\n/c/lock: it has or had a lease", "dialog")
         self.confirm("Roll back")
         tab.sees("Done: 2 keys", "#said")
         self.assertEqual([member.value(key) for key in ("/c/gone", "/c/new", "/c/lock")], ["1", None, "held"])
@@ -278,7 +315,7 @@ class Writing(CheckedPages):
 
         tab.sees("rollback to", "#history")
         tab.click("Roll back to here", entry(new))
-        self.lose_next_response("holdfast/change/restore", lambda: self.confirm("Roll back", "half"))
+        self.lose_next_response("holdfast/change/revert", lambda: self.confirm("Roll back", "half"))
         tab.sees("The outcome is unknown", "dialog")
         tab.press("Escape")
         tab.sees("Unfinished rollback of /p/", "#notices")
@@ -293,6 +330,79 @@ class Writing(CheckedPages):
         self.confirm("Abandon")
         tab.loses("Unfinished")
         self.assertEqual([member.value(key) for key in ("/p/000000", "/p/010499")], ["old", "new"])
+
+    def test_a_rollback_that_a_crash_interrupts_is_resumed_after_a_reload(self):
+        tab, member = self.tab, self.start()
+        member.write({"/registry/users/ann": '{"hash":"h"}'})
+        old = member.fill("/registry/", 3, "old")
+        member.fill("/registry/", 3, "new")
+        member.write({"/registry/users/ann": '{"hash":"h","disabled":true}'})
+        self.visit(keys="/registry/")
+        tab.click("Roll back to here", entry(old))
+        tab.sees("written in 3 batches", "dialog")
+        tab.send("Fetch.enable", patterns=[{"urlPattern": "*/v3/holdfast/change/revert", "requestStage": "Response"}])
+        self.confirm("Roll back")
+        [first_batch] = tab.until(lambda: tab.events("Fetch.requestPaused"), "the first batch")
+        member.kill()
+        tab.send("Fetch.continueRequest", requestId=first_batch["requestId"])
+        tab.send("Fetch.disable")
+        tab.sees("Written so far: 1 key. The outcome is unknown", "dialog")
+        self.start_members()
+        tab.go(f"{member.url}/ui/")
+        tab.sees(f"Unfinished rollback of /registry/ to revision {old}: 1 key reverted so far", "#notices")
+        tab.click("Resume")
+        tab.sees("a disabled user is enabled", "dialog")
+        self.confirm("Resume")
+        tab.sees("Done: 2 keys", "#said")
+        tab.loses("Unfinished")
+        self.assertEqual([member.value(f"/registry/{key}") for key in ("000000", "000002", "users/ann")],
+                         ["old", "old", '{"hash":"h","disabled":true}'])
+
+    def edit(self, text):
+        self.tab.click("Edit")
+        self.tab.type(text)
+
+    def draft(self):
+        return self.tab.js("document.querySelector('textarea').value")
+
+    def test_a_restored_draft_overwrites_no_later_change_unnoticed(self):
+        tab, member = self.tab, self.start()
+        member.write({"k": "a\nb"})
+        self.visit(key="k")
+        self.edit("mine\nb")
+        tab.press("Escape")
+        theirs = member.write({"k": "a\ntheirs"})
+        tab.sees("theirs", "#value")
+        tab.click("Edit")
+        tab.sees(f"the key was changed since, in revision {theirs}", "dialog")
+        tab.click("Review")
+        self.confirm("Save")
+        tab.sees("Not saved", "dialog")
+        self.assertEqual(member.value("k"), "a\ntheirs")
+        member.write({"k": "third"})
+        self.confirm("Save")
+        tab.until(lambda: "-third" in self.diff(), "the second conflict")
+        tab.click("Back")
+        self.assertEqual(self.draft(), "mine\nb")
+        tab.click("Reset")
+        self.assertEqual(self.draft(), "third")
+
+    def test_leaving_closes_the_dialog_and_a_reload_asks_about_the_draft(self):
+        tab, member = self.tab, self.start()
+        member.write({"k": "old"})
+        self.visit()
+        self.visit(key="k")
+        self.edit("unsaved")
+        tab.js("history.back()")
+        tab.sees("Members")
+        tab.until(lambda: not tab.texts("dialog"), "the dialog to go")
+        tab.js("setTimeout(() => location.reload())")
+        [question] = eventually(lambda: tab.events("Page.javascriptDialogOpening"), "the browser's question")
+        self.assertEqual(question["type"], "beforeunload")
+        tab.send("Page.handleJavaScriptDialog", accept=False)
+        self.visit(key="k")
+        tab.click("Edit")
+        self.assertEqual(self.draft(), "unsaved")
 
     def test_accept(self):
         tab, member = self.tab, self.start()
@@ -490,6 +600,40 @@ class RejectedChanges(CheckedPages):
         tab.sees("may need a second undo", "dialog")
         self.assertEqual(self.diff(), ["-bad", "+1"])
 
+    def test_a_client_that_has_died_is_not_shown_as_live(self):
+        tab, member = self.tab, self.start()
+        member.write({key: "1" for key in self.KEYS})
+        agent = self.agent("/c/")
+        self.visit()
+        tab.until(lambda: tab.texts("#clients .pill.good") == ["live"], "the agent")
+        member.write({key: None for key in self.KEYS})
+        tab.sees("Undo", "#clients")
+        tab.sees("last report", "#clients")
+        agent.kill()
+        tab.until(lambda: tab.texts("#clients .pill.bad") == ["disconnected"], "the end of the agent")
+        self.assertEqual(tab.texts("#clients button"), [])
+        self.visit(keys="/c/")
+        tab.sees("No keys found")
+        self.assertEqual(tab.text("#notices"), "")
+
+    def test_accept_is_not_offered_against_a_check(self):
+        tab, (member, good, bad) = self.tab, self.delete_most()
+        member.report(1, "edge", "/c/", good, bad, "the check failed", more=(0, 0, 0, "", "", "validator"))
+        self.visit()
+        tab.sees("Accepting them would not help", "#clients")
+        self.assertEqual(tab.texts("#clients button"), ["Undo"])
+
+    def test_a_phone_shows_the_rejection_with_buttons_for_a_finger(self):
+        tab, (member, good, bad) = self.tab, self.delete_most()
+        member.report(1, "edge", "/c/", good, bad, "too many deletions")
+        tab.resize(390, 700)
+        self.visit()
+        tab.sees(f"Revision {bad}:", "#clients")
+        self.assertEqual(tab.texts("#clients .pill.warn"), ["live"])
+        boxes = tab.js("[...document.querySelectorAll('#clients :is(button, span.warn)')].map(node => node.getBoundingClientRect().toJSON())")
+        self.assertEqual([box["right"] <= 390 for box in boxes], [True] * 4)
+        self.assertEqual([box["height"] for box in boxes[2:]], [44, 44])
+
     def test_compacted_history(self):
         tab, (member, good, bad) = self.tab, self.delete_most()
         member.call("kv/compaction", revision=good)
@@ -560,7 +704,7 @@ class Outage(CheckedPages):
             tab.click("Diff", entry(revision))
             self.assertEqual(self.diff("#history"), ["+still here"])
             tab.click("Undo")
-            tab.sees("“Undo” is unavailable while the cluster has no leader", "#said")
+            tab.sees("“Undo” is unavailable while this member has no leader", "#said")
             tab.go(f"http://{member.client}/ui/")  # A URL without a fragment reloads the page.
 
         self.visit(key="k")
@@ -577,6 +721,46 @@ class Outage(CheckedPages):
         tab.sees("Leader: ", "#head")
         tab.loses("Loading failed")
         tab.until(lambda: not tab.text("#notices"), "the notices to go")
+
+    def test_a_rejected_second_attempt_leaves_the_first_one_unknown(self):
+        tab, member = self.tab, self.start("a", "b", "c")
+        member.write({"k": "old"})
+        self.visit(key="k")
+        tab.click("Edit")
+        tab.type("new")
+        tab.click("Review")
+        self.lose_next_response("kv/txn", lambda: self.confirm("Save"))
+        tab.sees("The outcome is unknown", "dialog")
+        for other in self.members[1:]:
+            other.kill()
+        tab.sees("No leader", "#head")
+        tab.click("Save")
+        tab.sees("Only this attempt was rejected: no leader", "dialog")
+        tab.sees("The outcome of an earlier attempt is unknown", "dialog")
+        tab.click("Back")
+        tab.sees("The outcome of an earlier attempt is unknown", "dialog")
+
+    def test_a_member_that_is_cut_off_does_not_speak_for_the_cluster(self):
+        tab, network = self.tab, self.enterContext(Network())
+        member, *others = self.new_cluster("abc")
+        for one in self.members:
+            one.listen, one.peer = one.peer, network.proxy(one.peer)
+        for one in self.members:
+            one.flags = [self.initial_cluster_flag()]
+        self.start_members()
+        member.kill()
+        eventually(lambda: others[0].status().get("leader") in [one.id() for one in others], "a leader among the others")
+        others[0].write({"k": "before"})
+        for _ in range(10_000):
+            network.new_connection_hooks.put(lambda connection: connection.reset(*ENDS))
+        member.start()
+        self.visit()
+        tab.sees("This member has no leader", "#notices")
+        tab.sees("It reaches 1 of 3 voters, which is no quorum. The others are down, or it is cut off", "#notices")
+        others[0].write({"k": "the cluster works"})
+        tab.sees("no-quorum", "#problems")
+        self.assertNotRegex(tab.text(), "(?i)cluster has no leader|there is no leader")
+        self.assertEqual(tab.js("[...document.querySelectorAll('#notices a')].map(a => a.href)"), [f"{one.url}/ui/" for one in others])
 
     def test_a_user_of_one_prefix_and_a_login_on_the_survivor(self):
         tab, member = self.tab, self.start("a", "b", "c")
@@ -603,12 +787,7 @@ class Outage(CheckedPages):
         tab.sees("do not have permission", "#value")
         tab.sees("do not have permission", "#history")
         self.visit(key="/shared")
-        tab.click("Edit")
-        tab.type("mine")
-        tab.click("Review")
-        self.confirm("Save")
-        tab.sees("rejected: permission denied", "dialog")
-        tab.click("Cancel")
+        tab.sees("read only", "#value")
         self.visit(keys="/team/")
         tab.click("Undo", entry(revision))
         self.confirm("Undo")
@@ -621,10 +800,10 @@ class Outage(CheckedPages):
         for other in self.members[1:]:
             other.kill()
         self.log_in("deploy", "another")
-        tab.sees("No leader", "#head")
+        tab.sees("which is no quorum", "#notices")
         tab.sees("/team/k", "#history")
         tab.click("Log out")
-        tab.sees("Password")
+        tab.sees("may stay valid until it expires (2 members did not respond)", "#login")
         self.assertEqual(tab.js("sessionStorage.length"), 0)
 
 

@@ -1,11 +1,12 @@
 // The Rollouts tab shows the staged prefixes, their rollouts, and the buttons that control them.
-// ui.js imports this file and runs after it, so the imports may be used only inside functions.
 
-import {
-  DIFF, Dialog, Source, author, button, bytesOf, call, callError, card, count, difference,
-  differences, draw, el, endOf, h, keyName, leaderless, link, notice, num, prefixLink, size, span,
-  text, when, writeButton,
-} from './ui.js';
+import {Source, call, callError, page} from './calls.js';
+import {Dialog, noPreview, writeButton} from './dialog.js';
+import {DIFF, difference, differences} from './diffs.js';
+import {button, card, el, h, notice} from './dom.js';
+import {author, leaderless, when} from './member.js';
+import {link, prefixLink} from './places.js';
+import {bytesOf, count, endOf, keyName, num, size, span, text} from './text.js';
 
 // How many past rollouts are listed per prefix, when showing all prefixes and when showing one.
 const PAST_OF_ALL = 3;
@@ -14,7 +15,7 @@ const PAST_OF_ONE = 30;
 // ---- State
 
 /** @param {Bytes} prefix selects the rules that overlap it */
-export const rolloutSources = prefix => ({
+const rolloutSources = prefix => ({
   prefix,
   /** @type {Source<RolloutStatus>} */
   status: new Source('holdfast/rollout/status',
@@ -24,10 +25,6 @@ export const rolloutSources = prefix => ({
 });
 /** @typedef {ReturnType<typeof rolloutSources>} Rollouts */
 
-/** @returns {Source<RolloutStatus>} for the Cluster tab */
-export const currentRollouts = () =>
-  new Source('holdfast/rollout/status', {serializable: true, limits: true});
-
 /** @param {Rollout} rollout */
 const stateOf = rollout => rollout.state ?? 'WAITING';
 
@@ -35,11 +32,12 @@ const stateOf = rollout => rollout.state ?? 'WAITING';
 const allOf = status => status?.prefixes?.flatMap(staged => staged.rollouts ?? []) ?? [];
 
 /** @param {Rollouts} view @param {boolean} force */
-export async function refreshRollouts(view, force) {
+async function refreshRollouts(view, force) {
   await view.status.load(force);
   for (const rollout of allOf(view.status.data)) {
     const open = view.diffs.get(rollout.id);
     if (open && open.version !== versionOf(rollout)) openDiff(view, rollout);
+    else if (force) open?.source.load(force);
   }
 }
 
@@ -56,9 +54,9 @@ const versionOf = ({state, keys, bytes}) => `${state} ${keys} ${bytes}`;
 function openDiff({diffs}, rollout) {
   const revision = rollout.committed_revision;
   /** @type {Source<Reply & Diff>} */
-  const source = new Source('holdfast/change/diff', {prefix: rollout.scope, ...DIFF,
-    from: {revision: num(revision) - 1}, to: {revision}, serializable: true});
-  if (!revision) source.send = () => proposedDiff(rollout);
+  const source = !revision ? new Source(() => proposedDiff(rollout)) :
+    new Source('holdfast/change/diff', {prefix: rollout.scope, ...DIFF,
+      from: {revision: num(revision) - 1}, to: {revision}, serializable: true});
   diffs.set(rollout.id, {version: versionOf(rollout), source});
   source.load();
 }
@@ -70,7 +68,8 @@ function openDiff({diffs}, rollout) {
 async function proposedDiff({id, state, base_revision: base}) {
   const set = `holdfast/sets/${id}/`;
   // A halt deletes the proposed values, so they are read from the history.
-  const options = {revision: state === 'HALTED' ? base : undefined, serializable: true};
+  const isDropped = state === 'HALTED' || state === 'REPLACED';
+  const options = {revision: isDropped ? base ?? id : undefined, serializable: true};
   /** @type {RangeReply} */
   const {header, kvs = []} = await call('kv/range',
     {key: btoa(set), range_end: btoa(endOf(set)), limit: DIFF.limit, ...options});
@@ -170,6 +169,7 @@ function stateLines(rollout, staged) {
   case 'HALTED': return ended('Halted before its commit');
   case 'REVERTED': return ended(`Committed in revision ${committed}, and reverted in ${reverted}`);
   case 'UNCHANGED': return ended('The keys had these values already');
+  case 'REPLACED': return ended('Replaced before its start');
   default: return outcome && h('p', text(outcome));
   }
 }
@@ -191,25 +191,33 @@ const proposalLines = ({why, keys, bytes, plain, accept, proposer, from, propose
 // ---- Steering
 
 /**
- * Explains a command, and sends it once the operator confirms it.
- * @param {Command} command @param {Rollout} rollout
+ * Shows the member's plan for an action, and sends it once the operator confirms it.
+ * @param {string} label @param {string} action @param {Rollout} rollout
  */
-function steer({label, action, effect}, rollout) {
+async function steer(label, action, rollout) {
   const {id, prefix} = rollout;
   const dialog = new Dialog(`${label}: rollout ${id} of `, keyName(bytesOf(prefix)));
-  dialog.show(effect, proposalLines(rollout));
+  /** @type {SteerPlan} */
+  let plan;
+  try {
+    plan = await call('holdfast/rollout/plan', {prefix, id, action});
+  } catch (error) {
+    // A halt is safe, so it does not depend on a plan.
+    if (action !== 'HALT') return dialog.show(noPreview(error));
+    plan = {warnings: [`The preview failed: ${callError(error).message}.`]};
+  }
+  const {effect, warnings, step} = plan;
+  dialog.show(h('p', text(effect)), warnings?.map(warning => notice('warn', text(warning))),
+    proposalLines(rollout));
   dialog.confirm(label, async why => {
     if (action === 'PUSH' && !why.trim()) {
       dialog.report('warn', 'A push needs a reason.');
       return null;
     }
-    const step = stateOf(rollout) === 'TRYING' ? (rollout.step ?? 0) + 1 : 0;
-    // A load balancer may send the call to a member of 0.13.0, which ignores the step of NEXT.
-    const sent = action === 'NEXT' && step ? 'NEXT_AT_STEP' : action;
     /** @type {Steered} */
     let steered;
     try {
-      steered = await call('holdfast/rollout/steer', {prefix, id, action: sent, why, step}, '');
+      steered = await call('holdfast/rollout/steer', {prefix, id, action, why, step}, '');
     } catch (error) {
       if (!callError(error).unknown) throw error;
       // It is not offered again, because a waiting rollout may have started meanwhile.
@@ -226,37 +234,12 @@ function steer({label, action, effect}, rollout) {
   });
 }
 
-/**
- * Returns the commands that are valid in the rollout's state, with the safe one first.
- * @param {Rollout} rollout @param {StagedPrefix} staged @returns {Command[]}
- */
-function commandsFor(rollout, staged) {
-  const state = stateOf(rollout), ahead = inProgress(staged);
-  if (state === 'WATCHING') {
-    return [{label: 'Revert', action: 'HALT', effect: h('p', 'The keys return to their previous ',
-      'values for all readers. Keys that were changed again, or had a lease, stay as they are.')},
-    {label: 'Confirm', action: 'CONFIRM',
-      effect: h('p', 'The watch ends now, so a failure no longer reverts the change.')}];
-  }
-  if (state !== 'WAITING' && state !== 'TRYING') return [];
-  /** @type {Command} */
-  const halt = {label: 'Halt', action: 'HALT', effect: h('p', 'The change is dropped, and mirrors ',
-    'that serve it return to the committed values. If it is committed before you confirm, and ',
-    'still being watched, it is reverted.')};
-  if (ahead !== rollout && ahead?.state === 'TRYING') return [halt];
-  const endsWatch = ahead && ahead !== rollout && notice('warn',
-    `This ends the watch of rollout ${ahead.id}, so a failure no longer reverts that one.`);
-  const step = (rollout.step ?? 0) + 1;
-  const approves = state === 'TRYING' && staged.progress?.awaits_approval;
-  const next = state === 'WAITING' ? h('p', 'The rollout starts now, with its first step.') :
-    approves ? h('p', 'The rollout goes on to its next step, or to the commit.') :
-    step < (staged.progress?.steps ?? 0) ?
-      h('p', `Step ${step} ends now, without waiting for its mirrors. Step ${step + 1} begins.`) :
-      notice('warn', 'This is the last step, so the change is then committed for all readers.');
-  return [halt, {label: approves ? 'Approve' : 'Next', action: 'NEXT', effect: [next, endsWatch]},
-    {label: 'Push', action: 'PUSH', effect: [notice('warn', ['Push only in an emergency. The ',
-      'change is committed for all readers now, and it is not reverted if mirrors fail.']),
-    endsWatch]}];
+/** @param {string} action @param {Rollout} rollout @param {StagedPrefix} staged */
+function actionButton(action, rollout, staged) {
+  const approves = rollout.state === 'TRYING' && staged.progress?.awaits_approval;
+  const label = {HALT: rollout.state === 'WATCHING' ? 'Revert' : 'Halt',
+    NEXT: approves ? 'Approve' : 'Next', PUSH: 'Push', CONFIRM: 'Confirm'}[action];
+  return label && writeButton(label, () => steer(label, action, rollout));
 }
 
 // ---- The view
@@ -266,15 +249,14 @@ function rolloutEntry(view, staged, rollout) {
   const state = stateOf(rollout), diff = view.diffs.get(rollout.id);
   const toggle = () => {
     if (!view.diffs.delete(rollout.id)) openDiff(view, rollout);
-    draw();
+    page.draw();
   };
   return el('li', {'data-id': rollout.id},
     h('div.row', h('h3', `Rollout ${rollout.id}`),
       h(`span.pill.${TONES[state] ?? ''}`, String(state).toLowerCase()),
       h('small', when(rollout.changed_ms)),
       h('span.actions',
-        commandsFor(rollout, staged).map(command =>
-          writeButton(command.label, () => steer(command, rollout))),
+        rollout.actions?.map(action => actionButton(action, rollout, staged)),
         rollout.keys && button('Diff', toggle, {'aria-expanded': String(!!diff)}))),
     // The wrappers keep an open diff from being patched into lines that come and go above it.
     h('div', stateLines(rollout, staged)), h('div', proposalLines(rollout)),
@@ -308,7 +290,7 @@ export function progressCard(status) {
 }
 
 /** @param {Rollouts} view */
-export function rolloutsView(view) {
+function rolloutCards(view) {
   const {data} = view.status;
   return [
     view.prefix && el('nav.row', {'aria-label': 'Path'}, link({rollouts: ''}, 'All rollouts'),
@@ -324,4 +306,14 @@ export function rolloutsView(view) {
           h('code', 'holdfastctl rule set PREFIX --staged'), '.'),
         h('p.dim', 'Only prefixes that you have permission to read are listed.'))),
   ];
+}
+
+/** @param {Bytes} prefix @returns {View} */
+export function rolloutsView(prefix) {
+  const view = rolloutSources(prefix);
+  return {
+    tab: 'Rollouts',
+    refresh: force => refreshRollouts(view, force),
+    render: () => rolloutCards(view),
+  };
 }

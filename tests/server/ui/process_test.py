@@ -25,8 +25,8 @@ from harness.waiting import PATIENCE, eventually
 
 SOURCE = Path(sys.argv[2]).resolve()
 PAGE = SOURCE / "server/ui/page"
-FILES = {"/ui/": ("index.html", "text/html"), "/ui/ui.css": ("ui.css", "text/css"), "/ui/ui.js": ("ui.js", "text/javascript"),
-         "/ui/rollouts.js": ("rollouts.js", "text/javascript")}
+TYPES = {".html": "text/html", ".css": "text/css", ".js": "text/javascript"}
+FILES = {"/ui/" + path.name.removesuffix("index.html"): (path.name, TYPES[path.suffix]) for path in PAGE.iterdir()}
 VERSIONS = ("--http1.1", "--http2-prior-knowledge")
 POLICY = ("default-src 'none'; script-src 'self'; style-src 'self'; connect-src 'self'; img-src 'self'; base-uri 'none'; "
           "form-action 'none'; frame-ancestors 'none'; require-trusted-types-for 'script'; trusted-types 'none'")
@@ -105,11 +105,11 @@ class Files(Cluster):
         member.start(NEW, f"--listen-client-http-urls=http://{http}", f"--listen-metrics-urls=http://{metrics}")
         self.assert_page_at(http)
         for address in (member.client, metrics):
-            self.assertEqual([curl(address, path).status for path in ("/ui", *FILES)], [404] * 5)
+            self.assertEqual([curl(address, path).status for path in ("/ui", *FILES)], [404] * (1 + len(FILES)))
 
     def test_it_can_be_turned_off(self) -> None:
         member = self.alone("--ui=false")
-        self.assertEqual([curl(member.client, path).status for path in ("/ui", *FILES)], [404] * 5)
+        self.assertEqual([curl(member.client, path).status for path in ("/ui", *FILES)], [404] * (1 + len(FILES)))
 
 
 def overview(member: Member, token: str = "", **fields) -> dict:
