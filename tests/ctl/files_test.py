@@ -234,7 +234,11 @@ class Files(Changes):
         self.ctl("export /accounts/ out")
         self.ctl("accounts disable ann")
         self.ctl("apply /accounts/ out --yes", REFUSED)
-        self.assertRegex(self.said, "restores access that was revoked.*\n.*/accounts/users/ann")
+        self.put("/other", "1")
+        self.ctl("compact --all")  # The history no longer shows the revocation.
+        for how in "--yes", "--dry-run":
+            self.ctl(f"apply /accounts/ out {how}", REFUSED)
+            self.assertRegex(self.said, "restores access that was revoked.*\n.*/accounts/users/ann")
         self.ctl("apply /accounts/ out --yes --retry")
 
     def test_keys_that_expire_are_left_alone(self):

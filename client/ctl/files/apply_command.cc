@@ -112,8 +112,10 @@ class ApplyCommand {
   // Returns a sentence on what the default guards of mirrors would reject, or "" if there is
   // nothing.
   std::string GuardWarning() const;
-  // Returns whole lines about skipped keys, and about accounts that would get access back.
-  std::string Warnings() const;
+  // Returns a line about the keys that are skipped, or "" if there are none.
+  std::string SkippedText() const;
+  // Returns a refusal that lists the accounts which would gain access, or "" if there are none.
+  std::string RegainedAccess() const;
   // Returns how the plan exceeds the limits of a prefix, or "" if it does not.
   std::string LimitViolation() const;
   // Returns why the plan cannot be carried out, or "" if it can.
@@ -264,7 +266,7 @@ std::optional<ExitCode> ApplyCommand::Attempt() {
   } else {
     io_.err << GuardWarning();
   }
-  io_.err << Warnings();
+  io_.err << SkippedText();
   if (args_.exit_code) return Finish(plan_.differences.empty() ? kOk : kNotFound, "");
   if (plan_.differences.empty() && !follows_rollout_) {
     return Finish(args_.dry_run ? kOk : RunFollowUps(), "");
@@ -274,6 +276,8 @@ std::optional<ExitCode> ApplyCommand::Attempt() {
     const absl::StatusOr<std::string> reversal = FindReversal(args_.prefix, plan_, remote_);
     if (!reversal.ok()) return Complain(reversal.status(), io_.err);
     if (!reversal->empty()) return Finish(kRefused, *reversal);
+    if (const std::string regained = RegainedAccess(); !regained.empty())
+      return Finish(kRefused, regained);
   }
   if (args_.dry_run) return FinishDryRun();
   if (!args_.yes && !asks) {
@@ -298,21 +302,26 @@ std::string ApplyCommand::GuardWarning() const {
   return part.empty() ? "" : fmt::format("Mirrors may reject {}, unless you add --accept.\n", part);
 }
 
-std::string ApplyCommand::Warnings() const {
+std::string ApplyCommand::RegainedAccess() const {
   std::string text;
   for (const v1::Difference& one : plan_.differences) {
     const std::string regained =
         protocol::AccessRegained(one.key(), one.before().value(), one.after().value());
     if (!regained.empty()) text += KeyReasonText(one.key(), regained);
   }
-  if (!text.empty())
-    text.insert(
-        0, "If the source is older than the accounts, this restores access that was revoked:\n");
-  if (skipped_.empty()) return text;
+  if (text.empty()) return "";
   return fmt::format(
-      "{}holdfastctl: warning: skipped {} of the source, such as {}, because the "
-      "stored key has a lease or an expiry\n",
-      text, Pluralize(std::ssize(skipped_), "key"), skipped_.front());
+      "if the source is older than the accounts, it restores access that was revoked:\n{}"
+      "Nothing was changed. Correct the source, or apply it once with --retry",
+      text);
+}
+
+std::string ApplyCommand::SkippedText() const {
+  if (skipped_.empty()) return "";
+  return fmt::format(
+      "holdfastctl: warning: skipped {} of the source, such as {}, because the stored key has a "
+      "lease or an expiry\n",
+      Pluralize(std::ssize(skipped_), "key"), skipped_.front());
 }
 
 std::string ApplyCommand::LimitViolation() const {

@@ -79,8 +79,8 @@ void AddApply(CLI::App& app, CommandLine& line) {
   apply.add_flag("--accept", staging.accept,
                  "Let the change pass the guards against mass deletion and growth");
   apply.add_flag("--retry", staging.retry,
-                 "Make the change even if it reverses an undo, a rollback or a push, or has failed "
-                 "in a rollout");
+                 "Make the change even if it reverses an undo, a rollback or a push, gives an "
+                 "account more access, or has failed in a rollout");
   CLI::Option* const no_wait = apply.add_flag("--no-wait", staging.no_wait,
                                               "On a staged prefix, do not wait for the rollout");
   apply
