@@ -33,6 +33,8 @@ inline constexpr const char* kAuthFailed =
 inline constexpr const char* kInvalidAuthToken = "etcdserver: invalid auth token";
 inline constexpr const char* kAuthOldRevision = "etcdserver: revision of auth store is old";
 inline constexpr const char* kPermissionDenied = "etcdserver: permission denied";
+// etcd 3.4 denies a snapshot in these words, and with the code Unknown.
+inline constexpr const char* kSnapshotDenied = "auth: permission denied";
 inline constexpr const char* kUserEmpty = "etcdserver: user name is empty";
 inline constexpr const char* kUserExists = "etcdserver: user name already exists";
 inline constexpr const char* kUserNotFound = "etcdserver: user name not found";

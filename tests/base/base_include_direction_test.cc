@@ -60,7 +60,7 @@ const std::map<std::string, std::set<std::string>> kRooms = {
     {"server/tls", {"config", "metrics"}},
     {"server/members", {"config", "rpc", "apply", "request", "peers", "features"}},
     {"server/http", {"config", "rpc", "apply", "metrics"}},
-    {"server/start", {"config", "rights", "apply", "peers", "members"}},
+    {"server/start", {"config", "rights", "apply", "request", "peers", "members"}},
     {"storage/log", {}},
     {"storage/history", {"mvcc"}},
     {"storage/mvcc", {"history"}},

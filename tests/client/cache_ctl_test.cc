@@ -327,6 +327,7 @@ TEST_F(CacheCtlTest, OverrideByRootBelongsToTheService) {
 
   args_.prefix = "/other/";
   args_.put = {"/other/a=1"};
+  args_.force = true;
   EXPECT_EQ(Override(), kOk);
   struct stat info = {};
   ASSERT_EQ(stat(internal::OverridePath(dir_.path(), "/other/").c_str(), &info), 0);

@@ -257,7 +257,7 @@ class Logins(Base):
         root = {"USER": "root", "PASSWORD": "sesame-r"}
         for options, settings in (
             ("", {"USER": "ann:sesame-a"}), ("", {"USER": "ann\r", "PASSWORD": "sesame-a\r"}),
-            ("", {"USER": "ann", "PASSWORD_FILE": "pw"}), ("", {"USER": "", "TOKEN_FILE": "token"}),
+            ("", {"USER": "ann", "PASSWORD_FILE": "pw"}), ("", {"TOKEN_FILE": "token"}),
             ("--user ann", {"PASSWORD": "sesame-a"}), ("--password-file pw", root | {"USER": "ann"}),
             (ANN, root), (ANN, {"TOKEN_FILE": "none"}), ("--token-file token", root),
             ("--user ann", root | {"given": b"\xef\xbb\xbfsesame-a\r\n"}),

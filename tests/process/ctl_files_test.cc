@@ -55,8 +55,9 @@ TEST_F(CtlFilesTest, ASnapshotIsWrittenIntoAnExistingPipeLinkOrDevice) {
 TEST_F(CtlFilesTest, ABackupIsRestoredFromAPipeOntoAFreshDisk) {
   ExpectSuccess(
       "ctl snapshot save whole; gzip -k whole; gzip -dc whole.gz | ctl snapshot status -");
-  for (const std::string command : {"status whole.gz", "restore whole.gz --data-dir no",
-                                    "status - <whole.gz", "restore - --data-dir no <whole.gz"}) {
+  for (const std::string command :
+       {"status whole.gz", "restore --copy whole.gz --data-dir no", "status - <whole.gz",
+        "restore --copy - --data-dir no <whole.gz"}) {
     const auto compressed = shell_->Run("ctl snapshot " + command);
     EXPECT_EQ(compressed.exit_code, 5) << command;
     EXPECT_THAT(compressed.err, HasSubstr("`gzip -dc FILE | holdfastctl snapshot")) << command;

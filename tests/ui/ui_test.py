@@ -748,7 +748,7 @@ class Outage(CheckedPages):
         for one in self.members:
             one.flags = [self.initial_cluster_flag()]
         self.start_members()
-        member.kill()
+        member.stop()  # After a kill, it might not know that the others' URLs are committed.
         eventually(lambda: others[0].status().get("leader") in [one.id() for one in others], "a leader among the others")
         others[0].write({"k": "before"})
         for _ in range(10_000):

@@ -22,9 +22,8 @@ constexpr int kUserMarkersPerRequest = 1000;
 constexpr int kManyHashes = 200;
 
 absl::Status AnnotateWithSide(const char* side, const char* login, const absl::Status& status) {
-  // etcd 3.4 denies a snapshot request with the code Unknown.
   const bool refused =
-      IsAccessDenied(status) || base::Message(status).ends_with(protocol::etcd::kPermissionDenied);
+      IsAccessDenied(status) || base::Message(status).ends_with(protocol::etcd::kSnapshotDenied);
   return About(refused ? fmt::format("{} (--users needs a {} with role root)", side, login) : side,
                status);
 }

@@ -257,7 +257,10 @@ TEST_F(StagedStore, AWaitingProposalGivesWayOnlyToOneThatCoversItsKeys) {
   ASSERT_EQ(Propose(PutOf("a/k", "third") + PutOf("a/other", "third")), "ok");
   EXPECT_EQ(FindRollout(*view(), Staged(), second).value().at(0).state(), Rollout::REPLACED);
   EXPECT_EQ(Stored(ChangeSetPrefix(second)), Values());
-  EXPECT_EQ(ListRollouts(*view(), Staged(), 5).value().size(), 2);
+  const std::vector<Rollout> listed = ListRollouts(*view(), Staged(), 5).value();
+  ASSERT_EQ(listed.size(), 3);
+  EXPECT_EQ(listed[1].id(), second);
+  EXPECT_EQ(listed[1].state(), Rollout::REPLACED);
 }
 
 TEST_F(StagedStore, AHaltOfAWaitingProposalCoversOnlyWhatItWouldChange) {

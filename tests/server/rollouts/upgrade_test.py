@@ -38,7 +38,7 @@ class Upgrade(Staged):
     def test_a_good_change_is_committed(self):
         self.begin_trial()
         self.upgrade()
-        self.ctl("rollout", "next", "/config/")
+        self.ctl("rollout", "next", "/config/", "--yes")
         self.await_state("watching")
         self.assertEqual(self.stored(), "new")
 
@@ -51,7 +51,7 @@ class Upgrade(Staged):
 
     def test_an_objection_reverts_the_commit(self):
         _, other = self.begin_trial()
-        self.ctl("rollout", "next", "/config/")
+        self.ctl("rollout", "next", "/config/", "--yes")
         self.await_state("watching")
         eventually(lambda: not other.get("/config/a").trial)
         self.upgrade()

@@ -28,7 +28,6 @@ namespace {
 using bench::LocalCluster;
 using ::testing::AllOf;
 using ::testing::HasSubstr;
-using ::testing::Not;
 
 constexpr absl::Duration kGiveUp = absl::Seconds(60);
 
@@ -192,8 +191,8 @@ TEST_F(MemberProcessTest, AMemberThatLostItsDiskIsReplaced) {
   EXPECT_TRUE(Eventually([&] { return Ctl(2, "put k w").exit_code == 0; }));
 }
 
-// Nobody else is up to stop it from starting, so the others do when they meet it.
-TEST_F(MemberProcessTest, AnAmnesiacThatStartsFirstIsLetInByNobody) {
+// Nobody else is up to tell it of its earlier start, so it waits for them.
+TEST_F(MemberProcessTest, AnAmnesiacThatStartsFirstServesNothingAndGivesNoVote) {
   ASSERT_NO_FATAL_FAILURE(StartCluster(3));
   ASSERT_EQ(Ctl(0, "put k v").exit_code, 0);
   const std::string old_id = IdOf(2);
@@ -201,17 +200,18 @@ TEST_F(MemberProcessTest, AnAmnesiacThatStartsFirstIsLetInByNobody) {
   for (int i = 0; i < 3; ++i) ASSERT_TRUE(cluster_->Kill(i).ok());
   ASSERT_TRUE(cluster_->Wipe(2).ok());
   ASSERT_TRUE(cluster_->Restart(2, {"--initial-cluster-state=new"}).ok());
-  ASSERT_TRUE(Eventually([&] { return Ctl(2, "status").exit_code == 0; })) << cluster_->LogTail(2);
+  ASSERT_TRUE(Eventually([&] { return cluster_->LogTail(2).contains("waiting for m0"); }))
+      << cluster_->LogTail(2);
+  EXPECT_EQ(Ctl(2, "get k --consistency stale", "1s").exit_code, 3);
   ASSERT_TRUE(cluster_->Restart(0).ok());
   // One of three, and one that has forgotten: no majority.
-  ASSERT_TRUE(Eventually([&] {
-    return cluster_->LogTail(0).find("has lost its data") != std::string::npos;
-  })) << cluster_->LogTail(0);
+  ASSERT_TRUE(Eventually([&] { return Ctl(0, "get k --consistency stale").text == "k\nv\n"; }));
   EXPECT_NE(Ctl(0, "put k w", "3s").exit_code, 0);
   ASSERT_TRUE(cluster_->Restart(1).ok());
   EXPECT_TRUE(Eventually([&] { return Ctl(0, "put k x").exit_code == 0; }));
   EXPECT_THAT(Ctl(0, "get k").text, "k\nx\n");
-  EXPECT_THAT(Ctl(2, "get k --consistency stale").text, Not(HasSubstr("x")));
+  EXPECT_TRUE(Eventually([&] { return Ctl(2, "get k").text == "k\nx\n"; })) << cluster_->LogTail(2);
+  EXPECT_NE(IdOf(2), old_id);
 }
 
 TEST_F(MemberProcessTest, WhomNobodyAddedDoesNotGetIn) {
