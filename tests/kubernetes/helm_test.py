@@ -597,7 +597,7 @@ class Versions(WithNodes):
         self.assertEqual(self.value("/config/a"), "1")
 
     def refuse_bad_values(self) -> None:
-        stored, good = "kubectl get configmap/holdfast-settings statefulset/holdfast -o jsonpath={..data}{..spec}", self.values["members"]
+        stored, good = "kubectl get configmap/holdfast-settings statefulset/holdfast -o 'jsonpath={.items[0].data}{.items[1].spec}'", self.values["members"]
         before, apply = self.sh(stored), blocks("Apply rendered objects")[0].replace("--timeout=2m", "--timeout=5s")
         for members, said in (({"count": 1}, "immutable"), ({"settings": {"max-request-bytes": 10485760}}, "holdfast-check-config")):
             self.write({"members": members})
