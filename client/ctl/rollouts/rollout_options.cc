@@ -256,7 +256,7 @@ void AddRollout(CLI::App& app, CommandLine& line) {
       ->transform(IntegerInRange(1, INT32_MAX));
   next.add_flag("--dry-run", args.dry_run, "Show what would follow, without changing anything");
   next.add_flag("-y,--yes", args.yes,
-                "Go on even if that skips the later steps, or ends the watch of another rollout");
+                "Proceed even if that skips the later steps, or ends the watch of another rollout");
   add_action("confirm", v1::SteerRequest::CONFIRM,
              "End the watch after the commit now, so that the change stays");
   add_action("push", v1::SteerRequest::PUSH, "In an emergency, commit the change for everyone now")
