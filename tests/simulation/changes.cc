@@ -1,6 +1,7 @@
 // Steps in which the operator changes the configuration, makes mistakes, and tries to undo them.
 #include <fmt/ranges.h>
 
+#include <algorithm>
 #include <filesystem>
 #include <fstream>
 
@@ -55,7 +56,10 @@ Command& RunAndRecord(World& world, Command::Kind kind, const std::vector<std::s
   command.ended = Now();
   command.exit_code = result.exit_code;
   command.rollout = RolloutIdInOutput(result);
-  // A rollback lists the keys that it leaves alone, because a gateway mirrors them as credentials.
+  // A rollback may leave the keys that it lists alone only if a gateway mirrors them as
+  // credentials.
+  if (!std::ranges::contains(world.services, Service::Kind::kGateway, &Service::kind))
+    return command;
   std::erase_if(command.desired, [&result](const auto& one) {
     return (result.output + result.errors).contains("    " + one.first + ": otherwise ");
   });
