@@ -56,3 +56,8 @@ function(holdfast_add_test name label timing program)
   endif()
   set_tests_properties(${name} PROPERTIES LABELS "${label}")
 endfunction()
+
+# These tests run the last release's server, so ctest first gets it (tests/last_release).
+function(holdfast_tests_need_last_release)
+  set_property(TEST ${ARGN} APPEND PROPERTY FIXTURES_REQUIRED last_release_server)
+endfunction()

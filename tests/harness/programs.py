@@ -1,30 +1,18 @@
-"""Finds the server of the build under test, and those of older releases.
+"""Finds the server of the build under test, and that of the last release.
 
 A test that imports this module takes the build directory as its first argument.
 """
 
-import contextlib
 import functools
-import hashlib
-import lzma
-import os
 import re
 import subprocess
 import sys
-import tempfile
-import unittest
 from pathlib import Path
 
 from harness.waiting import PATIENCE
+from last_release import release
 
 NEW = Path(sys.argv[1]).resolve() / "bin/holdfastd"
-OLD_RELEASES = os.environ.get("HOLDFAST_OLD_RELEASES")
-# These are the commits of the server binaries in that directory.
-RELEASE_0_5 = "b6d1670"  # Cluster version 0: no users, store format 2, gRPC between members.
-RELEASE_0_12 = "69091ea"  # Cluster version 4: no expiry and no staged rollouts.
-BEFORE_0_13 = "ab356657"  # Cluster version 7, although it reports 0.12.0.
-RELEASE_0_14 = "c0820f58"  # Cluster version 7.
-KEEP_FORMAT = "--store-format=2"  # This format lets older releases be members.
 
 
 @functools.cache
@@ -37,34 +25,14 @@ def version_of(program: Path) -> tuple[int, ...]:
     return tuple(map(int, found.groups()))
 
 
-def _decompress(compressed: Path) -> Path:
-    """Unpacks into the build directory. Parallel tests see either no file or the whole program."""
-    content = compressed.read_bytes()
-    digest = hashlib.sha256(content).hexdigest()[:16]
-    program = NEW.parents[1] / "old-releases" / digest / compressed.stem
-    if not program.exists():
-        program.parent.mkdir(parents=True, exist_ok=True)
-        with tempfile.TemporaryDirectory(dir=program.parent) as scratch:
-            draft = Path(scratch) / program.name
-            draft.write_bytes(lzma.decompress(content))
-            draft.chmod(0o755)
-            with contextlib.suppress(FileExistsError):  # Another test was faster.
-                os.link(draft, program)
-    return program
+@functools.cache
+def last_release() -> Path:
+    """Returns the last release's holdfastd. The test fails if that is missing or cannot run.
 
-
-def old_program(commit: str) -> Path:
-    """Returns the server holdfastd.COMMIT or holdfastd.COMMIT.xz from HOLDFAST_OLD_RELEASES.
-
-    If it is missing or cannot run, the test fails, so that CI never skips an upgrade unnoticed.
+    Register the test with holdfast_tests_need_last_release, so that ctest builds the server first.
     """
-    program = Path(OLD_RELEASES).resolve() / f"holdfastd.{commit}"
-    if not program.exists():
-        compressed = program.with_name(f"{program.name}.xz")
-        assert compressed.exists(), f"HOLDFAST_OLD_RELEASES has neither {program} nor {compressed}"
-        program = _decompress(compressed)
+    program = release.server(NEW.parents[1])
+    assert program.exists(), ("The last release's server is missing. Run `./dev build "
+                              f"last_release_server`, or set {release.VARIABLE} to its path.")
     version_of(program)
     return program
-
-
-needs_old_releases = unittest.skipUnless(OLD_RELEASES, "HOLDFAST_OLD_RELEASES is not set")
