@@ -4,7 +4,7 @@ include(${CMAKE_CURRENT_LIST_DIR}/test_schedule.cmake)
 set(CTEST_RESOURCE_SPEC_FILE ${holdfast_test_resources} PARENT_SCOPE)
 
 # `./dev check` runs these. They read the sources, and need none of the product to be built.
-set(holdfast_quick_checks labels_test last_release_differences_test
+set(holdfast_quick_checks labels_test last_release_steps_test
   manual_links_test mirror_pure_core_test mutants_apply_test source_rules_test version_test)
 
 # These take too long for every push, so only `./dev long-run` runs them.

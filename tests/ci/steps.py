@@ -22,10 +22,10 @@ class Step:
 
 Levels = dict[str, list[Step]]
 
-# Without these, some tests of the web UI, fork() in servers, upgrades and lint are skipped or fail.
+# Without these, some tests of the web UI, fork() in servers and lint are skipped or fail.
 SETUP = ("./dev setup chromium python3-gunicorn python3-gevent python3-eventlet python3-celery "
-         "python3-uvloop uwsgi-core uwsgi-plugin-python3 libhttp-parser2.9 systemd-container "
-         "clang-tidy-22 libnss3-tools")
+         "python3-uvloop uwsgi-core uwsgi-plugin-python3 systemd-container clang-tidy-22 "
+         "libnss3-tools")
 FRESH_SEED = f"HOLDFAST_SEED={2 + secrets.randbelow(10**9)}"
 
 PUSH = [

@@ -26,13 +26,13 @@ from harness.server import Server
 from harness.waiting import PATIENCE, eventually
 from kubernetes.control_plane import KUBERNETES, ApiError, ApiServer, Store, kubeadm
 from kubernetes.nodes import HERE, ZONES, Nodes
+from last_release.release import COMMIT as LAST_RELEASE
 
 SOURCE = HERE.parents[1]
 MEMBERS = ["holdfast-0", "holdfast-1", "holdfast-2"]
 SERVICE = "holdfast.default.svc"
 NEVER_RENEWED = {"holdfast-ca-client", "holdfast-ca-member", "holdfast-root-password"}
 CHART = "deploy/helm/holdfast"
-LAST_RELEASE = tomllib.loads((SOURCE / "tests/last_release/differences.toml").read_text())["release"]
 # GKE admits pods of these classes only in a namespace that has a quota for them.
 GKE_ADMISSION = {"apiVersion": "apiserver.config.k8s.io/v1", "kind": "AdmissionConfiguration", "plugins": [
     {"name": "ResourceQuota", "configuration": {

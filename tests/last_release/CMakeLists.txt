@@ -1,5 +1,6 @@
-# `./dev last-release` runs the release's tests. This only checks the list of differences.
-holdfast_python_test(last_release_differences_test unit DETERMINISTIC differences_test.py)
+# `./dev last-release` runs the release's examples. This only checks the list of their changes.
+holdfast_python_test(last_release_steps_test unit DETERMINISTIC upgrade_steps_test.py)
+holdfast_python_test(last_release_lookup_test unit DETERMINISTIC release_test.py)
 
 # Gets the last release's server. ctest does so before the tests that need it. For a script that is
 # run by hand, build the target.

@@ -1,23 +1,24 @@
-"""Prepares BUILD_DIR/last-release/run, where ctest runs the release's tests against this build.
+"""Prepares BUILD_DIR/last-release/run, where ctest runs the examples of the last release's manual.
 
-prepare.py BUILD_DIR [DIRECTORY_OF_TESTS]
+prepare.py BUILD_DIR
 """
 
-import json
+import re
 import shutil
 import subprocess
 import sys
 from pathlib import Path
 
 from ci.checkout import Checkout
-from last_release import differences
+from last_release import release
+from last_release.upgrade_steps import STEPS
+from manual.page import scenes
 
-# What users have read or written comes from the release. What we ship comes from today's tree.
-FROM_THE_RELEASE = ("README.md", "api/", "client/examples/", "docs/", "tests/")
-# These real-time scripts start no program of Holdfast.
-NOT_PROCESS_TESTS = ("alerts_test", "manual_page_test")
-COUNT_SCENES = ("import page, sys\n"
-                "print(len(page.scenes(open(sys.argv[1], encoding='utf-8').read())))")
+# What users have read or copied comes from the release. All else comes from today's tree.
+FROM_THE_RELEASE = ("README.md", "api/", "client/examples/", "docs/")
+PAGES = ("README.md", "docs/quickstart.md", "docs/run/*.md", "docs/use/*.md")
+# The examples of docs/use/languages.md are programs, which these cases run.
+LANGUAGES = ("Logins.test_go", "Logins.test_java", "Logins.test_node")
 PROJECT = """cmake_minimum_required(VERSION 4.4)
 project(last_release LANGUAGES NONE)
 enable_testing()
@@ -26,48 +27,13 @@ include([[{root}/cmake/test_schedule.cmake]])
 set(CTEST_RESOURCE_SPEC_FILE ${{holdfast_test_resources}})
 """
 
-Commands = dict[str, list[str]]  # By the name of the test: Python, -B, the script, its arguments.
-
 
 def configure(source: Path, build: Path) -> None:
-    subprocess.run(["cmake", "-S", source, "-B", build, "-G", "Ninja", "--no-warn-unused-cli",
-                    "-DHOLDFAST_UNITS=OFF"], stdout=subprocess.DEVNULL, check=True)
+    subprocess.run(["cmake", "-S", source, "-B", build, "-G", "Ninja"],
+                   stdout=subprocess.DEVNULL, check=True)
 
 
-def registered_tests(source: Path, build: Path) -> Commands:
-    """Asks the release's own build system for its real-time Python tests. Nothing is compiled."""
-    configure(source, build)
-    listing = subprocess.check_output(["ctest", "--show-only=json-v1", "-L", "^real-time$"],
-                                      cwd=build)
-    commands = {}
-    for test in json.loads(listing)["tests"]:
-        words = test.get("command", [])
-        if "-B" not in words or test["name"] in NOT_PROCESS_TESTS:
-            continue
-        if words[-1].endswith(".md") and not int(subprocess.check_output(
-                [sys.executable, "-B", "-c", COUNT_SCENES, source / words[-1]],
-                cwd=source / "tests/manual")):
-            continue
-        commands[test["name"]] = [
-            word.replace(str(build), "@BUILD@").replace(str(source), "@SOURCE@")
-            for word in words[words.index("-B") - 1:]]
-    return commands
-
-
-def unpack(checkout: Checkout, commit: str, directory: Path) -> Commands:
-    """Unpacks the release into `directory`/source unless it is there, and returns its tests."""
-    listing = directory / "tests.json"
-    if not listing.exists():
-        shutil.rmtree(directory, ignore_errors=True)
-        directory.mkdir(parents=True)
-        checkout.git("archive", f"--output={directory}/source.tar", commit)
-        shutil.unpack_archive(directory / "source.tar", directory / "source")
-        listing.write_text(json.dumps(registered_tests(directory / "source", directory / "build")))
-    return dict(json.loads(listing.read_text()))
-
-
-def combine(checkout: Checkout, release: Path, tree: Path) -> None:
-    """Fills `tree` with the release's tests and manual, and with today's other files."""
+def combine(checkout: Checkout, released: Path, tree: Path) -> None:
     shutil.rmtree(tree, ignore_errors=True)
     for name in checkout.files():
         if not name.startswith(FROM_THE_RELEASE):
@@ -75,57 +41,46 @@ def combine(checkout: Checkout, release: Path, tree: Path) -> None:
             shutil.copy(checkout.root / name, tree / name)
     for name in FROM_THE_RELEASE:
         if name.endswith("/"):
-            shutil.copytree(release / name, tree / name)
+            shutil.copytree(released / name, tree / name)
         else:
-            shutil.copy(release / name, tree / name)
+            shutil.copy(released / name, tree / name)
 
 
-def of_directory(commands: Commands, directory: str) -> Commands:
-    prefix = f"@SOURCE@/tests/{directory.removeprefix('tests/').removesuffix('/')}/"
-    chosen = {name: words for name, words in commands.items() if words[2].startswith(prefix)}
-    if not chosen:
-        known = sorted({words[2].split("/")[2] for words in commands.values()})
-        sys.exit(f"The release has no process tests in '{directory}', but in: {', '.join(known)}")
-    return chosen
+def apply_upgrade_steps(tree: Path) -> None:
+    for step in STEPS:
+        text = (tree / step.page).read_text("utf-8")
+        if (count := text.count(step.old)) != 1:
+            sys.exit(f"upgrade_steps.py: {step.page} has {step.old!r} {count} times, not once.")
+        (tree / step.page).write_text(text.replace(step.old, step.new), "utf-8")
+        print(f"{step.page} follows the upgrade note on {step.note}.")
 
 
-def read_differences(checkout: Checkout) -> tuple[str, dict[str, str]]:
-    """Prints the listed differences, and returns the release's commit and the files they edit."""
-    def read(name: str) -> str:
-        if not name.startswith(FROM_THE_RELEASE) or not checkout.git("ls-tree", commit, name):
-            raise ValueError(f"{name} is not a test or a page of the release")
-        return checkout.git("show", f"{commit}:{name}")
-
-    try:
-        commit, entries = differences.parse(differences.FILE.read_text("utf-8"))
-        checkout.require_commit(commit)
-        edited = differences.edited_files(entries, read)
-    except ValueError as error:
-        sys.exit(f"{differences.FILE}: {error}")
-    for entry in entries:
-        print("Differs: {file}, {case} ({reason}): {why}".format(**entry))
-    return checkout.git("rev-parse", commit).strip(), edited
+def scripts(tree: Path, build: Path) -> dict[str, list[Path | str]]:
+    """Returns each test's script and arguments. The names are today's, so their weights apply."""
+    found: dict[str, list[Path | str]] = {
+        "agent_languages_test": [tree / "tests/agent/languages_test.py", build, tree, *LANGUAGES]}
+    for file in sorted(file for pattern in PAGES for file in tree.glob(pattern)):
+        if scenes(file.read_text("utf-8")):
+            page = str(file.relative_to(tree))
+            name = re.sub(r"\W", "_", page.removeprefix("docs/").removesuffix(".md"))
+            found[f"examples_{name}"] = [tree / "tests/manual/examples_test.py", build, page]
+    return found
 
 
 def main() -> None:
     checkout, build = Checkout(), Path(sys.argv[1]).resolve()
     work = build / "last-release"
-    commit, edited = read_differences(checkout)
-    commands = unpack(checkout, commit, work / commit)
-    if sys.argv[2:]:
-        commands = of_directory(commands, sys.argv[2])
     tree = work / "tree"
-    combine(checkout, work / commit / "source", tree)
-    for name, text in edited.items():
-        (tree / name).write_text(text, "utf-8")
-    project = PROJECT.format(root=checkout.root)
-    for name, words in commands.items():
-        arguments = " ".join(f"[[{word}]]" for word in ("@SOURCE@/tests", *words))
+    combine(checkout, release.source(build), tree)
+    apply_upgrade_steps(tree)
+    project, tests = PROJECT.format(root=checkout.root), scripts(tree, build)
+    for name, words in tests.items():
+        arguments = " ".join(f"[[{word}]]"
+                             for word in (tree / "tests", sys.executable, "-B", *words))
         project += f"holdfast_schedule_test({name} REAL_TIME {arguments})\n"
-    (work / "CMakeLists.txt").write_text(
-        project.replace("@BUILD@", str(build)).replace("@SOURCE@", str(tree)))
+    (work / "CMakeLists.txt").write_text(project)
     configure(work, work / "run")
-    print(f"Prepared {len(commands)} tests of {commit:.8} in {tree}.")
+    print(f"Prepared {len(tests)} tests of {release.COMMIT} in {tree}.")
 
 
 if __name__ == "__main__":

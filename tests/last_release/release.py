@@ -89,7 +89,7 @@ def main() -> None:
     if not program.exists():
         _build_server(build, sys.argv[2:])
     print(program, flush=True)
-    sys.exit(subprocess.call([program, "--version"], env={}))
+    sys.exit(subprocess.call(["env", "-i", str(program), "--version"]))
 
 
 if __name__ == "__main__":

@@ -3,7 +3,7 @@
 import re
 import subprocess
 import textwrap
-from dataclasses import dataclass, field
+from dataclasses import dataclass, field, replace
 from pathlib import Path
 
 ROOT = Path(__file__).resolve().parents[2]
@@ -84,7 +84,7 @@ def block_steps(language: str, code: str, line: int, options: dict[str, str]) ->
         return []
     steps[-1].exit_code = int(options.get("exit", 0))
     steps[-1].background = "background" in options
-    return [Step(**{**vars(step), "machine": machine})
+    return [replace(step, machine=machine)
             for machine in options.get("on", "a").split() for step in steps]
 
 
