@@ -43,20 +43,26 @@ class Quorum(unittest.TestCase):
 class Releases(unittest.TestCase):
     def test_only_a_named_release_may_be_older(self):
         for archive, present, release, downgrade_to, refusal in (
-                ("0.16.0", [], "", "", None), ("0.16.0", ["0.16.0", "0.9.0"], "0.16.0", "", None),
-                ("0.16.0", ["0.15.0"], "0.15.0", "", "holdfast_release is 0.15.0"),
-                ("0.9.0", ["0.9.0", "0.16.0"], "", "", "b has 0.16.0"), ("0.15.99", ["0.16.0"], "0.15.99", "", "downgrade"),
-                ("0.15.0", ["0.17.0"], "", "0.16.0", "downgrade_to=0.15.0"), ("0.16.0", ["0.17.0"], "", "0.16.0", None)):
+                ("1.16.0", [], "", "", None), ("1.16.0", ["1.16.0", "1.9.0"], "1.16.0", "", None),
+                ("1.16.0", ["1.15.0"], "1.15.0", "", "holdfast_release is 1.15.0"),
+                ("1.9.0", ["1.9.0", "1.16.0"], "", "", "b has 1.16.0"), ("1.15.99", ["1.16.0"], "1.15.99", "", "downgrade"),
+                ("1.15.0", ["1.17.0"], "", "1.16.0", "downgrade_to=1.15.0"), ("1.0.0", ["1.17.0"], "", "1.0.0", None),
+                ("0.15.0", ["1.0.0"], "", "0.15.0", "needs 1.0.0 or later")):
             with self.subTest((archive, present)), self.assertRaisesRegex(Problem, refusal) if refusal else contextlib.nullcontext():
-                check_releases({"release": release, "downgrade_to": downgrade_to}, dict.fromkeys("ab", archive), {"a": [], "b": present})
+                check_releases({"release": release, "downgrade_to": downgrade_to}, dict.fromkeys("ab", archive), {"a": [], "b": present}, ["a", "b"])
+
+    def test_members_before_1_0_must_be_stopped(self):
+        arguments = {"release": "", "downgrade_to": ""}, dict.fromkeys("ab", "2.0.0"), {"a": ["1.0.0"], "b": ["0.15.0", "1.0.0"]}
+        with self.assertRaisesRegex(Problem, "b has 0.15.0.* to 1.0.0 first, or stop all members"):
+            check_releases(*arguments, ["a", "b"])
+        check_releases(*arguments, [])
 
 
 class Backups(unittest.TestCase):
     def setUp(self):
         self.home = Path(self.enterContext(tempfile.TemporaryDirectory()))
-        self.script, self.cron = self.home / "holdfast-backup.sh", self.home / "cron"
+        self.script = self.home / "holdfast-backup.sh"
         self.enterContext(mock.patch("pwd.getpwuid", return_value=SimpleNamespace(pw_name="ops", pw_dir=str(self.home))))
-        self.enterContext(mock.patch.object(backups, "OLD_CRON_FILE", self.cron))
 
     def with_the_users_job(self):
         """Returns the clusters that get the user's job. No two clusters may share a job."""
@@ -76,12 +82,6 @@ class Backups(unittest.TestCase):
         (self.home / "prod").mkdir()
         (self.home / "prod/holdfast-backup.sh").touch()
         self.assertEqual(self.with_the_users_job(), [])
-
-    def test_the_cron_job_of_another_cluster_stays(self):
-        self.cron.write_text(backups.OLD_CRON_JOB.format("ops"))
-        self.assertEqual([backups.backup_plan(self.home / name)["has_cron_job"] for name in ("prod", "staging", "eu/prod")], [True, False, False])
-        self.cron.write_text(backups.OLD_CRON_JOB.format("ops") + " --after upload")
-        self.assertRaisesRegex(Problem, "not the recipe's job", backups.backup_plan, self.home / "prod")
 
 
 class Warnings(unittest.TestCase):
@@ -192,7 +192,7 @@ class Preparation(unittest.TestCase):
         self.assertEqual(self.prepare(installed=text), "")
         self.refuses("initial-cluster-token", installed=text.replace('token = "', 'token = "other'))
         self.refuses("data-dir", installed=text, a={"settings": {"data-dir": "/mnt"}})
-        self.refuses("lacks: store-format", installed=text + 'store-format = "2"\n')
+        self.refuses("lacks: cache-bytes", installed=text + 'cache-bytes = "2G"\n')
 
     def test_an_old_copy_of_the_directory_undoes_no_revocation(self):
         self.prepare()

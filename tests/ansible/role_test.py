@@ -2,8 +2,7 @@
 
 role_test.py BUILD_DIR ARCHIVE [TEST...]
 
-The set-up is read from docs/run/ansible.md. TakeOver needs 0.14.0's holdfastd and holdfastctl in
-HOLDFAST_OLD_RELEASES.
+The set-up is read from docs/run/ansible.md. TakeOver needs the packages of `./dev package`.
 """
 
 import concurrent.futures
@@ -28,7 +27,7 @@ from harness.waiting import eventually
 from machines import ARCHIVE, BUILD, ROOTS, boot, isolate, shell
 
 SOURCE = Path(__file__).resolve().parents[2]
-OLD_PACKAGES = ROOTS / "0.14.0"
+PACKAGES = BUILD / "machines/packages"
 
 
 def blocks(page, languages):
@@ -39,7 +38,7 @@ INVENTORY, COMMANDS = blocks((SOURCE / "docs/run/ansible.md").read_text(), "yaml
 RELEASE = ARCHIVE.name.split("-")[1]
 # It replaces the release in the programs, so it must have the same length.
 MAJOR, MINOR, PATCH = map(int, RELEASE.split("."))
-OLDER = f"{MAJOR}.{MINOR - 1}.{PATCH}" if MINOR else f"{MAJOR - 1}.9.{PATCH}"
+OLDER = f"{MAJOR}.{MINOR}.{PATCH - 1}" if PATCH else f"{MAJOR}.{MINOR - 1}.0" if MINOR else f"{MAJOR - 1}.9.0"
 INVENTORY = re.sub("(?<=holdfast_release: ).*", RELEASE, INVENTORY)
 SELECT, UNPACK, PLAYBOOK, _ = COMMANDS.splitlines()
 
@@ -320,56 +319,46 @@ class Life(Operator):
         self.assertEqual(self.play(), 0)
 
 
-class EarlierRole(Operator):
-    def test_a_cluster_of_the_role_of_0_15_keeps_its_inventory_and_its_backup_job(self):
-        subprocess.run(["git", "archive", "-o", self.admin.home / "old.tar", "--prefix=old/", "5171a2da:deploy/ansible"], cwd=SOURCE, check=True)
-        self.admin.run("tar -xf old.tar")
-        variables = self.inventory["all"]["vars"]
-        variables |= {"holdfast_dir": "~/store", "holdfast_archive": f"~/{ARCHIVE.name}"}
-        del variables["holdfast_limits"]
-        self.play(site="old/site.yml", fails_with="no variable holdfast_release")
-        del variables["holdfast_release"]
-        self.play(site="old/site.yml", archive=RELEASE)
-        script = self.admin.run("echo '# Edited.' >>holdfast-backup.sh; cat holdfast-backup.sh")
-        before = self.starts()
-        self.play(archive=RELEASE)
-        self.assertIn("WARNING: Set holdfast_release", self.output)
-        self.assertEqual((self.starts(), self.timers(), self.admin.run("cat holdfast-backup.sh")), (before, ["ops"], script))
-        self.assert_backs_up("ops", "store")
-
-
 class TakeOver(Operator):
-    def test_an_upgrade_from_the_packages_of_0_14_fails_no_write(self):
+    def test_taking_over_a_cluster_of_the_production_recipe_fails_no_write(self):
         for machine in (self.admin, *self.members):
-            for package in OLD_PACKAGES.glob("*.deb"):
+            for package in PACKAGES.glob("*.deb"):
                 shutil.copy(package, machine.home)
             machine.run("sudo dpkg -i *.deb")
-        recipe = subprocess.check_output(["git", "show", "c0820f58:docs/run/production.md"], cwd=SOURCE, text=True)
+        recipe = (SOURCE / "docs/run/production.md").read_text()
         steps = ["\n".join(re.findall(r"(?m)^\$ (.*)", block)) or block
                  for block in blocks(recipe, "sh|console")[2:9]]  # From step 3 to the first service.
         self.admin.run("\n".join(steps[:3]))
         for member in self.members:
             eventually(lambda: member.run("curl -fs 127.0.0.1:2381/readyz"), "a leader", tolerate=AssertionError)
         self.admin.run("\n".join([steps[1], *steps[3:], "holdfastctl put /config/limits 100"]))
-        self.assertEqual([one["release"] for one in json.loads(self.ctl("status -w json"))], ["0.14.0"] * 3)
-        self.assertTrue((self.admin.root / "etc/cron.d/holdfast-backup").exists())
         d, = self.boot("d")
         self.inventory["holdfast_agents"]["hosts"] = {"d": {"holdfast_service": "edge"}}
         with self.load():
             self.play()
         self.assert_restarted_in_turn()
-        self.assertEqual(self.releases(), [RELEASE] * 3)
+        for member in self.members:
+            self.assertRegex(member.run("sudo readlink /proc/$(systemctl show --value -p MainPID holdfastd)/exe"), "^/opt/holdfast-")
         self.await_agent(d, "100")
-        self.admin.run("test ! -e /etc/cron.d/holdfast-backup; holdfastctl backup verify prod-backup")
+        self.assertEqual(self.timers(), ["ops"])
+        self.assert_backs_up("ops", "prod")
         del self.inventory["holdfast_agents"], self.inventory["all"]  # Both are optional.
         self.assertEqual(self.play(archive=RELEASE), 0)
 
 
+def collect_packages():
+    """Adds the libraries that the machines lack to our packages, because the machines are offline."""
+    shutil.rmtree(PACKAGES, ignore_errors=True)
+    (PACKAGES / "partial").mkdir(parents=True)
+    ours = [shutil.copy(file, PACKAGES) for name in ("server", "client") for file in BUILD.glob(f"package/holdfast-{name}_*.deb")]
+    assert len(ours) == 2, "run ./dev package first"
+    subprocess.run(["apt-get", "install", "-y", "-qq", "--download-only", "--no-install-recommends", "-o", "APT::Sandbox::User=root",
+                    "-o", f"Dir::State::status={ROOTS}/base/var/lib/dpkg/status", "-o", f"Dir::Cache::archives={PACKAGES}", *ours], check=True)
+
+
 if __name__ == "__main__":
     if not sys.argv[3:] or any(name.startswith("TakeOver") for name in sys.argv[3:]):
-        if "HOLDFAST_OLD_RELEASES" not in os.environ:
-            sys.exit("TakeOver needs HOLDFAST_OLD_RELEASES. `./dev ansible Life` runs the other tests.")
-        subprocess.run([SOURCE / "tests/ansible/old_packages.sh", OLD_PACKAGES, ROOTS / "base"], cwd=SOURCE, check=True)
+        collect_packages()
     isolate()
     (BUILD / "machines/playbook.log").write_text("")
     unittest.main(argv=[sys.argv[0], "-v", *sys.argv[3:]])

@@ -67,7 +67,7 @@ def main(command: str, name: str = "") -> None:
         return
     cluster.HOLDFASTCTL = f"{given['programs']}/holdfastctl"
     if command == "releases":
-        check_releases(given, given["archives"], given["installed"])
+        check_releases(given, given["archives"], given["installed"], given["running"])
     elif command == "prepare":
         Directory(given).prepare()
         Directory(given).require_quorum_without_revoked()

@@ -139,7 +139,4 @@ def make_plan(inventory: Json) -> Json:
         plan = checked_plan(inventory)
     except Problem as problem:
         raise Problem(" ".join([str(problem), *warnings])) from None
-    if not plan["release"]:
-        warnings.append("Set holdfast_release in the group `all`. Without it, the site.yml of "
-                        "0.15.0 would downgrade this cluster without asking.")
     return {**plan, "warnings": warnings}

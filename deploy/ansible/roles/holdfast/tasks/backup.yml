@@ -47,9 +47,3 @@
   become: true
   register: hf_timer
   changed_when: hf_timer.stdout != ''
-
-# The first step has checked that this file holds nothing else.
-- name: Remove the cron job of the recipe of 0.14.0
-  ansible.builtin.file: {path: /etc/cron.d/holdfast-backup, state: absent}
-  become: true
-  when: hf_plan.backup_job.has_cron_job

@@ -11,13 +11,15 @@
   ansible.builtin.shell:
     cmd: "{{ hf_admin }} releases"
     stdin: >-
-      {%- set archives, installed = {'localhost': hf_version}, {} -%}
+      {%- set archives, installed, running = {'localhost': hf_version}, {}, [] -%}
       {%- for host in groups.holdfast_members + groups.holdfast_agents | default([])
           if hostvars[host].hf_version is defined -%}
       {%-   set _ = archives.update({host: hostvars[host].hf_version}) -%}
       {%-   set _ = installed.update({host: hostvars[host].hf_machine.releases}) -%}
+      {%-   set _ = running.extend([host] if hostvars[host].hf_machine.running else []) -%}
       {%- endfor -%}
-      {{ hf_plan | combine({'archives': archives, 'installed': installed}) | to_json }}
+      {{ hf_plan | combine({'archives': archives, 'installed': installed, 'running': running})
+         | to_json }}
   vars: {ansible_become: false}
   changed_when: false
 
