@@ -141,12 +141,10 @@ groups:
           summary: "{{ $labels.job }} rejects writes: member {{ $labels.member }} is low on space"
           runbook: docs/run/monitor.md#holdfastnospace
 
-      # 20% leaves time to act if the store grows by a few percent a day. Members before 0.15.0
-      # report only the size of their files.
+      # 20% leaves time to act if the store grows by a few percent a day.
       - alert: HoldfastQuotaNearlyUsed
         expr: |
-          (holdfast_quota_used_bytes{job=~".*holdfast.*"}
-           or etcd_mvcc_db_total_size_in_bytes{job=~".*holdfast.*"})
+          holdfast_quota_used_bytes{job=~".*holdfast.*"}
           / (etcd_server_quota_backend_bytes{job=~".*holdfast.*"} > 0) > 0.8
         for: 10m
         labels: {severity: warning}

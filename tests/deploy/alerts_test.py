@@ -75,21 +75,6 @@ class Alerts(unittest.TestCase):
                 self.assertEqual(alert["annotations"]["runbook"], f"{RUNBOOKS}#{anchor}")
                 self.assertIn(anchor, known)
 
-    def test_the_links_of_installed_rules_still_lead_to_the_runbooks(self) -> None:
-        """The rules of 0.12.0 and before link to docs/operations.md."""
-        forwards = dict(re.findall(r'<a id="([\w-]+)"></a>\s*\[.*?\]\((.*?)\)',
-                                   read("docs/operations.md")))
-        added_later = {"HoldfastClockWrong", "HoldfastLinkCut", "HoldfastRolloutFailed",
-                       "HoldfastSiteHoldsQuorum", "HoldfastDoctor", "HoldfastClientDenied",
-                       "HoldfastClientDisk", "HoldfastClientCertificate"}
-        for alert in (one for one in deployed.alerts(SOURCE) if one["alert"] not in added_later):
-            with self.subTest(alert["alert"]):
-                self.assertEqual(f"docs/{forwards.get(alert['alert'].lower())}",
-                                 alert["annotations"]["runbook"])
-        # Both alerts about connections had this link.
-        page, anchor = forwards["how-many-clients"].split("#")
-        self.assertIn(anchor, anchors(read(f"docs/{page}")))
-
     def test_each_selects_only_holdfast_jobs(self) -> None:
         """The same Prometheus may also monitor a real etcd."""
         for alert in deployed.alerts(SOURCE):

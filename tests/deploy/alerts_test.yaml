@@ -24,9 +24,9 @@ tests:
       - {series: 'holdfast_peer_match_index{job="holdfast", instance="a", peer="c1"}', values: '0+59900x60'}
       - {series: 'etcd_disk_wal_fsync_duration_seconds_bucket{job="holdfast", instance="a", le="0.008"}', values: '0+1000x60'}
       - {series: 'etcd_disk_wal_fsync_duration_seconds_bucket{job="holdfast", instance="a", le="+Inf"}', values: '0+1001x60'}
-      - {series: 'etcd_mvcc_db_total_size_in_bytes{job="holdfast", instance="a"}', values: '7e9x60'}
+      - {series: 'holdfast_quota_used_bytes{job="holdfast", instance="a"}', values: '7e9x60'}
       - {series: 'etcd_server_quota_backend_bytes{job="holdfast", instance="a"}', values: '0x60'}
-      - {series: 'etcd_mvcc_db_total_size_in_bytes{job="holdfast", instance="c"}', values: '7e9x60'}
+      - {series: 'holdfast_quota_used_bytes{job="holdfast", instance="c"}', values: '7e9x60'}
       - {series: 'etcd_server_quota_backend_bytes{job="holdfast", instance="c"}', values: '1e10x60'}
       - {series: 'process_open_fds{job="holdfast", instance="a"}', values: '17000x60'}
       - {series: 'holdfast_client_fds_max{job="holdfast", instance="a"}', values: '19104x60'}
@@ -271,7 +271,7 @@ tests:
   - interval: 1m
     name: a quota, and the file descriptors, that are nearly used
     input_series:
-      - {series: 'etcd_mvcc_db_total_size_in_bytes{job="holdfast", instance="a"}', values: '85x20'}
+      - {series: 'holdfast_quota_used_bytes{job="holdfast", instance="a"}', values: '85x20'}
       - {series: 'etcd_server_quota_backend_bytes{job="holdfast", instance="a"}', values: '100x20'}
       - {series: 'process_open_fds{job="holdfast", instance="a"}', values: '950x20'}
       - {series: 'holdfast_client_fds_max{job="holdfast", instance="a"}', values: '1000x20'}

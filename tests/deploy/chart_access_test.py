@@ -2,7 +2,6 @@
 
 import base64
 import json
-import shutil
 import signal
 import subprocess
 import sys
@@ -26,7 +25,7 @@ def client(name, version, *permissions):
 class Loop(unittest.TestCase):
     def setUp(self):
         self.folder = scratch_folder(self)
-        self.ready, self.script = self.folder / "ready", shutil.copy(SCRIPT, self.folder)
+        self.ready = self.folder / "ready"
         self.member, self.loop = Server(self.enterContext(reserved_address())), Server()
         self.addCleanup(self.member.kill)
         self.addCleanup(self.loop.kill)
@@ -43,7 +42,7 @@ class Loop(unittest.TestCase):
             self.loop.process.terminate()
             self.loop.exit_code()
         self.ready.unlink(missing_ok=True)
-        self.loop.run(["bash", self.script, self.ready, *words], env=self.environment, stdout=subprocess.DEVNULL)
+        self.loop.run(["bash", SCRIPT, self.ready, *words], env=self.environment, stdout=subprocess.DEVNULL)
 
     def apply(self, *words):
         self.start(*words)
@@ -104,11 +103,6 @@ class Loop(unittest.TestCase):
         self.start("option", "--max-keys=many", "limit", "/a/")
         self.loop.await_log("--max-keys")
         self.assertEqual((self.access(), self.ready.exists()), ({}, False))
-
-    def test_it_yields_to_a_chart_without_it(self):
-        self.apply()
-        Path(self.script).unlink()
-        self.assertEqual((self.loop.exit_code(), self.ready.exists()), (1, False))
 
 
 if __name__ == "__main__":

@@ -81,9 +81,6 @@ class Service:
                 raise AssertionError(f"no {name} after {self.notifications}:\n{self.log()[-4000:]}") from None
             notice = Notice(struct.unpack("3i", credentials)[0], dict(line.split("=", 1) for line in text.decode().splitlines()))
             self.notifications.append(notice)
-            if "MAINPID" in notice.fields:
-                self.main = int(notice.fields["MAINPID"])
-                self._alive.add(self.main)
             if name in notice.fields:
                 return notice
 

@@ -78,10 +78,7 @@ class ManualTest(unittest.TestCase):
 
     def test_an_index_lists_every_page(self):
         listed = {path for index in MANUAL if index.name == "README.md" for path, _ in links(index)}
-        # It exists only for the links of installed alert rules.
-        forwarding = ROOT / "docs/operations.md"
-        self.assert_none([name(page) for page in MANUAL
-                          if page not in listed | {ROOT / "README.md", forwarding}])
+        self.assert_none([name(page) for page in MANUAL if page not in listed | {ROOT / "README.md"}])
 
     def test_lines_are_wrapped(self):
         self.assert_none([

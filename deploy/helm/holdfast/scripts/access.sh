@@ -108,8 +108,7 @@ set_limits() {
 
 trap exit TERM
 checked=
-# The chart of 0.15.0 lacks this file. If it is applied without pruning, this loop must yield.
-while [ -e "$0" ]; do
+while true; do
   # The status has a revision, which every change of a user or role raises. The limits come last,
   # because they need every member, and a revocation must not wait for that.
   if status=$(ask auth status) && { [ "$status" = "$checked" ] || set_clients; } &&
@@ -123,6 +122,3 @@ while [ -e "$0" ]; do
   sleep 5 &>/dev/null &
   wait $!
 done
-rm -f "$ready"
-echo "an older chart has been applied: delete this Deployment" >&2
-exit 1
