@@ -36,15 +36,6 @@ constexpr absl::Duration kRecentWrite = absl::Seconds(2);
 // A step is built in memory.
 constexpr uint64_t kStepBytesMax = uint64_t{64} << 20;
 
-bool IsAppendable(RecordScan records) {
-  uint64_t bytes = 0;
-  records([&bytes](const EntryView& record) {
-    bytes += record.key.size() + record.value.size() + record.metadata.size();
-    return bytes < kAppendableBytesMin;
-  });
-  return bytes >= kAppendableBytesMin;
-}
-
 absl::Status WritePostponed() {
   return absl::AbortedError("the write of the disk cache is postponed");
 }
@@ -142,18 +133,7 @@ bool CacheWriter::TipHolds(const GenerationInfo& info, const WriteHints& hints) 
   return hints.digest == seen_.digest && tip_.file()->header.store == info.store &&
          tip_.log().health().ok() &&
          (tip_.log().newest().revision == info.revision || IsBehindTip(info)) &&
-         (seen_.step == 0 || (ProtectEarlierReleases(hints) && tip_.log().Sync().ok()));
-}
-
-// Earlier releases ignore change logs, but must not lose a revocation. Returns true once those that
-// read the journal find these records there, and the others can read no cache file at all.
-bool CacheWriter::ProtectEarlierReleases(const WriteHints& hints) {
-  if (!hints.is_journaled) return true;
-  const GenerationContent& file = *tip_.file();
-  journal_.StopTrims();
-  return file.header.attributes &&
-         journal_.LeadsTo({file.digest, file.header.store, file.header.revision}, *hints.digest) &&
-         Step("sync journal").ok() && journal_.Sync().ok() && retention_.RemoveFirstFormat();
+         (seen_.step == 0 || tip_.log().Sync().ok());
 }
 
 bool CacheWriter::LeavesWriteToOthers(bool has_lock, const WriteHints& hints) {
@@ -204,8 +184,7 @@ absl::Status CacheWriter::Write(RecordScan records, const GenerationInfo& info, 
   if (LeavesWriteToOthers(lock->valid(), hints)) return WritePostponed();
   const absl::Duration begun = Now();
   const bool may_write_file = begun >= next_file_at_ || hints.urgency != Urgency::kNormal;
-  if (const auto record = EncodeStep(info, on_trial, hints, may_write_file);
-      record.has_value() && ProtectEarlierReleases(hints)) {
+  if (const auto record = EncodeStep(info, on_trial, hints, may_write_file)) {
     const CachedId id = {seen_.number, seen_.step + 1, *hints.digest};
     return AppendStep(*record, {id, info.store, info.revision}, on_trial);
   }
@@ -214,7 +193,7 @@ absl::Status CacheWriter::Write(RecordScan records, const GenerationInfo& info, 
   // writer stays until this one is complete, so that two slow writers cannot undo each other's work
   // for ever.
   absl::Status status = lock->valid() ? Fence("") : absl::OkStatus();
-  if (status.ok()) status = WriteFile(records, info, on_trial, hints.is_journaled);
+  if (status.ok()) status = WriteFile(records, info, on_trial);
   next_file_at_ = Now() + std::min((Now() - begun) * kFilePauseFactor, kFilePauseMax);
   return status;
 }
@@ -265,16 +244,14 @@ absl::Status CacheWriter::AppendStep(std::string_view record, const Mine& mine, 
   return status;
 }
 
-absl::Status CacheWriter::WriteFile(RecordScan records, const GenerationInfo& info, bool on_trial,
-                                    bool is_journaled) {
+absl::Status CacheWriter::WriteFile(RecordScan records, const GenerationInfo& info, bool on_trial) {
   const GenerationName name{.stem = place_.stem, .number = seen_.number + 1, .good = !on_trial};
   const GenerationHeader header{.number = name.number,
                                 .store = info.store,
                                 .revision = info.revision,
                                 .prefix = options_.prefix,
                                 .claim = StoreClaim(info.claim, options_.surroundings),
-                                .held_before = info.held_before,
-                                .attributes = is_journaled && IsAppendable(records)};
+                                .held_before = info.held_before};
   base::AtomicFileOptions file_options = LibraryFileOptions();
   file_options.before_step = options_.before_step;
   auto file = base::AtomicFile::Create(UniqueName(place_.PathOf("part")), std::move(file_options));
@@ -326,19 +303,15 @@ absl::Status CacheWriter::NoteClaim(const GenerationInfo& info) {
   return absl::DataLossError("the disk cache has to be written again");
 }
 
-// Earlier releases know no steps. One that lags can therefore write a newer file with older data,
-// or trim the journal behind a step, and either would lose a revocation.
 bool CacheWriter::NeedsRepair(const Mine& held, bool is_journaled) {
   if (!tip_.file().has_value() || tip_.file()->header.store != held.store) return false;
   if (is_journaled && journal_.IsForbidden()) return true;
-  const GenerationContent& file = *tip_.file();
+  // A process that lags and has no proof may have written older data, which would lose a
+  // revocation.
   if (seen_.digest != held.id.digest)
     return is_journaled && tip_.log().newest().revision < held.revision;
   // No mark could be read behind a truncated record.
-  if (!tip_.log().can_append() && !tip_.IsGood()) return true;
-  return is_journaled && seen_.step != 0 &&
-         !(file.header.attributes &&
-           journal_.LeadsTo({file.digest, held.store, file.header.revision}, held.id.digest));
+  return !tip_.log().can_append() && !tip_.IsGood();
 }
 
 // The claim applies to the tip if that has the same records, whichever process wrote it.

@@ -65,14 +65,12 @@ class CacheWriter {
   absl::Status Look();
   bool IsBehindTip(const GenerationInfo& info) const;
   bool TipHolds(const GenerationInfo& info, const WriteHints& hints);
-  bool ProtectEarlierReleases(const WriteHints& hints);
   bool LeavesWriteToOthers(bool has_lock, const WriteHints& hints);
   absl::Status Fence(std::string_view own_part);
   std::optional<std::string> EncodeStep(const GenerationInfo& info, bool on_trial,
                                         const WriteHints& hints, bool may_write_file) const;
   absl::Status AppendStep(std::string_view record, const Mine& mine, bool on_trial);
-  absl::Status WriteFile(RecordScan records, const GenerationInfo& info, bool on_trial,
-                         bool is_journaled);
+  absl::Status WriteFile(RecordScan records, const GenerationInfo& info, bool on_trial);
   void Hold(const Mine& mine, bool is_unproven);
   void Tidy(const Mine& written);
   bool NeedsRepair(const Mine& held, bool is_journaled);

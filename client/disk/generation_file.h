@@ -39,7 +39,7 @@ struct GenerationHeader {
   std::string prefix = {};
   StoredClaim claim = {};
   std::vector<SnapshotSummary> held_before = {};  // `ago`: when the file was written
-  bool attributes = false;  // kGenerationFormatWithAttributes; WriteGeneration may set it
+  bool attributes = false;  // kGenerationFormatWithAttributes; WriteGeneration sets it
 };
 
 struct GenerationContent {

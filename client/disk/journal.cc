@@ -59,21 +59,16 @@ std::optional<JournalChange> DecodeChange(std::string_view bytes) {
 }
 
 // The changes form a tree whose root is the cache file. Returns the path to the newest snapshot.
-// `ends` receives the offset behind each of its changes, counted from the first record.
 std::vector<JournalChange> PathFrom(const JournalPosition& cache_file,
-                                    const std::vector<std::string>& records,
-                                    std::vector<uint64_t>* ends = nullptr) {
+                                    const std::vector<std::string>& records) {
   struct Node {
     JournalChange change;
     size_t parent = 0;
-    uint64_t end = 0;
   };
   std::vector<Node> nodes = {{{.after = cache_file}}};
   std::map<std::string, size_t> by_digest = {{cache_file.digest.ToBytes(), 0}};
   size_t newest = 0;
-  uint64_t end = 0;
   for (const std::string& record : records) {
-    end += RecordLog::kHeadBytes + record.size();
     // Most changes come before the snapshot, so they are not decoded beyond their first digest.
     ByteDecoder head(record);
     head.U8();
@@ -97,15 +92,12 @@ std::vector<JournalChange> PathFrom(const JournalPosition& cache_file,
     if (parent->second == newest || (change->rejected_revision == 0 && follows(newest))) {
       newest = nodes.size();
     }
-    nodes.push_back({*std::move(change), parent->second, end});
+    nodes.push_back({*std::move(change), parent->second});
     by_digest[nodes.back().change.after.digest.ToBytes()] = nodes.size() - 1;
   }
   std::vector<JournalChange> path;
-  for (size_t at = newest; at != 0; at = nodes[at].parent) {
+  for (size_t at = newest; at != 0; at = nodes[at].parent)
     path.push_back(std::move(nodes[at].change));
-    if (ends != nullptr) ends->push_back(nodes[at].end);
-  }
-  if (ends != nullptr) std::ranges::reverse(*ends);
   std::reverse(path.begin(), path.end());
   return path;
 }
@@ -146,25 +138,6 @@ absl::Status Journal::Trim(const JournalPosition& cache_file, absl::FunctionRef<
     if (content->intact && kept.size() == content->records.size()) return std::nullopt;
     return kept;
   });
-}
-
-bool Journal::LeadsTo(const JournalPosition& cache_file, const protocol::RecordDigest& digest) {
-  absl::StatusOr<RecordLog::Content> content = log_.Read(cursor_.offset);
-  if (content.ok() && (cursor_.cache_file != cache_file || cursor_.inode != content->inode)) {
-    cursor_ = {cache_file, cache_file, content->inode};
-    content = log_.Read();
-  }
-  if (!content.ok() || content->damaged || content->inode != cursor_.inode) return false;
-  if (cursor_.reached.digest == digest) return true;
-  std::vector<uint64_t> ends;
-  const std::vector<JournalChange> path = PathFrom(cursor_.reached, content->records, &ends);
-  for (size_t i = 0; i < path.size() && !path[i].other_history; ++i) {
-    if (path[i].after.digest != digest) continue;
-    cursor_.reached = path[i].after;
-    cursor_.offset += ends[i];
-    return true;
-  }
-  return false;
 }
 
 absl::Status Journal::DropTornTail() {

@@ -2,7 +2,7 @@
 // prefix) has served but that are not in a cache file, which is a full snapshot, yet
 // (docs/internals/disk-cache.md, "The journal"). Each change is appended before it is served, so
 // that a crash cannot undo a revocation. A change stays until the next cache file, although the
-// change log soon has it too, because releases up to 0.15.0 read only the journal.
+// change log soon has it too.
 //
 // A change includes the digest of the snapshot that it applies to. Processes that share the
 // directory can therefore append to one file, and a change is never applied to the wrong cache
@@ -72,11 +72,6 @@ class Journal {
   // Keeps only the changes that ChangesAfter returns, and drops a damaged tail. It does nothing
   // unless `is_newest` confirms that no newer cache file exists, whose changes would be lost.
   absl::Status Trim(const JournalPosition& cache_file, absl::FunctionRef<bool()> is_newest);
-  // Returns true if the changes after `cache_file` lead through the records `digest`, within one
-  // history. Each call continues where the last one has found its digest, so it reads only what is
-  // new. Only the thread that calls Trim may call it.
-  bool LeadsTo(const JournalPosition& cache_file, const protocol::RecordDigest& digest);
-  absl::Status Sync() const { return log_.Sync(); }
   uint64_t Bytes() const { return log_.Bytes(); }
   // While this is true, this process can start from no cache file. Trim replaces such a journal.
   bool IsForbidden() const { return log_.IsForbidden(); }
@@ -91,16 +86,7 @@ class Journal {
   void Invalidate();
 
  private:
-  // How far LeadsTo has followed the journal.
-  struct Cursor {
-    JournalPosition cache_file = {};
-    JournalPosition reached = {};
-    uint64_t inode = 0;
-    uint64_t offset = 0;
-  };
-
   std::mutex mutex_;
-  Cursor cursor_;
   const RecordLog log_;
   bool is_torn_ = false;
 };

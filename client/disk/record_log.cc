@@ -37,7 +37,6 @@ absl::StatusOr<RecordLog::Content> RecordLog::Read(uint64_t offset) const {
   const auto bytes = base::ReadAll(fd->get(), path_, 2 * bytes_max_, DiskError);
   if (!bytes.ok()) return bytes.status();
   Content content;
-  content.inode = info.st_ino;
   content.intact = std::cmp_less_equal(offset, info.st_size);
   for (ByteDecoder in(*bytes); content.intact && !in.at_end();) {
     const uint32_t size = in.U32();

@@ -37,7 +37,6 @@ class RecordLog {
     // If false, records that are appended later cannot be read until Replace is called.
     bool intact = true;
     bool damaged = false;  // True if the file is corrupt, and not just truncated.
-    uint64_t inode = 0;    // Changes when the file is replaced.
   };
   // Reads the records from `offset` on, where one must begin. A missing file counts as empty. A
   // file that ends before `offset` is not intact.

@@ -38,7 +38,7 @@ bool Retention::Remove(const GenerationName& name) {
   return true;
 }
 
-// A crash leaves such logs, and so does an earlier release that removes a cache file.
+// A crash leaves such logs.
 void Retention::RemoveOrphanedLogs() const {
   const CacheFiles files = ListCacheFiles(place_.dir, place_.stem).value_or(CacheFiles());
   for (GenerationName name : files.change_logs) {
@@ -130,13 +130,6 @@ void Retention::RemoveReplaced() {
     if (is_replaced && !is_good && HealthOf(name) == Health::kIntact) Remove(name);
     is_replaced = is_replaced || is_good;
   }
-}
-
-bool Retention::RemoveFirstFormat() {
-  return std::ranges::all_of(List(), [this](const GenerationName& name) {
-    const absl::StatusOr<GenerationHeader> header = ReadGenerationHeader(place_.PathOf(name));
-    return !header.ok() || header->attributes || header->prefix != prefix_ || Remove(name);
-  });
 }
 
 }  // namespace holdfast::internal

@@ -29,8 +29,6 @@ class Retention {
   void Prune(const std::set<uint64_t>& in_probation);
   // Removes the unproven files that a good one has replaced.
   void RemoveReplaced();
-  // Removes the files that releases without a journal can read. Returns false if one is left.
-  bool RemoveFirstFormat();
 
  private:
   enum class Health { kIntact, kDamaged, kNotOurs };

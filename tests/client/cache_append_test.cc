@@ -1,6 +1,5 @@
 // The change log of the disk cache: a change costs about its own size, and the guarantees of
-// docs/internals/disk-cache.md hold at every step of a write, with every torn tail, and for the
-// earlier releases that ignore the log.
+// docs/internals/disk-cache.md hold at every step of a write, and with every torn tail.
 #include <sys/fsuid.h>
 #include <sys/stat.h>
 #include <unistd.h>
@@ -125,12 +124,12 @@ class CacheAppendTest : public test::CacheTest {
     info.is_journaled = mirror_.is_journaled;
     return files.NoteClaim(info);
   }
-  // Expects that the process asks for a write, after which every release finds `value`.
+  // Expects that the process asks for a write, after which the cache has `value`.
   void ExpectRepair(LastGood& files, const std::string& value) {
     EXPECT_TRUE(absl::IsDataLoss(Confirm(files)));
     machine_.Advance(WriteTurn::kPatience);
     ASSERT_EQ(Save(files, mirror_), absl::OkStatus());
-    EXPECT_EQ(FirstValue(CachedForEarlierRelease()), value);
+    EXPECT_EQ(FirstValue(Cached()), value);
     EXPECT_EQ(Confirm(files), absl::OkStatus());
   }
   // Returns a process that has written a cache file, and appended one step for each value.
@@ -151,17 +150,6 @@ class CacheAppendTest : public test::CacheTest {
         [](const Loaded&) { return absl::OkStatus(); });
   }
   Loaded Cached() const { return Start(*Open()).value(); }
-  // Releases from 0.13.0 to 0.15.0 read the same files in the same way, except for change logs.
-  Loaded CachedForEarlierRelease() const {
-    const ScratchDir copy(test::MemoryDirectory());
-    for (const std::string& name : FilesWith(dir_.path(), "")) {
-      if (!name.ends_with(".changes") && name.find(".trial") == std::string::npos)
-        std::filesystem::copy(dir_.path() + "/" + name, copy.path());
-    }
-    LastGood::Options earlier = options();
-    earlier.dir = copy.path();
-    return Open(earlier)->Load(nullptr).value();
-  }
   static protocol::RecordDigest DigestOf(const Loaded& loaded) {
     protocol::RecordDigest digest;
     for (const EntryView& record : loaded.entries) digest.Add(DigestOfEntry(record));
@@ -270,9 +258,6 @@ TEST_F(CacheAppendTest, EndingAtAnyStepLosesNoAcknowledgedWriteAndNoServedRevoca
         EXPECT_TRUE(cached == value.substr(0, 8) ||
                     (cached == "two" && !is_complete && !is_journaled));
         EXPECT_THAT(Cached().passed_over, IsEmpty());
-        if (is_journaled) {
-          EXPECT_EQ(FirstValue(CachedForEarlierRelease()), cached);
-        }
       };
       const auto steps =
           EndAtEachStep([&](LastGood& files) { return Commit(files, value); }, check);
@@ -296,7 +281,6 @@ TEST_F(CacheAppendTest, EndingAtAnyStepInProbationLeadsBackToTheGoodStep) {
   const auto check = [&](bool) {
     EXPECT_EQ(FirstValue(Cached()), "good");
     EXPECT_TRUE(Cached().good);
-    EXPECT_NE(FirstValue(CachedForEarlierRelease()), "bad");
   };
   EXPECT_THAT(EndAtEachStep(write, check), SizeIs(9));
   // Once good data has replaced the bad steps, they are no fallback, even without their crash.
@@ -463,7 +447,7 @@ TEST_F(CacheAppendTest, AProcessThatClosesWritesNoLargeFileOverAnotherOnesRecent
   EXPECT_EQ(FirstValue(Cached()), "ahead");
 }
 
-TEST_F(CacheAppendTest, AnEarlierReleaseNeverGetsTheAgeOfAStep) {
+TEST_F(CacheAppendTest, TheCacheFileNeverGetsTheAgeOfAStep) {
   const std::unique_ptr<LastGood> files = Begin();
   // The second step has the records of the cache file again.
   for (const char* const value : {"new", ""}) {
@@ -473,31 +457,24 @@ TEST_F(CacheAppendTest, AnEarlierReleaseNeverGetsTheAgeOfAStep) {
     machine_.Advance(absl::Minutes(1));
     ASSERT_EQ(files->NoteClaim(InfoAt(mirror_.revision)), absl::OkStatus());
     EXPECT_LT(AgeOf(Cached().info.claim), absl::Seconds(1));
-    EXPECT_GE(AgeOf(CachedForEarlierRelease().info.claim), absl::Minutes(2));
   }
+  std::filesystem::remove(PathWith(".changes"));
+  EXPECT_GE(AgeOf(Cached().info.claim), absl::Minutes(4));
 }
 
-TEST_F(CacheAppendTest, NoReleaseFindsACacheThatLacksARevocation) {
-  const std::unique_ptr<LastGood> files = Begin();
+TEST_F(CacheAppendTest, AStepKeepsARevocationThatTheJournalHasLost) {
   mirror_.is_journaled = true;
-  // Releases up to 0.12.0 know no journal, and read only the first format.
-  for (const char* const value : {"in a new file", "appended"})
-    ASSERT_EQ(Commit(*files, value), absl::OkStatus());
-  ASSERT_EQ(Cached().step, 1U);
-  ASSERT_THAT(FilesWith(dir_.path(), ".good"), SizeIs(1));
-  EXPECT_TRUE(ReadGenerationHeader(PathWith(".good"))->attributes);
-  EXPECT_EQ(FirstValue(CachedForEarlierRelease()), "appended");
-  // A change that the journal lacks, or has lost, is not appended.
-  mirror_.Put(0, "unnoted");
-  ASSERT_EQ(Save(*files, mirror_), absl::OkStatus());
-  EXPECT_EQ(FirstValue(CachedForEarlierRelease()), "unnoted");
-  ASSERT_EQ(Commit(*files, "lost"), absl::OkStatus());
+  const std::unique_ptr<LastGood> files = Begin({"revoked"});
   std::filesystem::remove(PathWith(".journal"));
-  ASSERT_EQ(Commit(*files, ""), absl::OkStatus());
-  EXPECT_EQ(FirstValue(CachedForEarlierRelease()), "none");
+  EXPECT_EQ(Confirm(*files), absl::OkStatus());
+  EXPECT_EQ(FirstValue(Cached()), "revoked");
+  // The next change is only in the journal, which now begins at the step.
+  ASSERT_EQ(files->NoteChange(mirror_.Put(0, "")), absl::OkStatus());
+  EXPECT_EQ(Cached().step, 1U);
+  EXPECT_EQ(FirstValue(Cached()), "none");
 }
 
-TEST_F(CacheAppendTest, AFileWithOlderDataOfAnEarlierReleaseIsReplaced) {
+TEST_F(CacheAppendTest, AFileWithOlderDataIsReplaced) {
   mirror_.is_journaled = true;
   const std::unique_ptr<LastGood> files = Begin();
   mirror_.Put(1, "first");
@@ -505,20 +482,13 @@ TEST_F(CacheAppendTest, AFileWithOlderDataOfAnEarlierReleaseIsReplaced) {
   ASSERT_EQ(Commit(*files, "second"), absl::OkStatus());
   ASSERT_EQ(Commit(*files, "revoked"), absl::OkStatus());
   ASSERT_EQ(Confirm(*files), absl::OkStatus());
-  // Without the change log, this process sees what an earlier release does.
-  ASSERT_EQ(Cached().step, 1U);
+  // Without the change log, the lagging process cannot tell that the cache is ahead of it.
+  ASSERT_EQ(Cached().step, 2U);
   std::filesystem::remove(PathWith(".changes"));
+  std::filesystem::remove(PathWith(".journal"));
   machine_.Advance(WriteTurn::kPatience);
   ASSERT_EQ(Save(*Open(), lagging), absl::OkStatus());
   ASSERT_NE(FirstValue(Cached()), "revoked");
-  ExpectRepair(*files, "revoked");
-}
-
-TEST_F(CacheAppendTest, AStepThatTheJournalHasLostIsWrittenAsAFile) {
-  mirror_.is_journaled = true;
-  const std::unique_ptr<LastGood> files = Begin({"revoked"});
-  ASSERT_EQ(Confirm(*files), absl::OkStatus());
-  std::filesystem::remove(PathWith(".journal"));
   ExpectRepair(*files, "revoked");
 }
 
@@ -562,15 +532,6 @@ TEST_F(CacheAppendTest, AJournalThatRootHasLeftIsReplaced) {
   ASSERT_FALSE(Open()->Load(nullptr).ok());
   ExpectRepair(*files, "revoked");
   EXPECT_EQ(FirstValue(Cached()), "revoked");
-}
-
-TEST_F(CacheAppendTest, AStepFromBeforeThePrefixHadAJournalIsWrittenAsAFile) {
-  Begin({"revoked"});
-  const std::unique_ptr<LastGood> files = Open();
-  ASSERT_EQ(Start(*files)->step, 1U);
-  ASSERT_EQ(Confirm(*files), absl::OkStatus());
-  mirror_.is_journaled = true;
-  ExpectRepair(*files, "revoked");
 }
 
 TEST_F(CacheAppendTest, AnUnprovenStepBeforeATruncatedRecordIsWrittenAsAFile) {

@@ -32,7 +32,7 @@ class CacheSharingTest : public test::CacheTest {
   }
   Loaded Cached() const { return Open()->Load(nullptr).value(); }
   std::vector<std::string> CacheFileNames() const { return FilesWith(dir_.path(), ".0000"); }
-  // Takes the lock for good, as an earlier release does.
+  // Takes the lock for good, as a suspended process does.
   Fd HoldLock() const {
     Fd fd = OpenFile(dir_.path() + "/" + CacheStem(kPrefix) + ".lock", O_RDWR | O_CREAT).value();
     CHECK(flock(fd.get(), LOCK_EX | LOCK_NB) == 0);

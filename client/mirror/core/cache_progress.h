@@ -71,23 +71,13 @@ class CacheProgress {
     changed_.Extend(none);
     return std::exchange(changed_, none);
   }
-  // Records that the mirror journals its changes from now on. What it has written so far is written
-  // again, because earlier releases find appended changes only in the journal.
-  void NoteJournalBegins() {
-    if (!std::exchange(has_written_without_journal_, false)) return;
-    NoteOutdated();
-    RequestWrite();
-  }
 
   // TakeWriteRequest returns true once after any number of requests.
   void RequestWrite() { write_requested_ = true; }
   bool TakeWriteRequest() { return std::exchange(write_requested_, false); }
   // Records that a write begins. MayRetry is then false for kRetryEvery. `now` is
   // MirrorCore::Environment::now, the clock that measures waits.
-  void NoteAttempt(absl::Duration now, bool is_journaled) {
-    retry_at_ = now + kRetryEvery;
-    has_written_without_journal_ = !is_journaled;
-  }
+  void NoteAttempt(absl::Duration now) { retry_at_ = now + kRetryEvery; }
   bool MayRetry(absl::Duration now) const { return now >= retry_at_; }
 
   // Records that the cache files could not be deleted. TakeFailedRemoval then returns true once.
@@ -99,7 +89,6 @@ class CacheProgress {
   uint64_t revision_ = 0;
   uint64_t loaded_revision_ = 0;
   ChangedKeys changed_;
-  bool has_written_without_journal_ = false;
   bool write_requested_ = false;
   absl::Duration retry_at_;
   bool removal_failed_ = false;
