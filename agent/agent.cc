@@ -118,7 +118,6 @@ absl::Status Agent::Serve(const Predecessor& predecessor) {
 }
 
 absl::Status Agent::TakeOverFrom(const Predecessor& predecessor) {
-  const base::ClockSample asked = runtime_->Sample();
   const absl::StatusOr<v1::AgentEstate> state = predecessor.RequestHandoffState();
   if (!state.ok()) {
     return absl::InternalError(
@@ -129,7 +128,7 @@ absl::Status Agent::TakeOverFrom(const Predecessor& predecessor) {
   if (absl::Status status = AwaitMirrors(*state); !status.ok()) return status;
   RestoreEventBuffers(*state);
   StartWatches(&*state);
-  authorizer_.Restore(*state, asked);
+  authorizer_.Restore(*state);
   return AwaitFirstFiles();
 }
 

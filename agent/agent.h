@@ -87,7 +87,7 @@ class Agent {
   MemberClient members_;
   TokenAuthorizer authorizer_{runtime_, &members_,
                               directory_.lock().valid() ? config_.client.disk_dir : "",
-                              [this] { return mirrors_.observed_store(); }};
+                              [this] { return mirrors_.updates(); }};
   EndlessStreams endless_streams_{&timers_};
   ReadCounts reads_;
   LoginCounts logins_;

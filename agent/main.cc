@@ -47,14 +47,9 @@ int PrintError(const absl::Status& why, int exit_code) {
   return exit_code;
 }
 
-int ReloadRunningAgent(pid_t agent, const Config& config) {
-  const pid_t before = Directory::ReadPid(config.client.disk_dir);
+int ReloadRunningAgent(pid_t agent) {
   const absl::Status result = RequestReload(base::Runtime::System(), agent);
   if (result.ok()) return 0;
-  // Under systemd, 0.14.0 does not respond. It exits once its successor has the directory.
-  const pid_t successor = Directory::ReadPid(config.client.disk_dir);
-  if (absl::IsAborted(result) && successor > 0 && successor != before && kill(successor, 0) == 0)
-    return 0;
   return PrintError(result, absl::IsDeadlineExceeded(result) ? kExitUnknown : kExitFailed);
 }
 
@@ -65,7 +60,7 @@ int RunCommand(const CommandLine& line) {
   if (!line.dump) {
     const absl::Status named = CheckReferencedFiles(*config);
     if (!named.ok()) return PrintError(named, kExitUsage);
-    if (line.reload != 0) return ReloadRunningAgent(line.reload, *config);
+    if (line.reload != 0) return ReloadRunningAgent(line.reload);
     std::cout << line.config << " is valid\n";
     return 0;
   }
@@ -112,9 +107,6 @@ class AgentProcess {
       return FailStartup(status, kExitFailed);
     }
     serving_ = "serving on " + addresses;
-    // A predecessor of 0.14.0 is about to exit, so the service needs a new main process first.
-    if (predecessor_.exists() && !has_first_process_)
-      manager_.Notify(fmt::format("MAINPID={}", getpid()));
     NotifyReady(serving_);
     LOG_INFO("holdfast-agent {}, pid {}: ready to serve on {}", base::Version(), getpid(),
              addresses);
@@ -166,6 +158,11 @@ class AgentProcess {
   }
 
   absl::Status Start(Config config) {
+    if (inheritance_.is_too_old) {
+      return absl::FailedPreconditionError(
+          "the running agent was started as a release before 1.0.0, which cannot hand over to this "
+          "one: restart the agent instead of reloading it");
+    }
     if (absl::Status named = CheckReferencedFiles(config); !named.ok()) {
       // An incomplete agent is better than none, but not better than the one that is running.
       if (predecessor_.exists()) return named;

@@ -139,7 +139,7 @@ bool AgentMirror::ServesDeletedKeyIn(const KeySpan& keys) const {
 }
 
 void AgentMirror::NoteLateWrite(const std::vector<KeySpan>& keys, int64_t revision) {
-  const uint64_t incarnation = observed_store().incarnation;
+  const uint64_t incarnation = loaded_incarnation();
   for (const KeySpan& written : keys) {
     if (span_.Overlaps(written)) writes_.Add(written, incarnation, revision);
   }
@@ -247,23 +247,18 @@ KeyAccess AgentMirror::AccessTo(KeySpan keys) const {
   return {std::move(keys), served.origin.store.incarnation, served.origin.forks != forks_};
 }
 
-ObservedStore AgentMirror::observed_store() const {
+uint64_t AgentMirror::loaded_incarnation() const {
   const uint64_t loaded = loaded_incarnation_;
-  return {loaded != 0 ? loaded : position().origin.store.incarnation, impl_->link() == Link::kLive,
-          impl_->status().updates};
+  return loaded != 0 ? loaded : position().origin.store.incarnation;
 }
 
-ObservedStore AgentMirrors::observed_store() const {
-  ObservedStore all;
-  for (const auto& mirror : mirrors_) {
-    const ObservedStore one = mirror->observed_store();
-    all.updates += one.updates;
-    if (all.live || (!one.live && all.incarnation != 0)) continue;
-    all.incarnation = one.incarnation;
-    all.live = one.live;
-  }
-  return all;
+uint64_t AgentMirrors::updates() const {
+  uint64_t sum = 0;
+  for (const auto& mirror : mirrors_) sum += mirror->updates();
+  return sum;
 }
+
+uint64_t AgentMirror::updates() const { return impl_->status().updates; }
 
 void AgentMirror::RetainVersion(const Read<MirrorSnapshot>& version) {
   const std::lock_guard lock(mutex_);

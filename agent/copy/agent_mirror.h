@@ -75,9 +75,11 @@ class AgentMirror final : public internal::MirrorTap {
   Position position() const;
   // Describes a read of `keys` from this mirror, for TokenAuthorizer::Authorize.
   KeyAccess AccessTo(KeySpan keys) const;
-  // Returns the incarnation that this mirror last loaded, and whether it is following the cluster
-  // now. An incarnation identifies one history of the cluster's data. A restore starts a new one.
-  ObservedStore observed_store() const;
+  // Returns the incarnation that this mirror last loaded. An incarnation identifies one history of
+  // the cluster's data. A restore starts a new one.
+  uint64_t loaded_incarnation() const;
+  // Increases with each change of the mirror.
+  uint64_t updates() const;
   // Returns true if the mirror's data may be saved to disk.
   bool on_disk() const { return !options_.policy.memory_only(); }
 
@@ -182,9 +184,8 @@ class AgentMirrors {
   // data. Such a prefix has no mirror, so its reads go to the cluster.
   bool OverlapsNeverStale(const KeySpan& keys) const;
   const std::vector<std::unique_ptr<AgentMirror>>& all() const { return mirrors_; }
-  // Combines the observed_store() of all mirrors. It reports the incarnation of a mirror that is
-  // following the cluster, if there is one, and the sum of their update counts.
-  ObservedStore observed_store() const;
+  // Returns the sum of the mirrors' update counts.
+  uint64_t updates() const;
   // Returns a line for each prefix whose files have never been written.
   std::string MissingFiles() const;
   // Resumes or pauses the writing of files for all prefixes. It is paused at first. Pausing blocks

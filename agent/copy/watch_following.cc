@@ -250,7 +250,7 @@ void WatchHub::Stream::Release() {
   }
 }
 
-// An old release of the client library reveals itself only by the probe after its create request.
+// `holdfastctl watch --age` reveals itself only by the probe after its create request.
 void WatchHub::Stream::StopFollowing(Watch& watch) {
   const EventBuffer& buffer = watch.topic->buffer_;
   watch.follows = false;

@@ -274,7 +274,7 @@ void WatchHub::Stream::Cancel(int64_t id) {
 }
 
 void WatchHub::Stream::RequestBookmark(const etcdserverpb::WatchMark& probe) {
-  follows_reads_ = false;  // Only a client library sends probes, and it needs the cluster's events.
+  follows_reads_ = false;  // A client that sends probes needs the cluster's events.
   if (!Has(probe.watch_id())) return;
   Watch& watch = *watches_[probe.watch_id()];
   const std::lock_guard lock(hub_.mutex_);

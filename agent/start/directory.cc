@@ -52,16 +52,12 @@ absl::StatusOr<Directory> Directory::Acquire(const std::string& path, base::Owne
     LOG_WARN("cannot lock {}: {}; continuing without the lock", file, strerror(errno));
     return directory;
   }
+  pid_t pid = 0;
+  std::ifstream(path + kLockFile) >> pid;
   return absl::FailedPreconditionError(
       fmt::format("another agent (pid {}) uses {}: reload that agent with SIGHUP, or give this one "
                   "its own \"disk_dir\"",
-                  ReadPid(path), path));
-}
-
-pid_t Directory::ReadPid(const std::string& path) {
-  pid_t pid = 0;
-  std::ifstream(path + kLockFile) >> pid;
-  return pid;
+                  pid, path));
 }
 
 void Directory::WritePid() const {

@@ -21,9 +21,6 @@ class Directory {
   // holds the lock. Any other failure is only logged, and leaves lock() invalid.
   static absl::StatusOr<Directory> Acquire(const std::string& path, base::OwnedFd inherited);
 
-  // Returns the pid of the agent that last locked the directory at `path`, or 0.
-  static pid_t ReadPid(const std::string& path);
-
   // The descriptor of the lock file. It is invalid if there is no directory, if the directory
   // cannot be written, and after CloseLock.
   const base::OwnedFd& lock() const { return lock_; }

@@ -32,8 +32,7 @@ bool IsFromServiceManager(const base::OwnedFd& socket) {
   struct stat info = {};
   fstat(socket.get(), &info);
   const char* const inodes = getenv(kManagerSocketsVariable);
-  if (inodes == nullptr) return info.st_uid != geteuid();  // 0.14.0 did not set the variable.
-  return strstr(inodes, fmt::format("[{}]", info.st_ino).c_str()) != nullptr;
+  return inodes != nullptr && strstr(inodes, fmt::format("[{}]", info.st_ino).c_str()) != nullptr;
 }
 
 InheritedDescriptors InheritedDescriptors::Take() {
@@ -47,6 +46,7 @@ InheritedDescriptors InheritedDescriptors::Take() {
   InheritedDescriptors inherited;
   inherited.managed = TakeNumber(kManagedVariable) > 0 || (from_predecessor == 0 && count > 0);
   inherited.starting = TakeNumber(kStartingVariable) > 0 || from_predecessor == 0;
+  inherited.is_too_old = from_predecessor > 0 && getenv(kManagerSocketsVariable) == nullptr;
   std::string inodes;
   for (int fd = kFirstInherited; fd - kFirstInherited < count; ++fd) {
     struct stat info = {};

@@ -25,6 +25,7 @@ struct InheritedDescriptors {
   std::vector<base::OwnedFd> sockets;
   bool managed = false;       // A service manager may have created the sockets.
   bool starting = false;      // The service has not been reported as ready yet.
+  bool is_too_old = false;    // The previous agent does not tell whose its sockets are.
   base::OwnedFd predecessor;  // The channel to the previous agent, if valid.
   base::OwnedFd lock;         // The previous agent's lock on its directory, if valid.
 

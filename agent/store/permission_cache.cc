@@ -54,11 +54,6 @@ bool Supersedes(const AuthResult& result, const AuthResult& known) {
 absl::Status MayRead(const v1::WhoAmIResponse& permissions, absl::Duration age,
                      const KeySpan& keys) {
   if (!permissions.auth_enabled()) return absl::OkStatus();
-  if (!permissions.has_readable()) {
-    return absl::FailedPreconditionError(
-        "holdfast: this listener checks reads by token, which needs members of release 0.10.0 or "
-        "later");
-  }
   const bool is_recent = !IsBeyond(permissions.max_age_ms(), age);
   if (is_recent && Covers(permissions.readable(), age, keys)) return absl::OkStatus();
   if (is_recent && !Covers(permissions.readable(), absl::ZeroDuration(), keys)) {

@@ -39,17 +39,16 @@ bool CanExpire(std::string_view token) { return !token.empty() && !token.starts_
 }  // namespace
 
 TokenAuthorizer::TokenAuthorizer(base::Runtime* runtime, MemberClient* members,
-                                 const std::string& dir,
-                                 std::function<ObservedStore()> observed_store)
+                                 const std::string& dir, std::function<uint64_t()> mirror_updates)
     : runtime_(runtime),
       members_(*members),
-      observed_store_(std::move(observed_store)),
+      mirror_updates_(std::move(mirror_updates)),
       file_(runtime, dir),
       cache_(std::bind_front(&PermissionFile::Append, &file_)) {}
 
 void TokenAuthorizer::LoadFromDisk() { file_.Load(&cache_); }
 
-void TokenAuthorizer::Restore(const v1::AgentEstate& handoff, const base::ClockSample& asked) {
+void TokenAuthorizer::Restore(const v1::AgentEstate& handoff) {
   for (const v1::AgentEstate::Rights& record : handoff.rights()) file_.ApplyRecord(record, &cache_);
   // Merge the file too, because the old process kept updating it while this one waited for its
   // mirrors.
@@ -64,18 +63,6 @@ void TokenAuthorizer::Restore(const v1::AgentEstate& handoff, const base::ClockS
         cache_.RestoreToken(entry.digest, era, result).used_at = runtime_->Now();
       }
     }
-  }
-  // Earlier releases do not record which store has responded, and an empty store has auth disabled,
-  // so such results are skipped.
-  const AuthEra mirrors_era = {observed_store_().incarnation};
-  for (const v1::AgentEstate::Reader& entry : handoff.readers()) {
-    if (!entry.rights().auth_enabled()) continue;
-    AuthResult result = {.permissions = entry.rights(), .arrival = asked};
-    if (entry.has_age_ms()) {
-      result.freshness = {asked, absl::Milliseconds(entry.age_ms()), Proof::kProven};
-    }
-    cache_.RestoreToken(entry.token_digest(), mirrors_era, std::move(result)).used_at =
-        runtime_->Now();
   }
 }
 
@@ -174,7 +161,7 @@ void TokenAuthorizer::SendQuery(std::optional<std::string> token) {
 }
 
 std::optional<std::pair<AuthEra, AuthResult>> TokenAuthorizer::ParseReply(
-    const Reply& reply, const base::ClockSample& asked, const ObservedStore& seen) {
+    const Reply& reply, const base::ClockSample& asked) {
   AuthResult result = {.freshness = {.at = asked}, .arrival = runtime_->Sample()};
   AgeFromTrailers(reply.trailers).FillClaim(&result.freshness);
   const internal::AuthWord auth_error = internal::AuthWordOf(reply.status);
@@ -183,16 +170,9 @@ std::optional<std::pair<AuthEra, AuthResult>> TokenAuthorizer::ParseReply(
   } else if (!reply.status.ok() || !Decode(reply.body, &result.permissions)) {
     return std::nullopt;
   }
-  const std::optional<std::string_view> reported = Find(reply.trailers, server::kIncarnationKey);
-  uint64_t incarnation = internal::ParseIncarnation(reported);
-  if (reported.has_value() && incarnation == 0) return std::nullopt;  // The member has no data yet.
-  if (incarnation == 0) {
-    // Members of 0.12.0 and earlier do not report the incarnation. While the mirrors are not
-    // connected, a result that allows everything may come from an empty store.
-    if (result.rejection.ok() && !result.permissions.auth_enabled() && !seen.live)
-      return std::nullopt;
-    incarnation = seen.incarnation;
-  }
+  const uint64_t incarnation =
+      internal::ParseIncarnation(Find(reply.trailers, server::kIncarnationKey));
+  if (incarnation == 0) return std::nullopt;  // The member has no data yet.
   unreachable_ = false;
   era_ = cache_.RecordStore(incarnation, result);
   if (result.version() != 0) version_received_at_ = runtime_->Now();
@@ -200,11 +180,10 @@ std::optional<std::pair<AuthEra, AuthResult>> TokenAuthorizer::ParseReply(
 }
 
 void TokenAuthorizer::OnPollReply(const base::ClockSample& asked, const Reply& reply) {
-  const ObservedStore seen = observed_store_();
   {
     const std::lock_guard lock(mutex_);
     polling_ = false;
-    const auto parsed = ParseReply(reply, asked, seen);
+    const auto parsed = ParseReply(reply, asked);
     unreachable_ = !parsed.has_value();
     if (unreachable_) return;
     if (!parsed->second.rejection.ok()) next_poll_ = runtime_->Now() + kPermissionsValidFor;
@@ -216,13 +195,12 @@ void TokenAuthorizer::OnPollReply(const base::ClockSample& asked, const Reply& r
 void TokenAuthorizer::OnTokenReply(const std::string& token, const base::ClockSample& asked,
                                    const Reply& reply) {
   const std::string digest = DigestOf(token);
-  const ObservedStore seen = observed_store_();
   std::unique_lock lock(mutex_);
   absl::Status unknown = absl::UnavailableError(
       fmt::format("holdfast: this agent has not seen the caller's token, "
                   "and cannot verify it with a member: {}",
                   reply.status.ok() ? "it may have no data yet" : reply.status.error_message()));
-  if (auto parsed = ParseReply(reply, asked, seen)) {
+  if (auto parsed = ParseReply(reply, asked)) {
     auto& [era, result] = *parsed;
     result.expires = CanExpire(token);
     unknown =
@@ -312,7 +290,7 @@ void TokenAuthorizer::Renew() {
 void TokenAuthorizer::Tick() {
   timers_.After(kAuthorizerTick, [this] { Tick(); });
   const absl::Duration now = runtime_->Now();
-  const uint64_t updates = observed_store_().updates;
+  const uint64_t updates = mirror_updates_();
   std::unique_lock lock(mutex_);
   // A secret is often changed right after a revocation, so new data triggers an immediate poll.
   const bool changed =

@@ -39,36 +39,26 @@ inline constexpr absl::Duration kTokenIdleMax = absl::Hours(24);
 // The keys of one mirror that a caller wants to read.
 struct KeyAccess {
   KeySpan keys;
-  // The id of the history that the mirror's data belongs to (see ObservedStore), or 0 if the mirror
-  // has no data from the cluster.
+  // The id of the history that the mirror's data belongs to, or 0 if the mirror has no data from
+  // the cluster. A restore or a forced recovery starts a new one.
   uint64_t incarnation = 0;
   // The store was rolled back, and the mirror's data is from before that.
   bool lost_history = false;
 };
 
-// What the mirrors know about the store, which is the cluster's data. A restore or a forced
-// recovery gives it a new `incarnation`. `live` is true if a mirror is connected to it and
-// following it.
-struct ObservedStore {
-  uint64_t incarnation = 0;
-  bool live = false;
-  uint64_t updates = 0;  // Increases with each change of a mirror.
-};
-
 class TokenAuthorizer {
  public:
   // `members` must outlive this object. `dir` is the agent's disk cache directory, or empty if it
-  // has none. `observed_store` returns the current state of the mirrors, and is called on several
-  // threads.
+  // has none. `mirror_updates` returns a number that increases with each change of a mirror.
   TokenAuthorizer(base::Runtime* runtime, MemberClient* members, const std::string& dir,
-                  std::function<ObservedStore()> observed_store);
+                  std::function<uint64_t()> mirror_updates);
 
   // Fills the cache from the file of an earlier run. Call either this or Restore first, and then
   // Start or Disable, all before other threads use this object.
   void LoadFromDisk();
   // Fills the cache from the handoff state, which the previous agent process sends in a graceful
-  // reload. `asked` is a Runtime::Sample() that the caller took before it requested that state.
-  void Restore(const v1::AgentEstate& handoff, const base::ClockSample& asked);
+  // reload.
+  void Restore(const v1::AgentEstate& handoff);
   // Call this instead of Start if no listener checks tokens. It removes the cache's file, which
   // nothing would keep current.
   void Disable() { file_.Remove(); }
@@ -105,8 +95,7 @@ class TokenAuthorizer {
   bool IsCurrent(const TokenEntry& entry, const AuthEra& era, const AuthResult& result) const;
   // Returns nullopt if the reply contains no usable result.
   std::optional<std::pair<AuthEra, AuthResult>> ParseReply(const Reply& reply,
-                                                           const base::ClockSample& asked,
-                                                           const ObservedStore& seen);
+                                                           const base::ClockSample& asked);
   void PlanRenewals();
 
   void Tick();
@@ -119,7 +108,7 @@ class TokenAuthorizer {
 
   base::Runtime* const runtime_;
   MemberClient& members_;
-  const std::function<ObservedStore()> observed_store_;
+  const std::function<uint64_t()> mirror_updates_;
   std::mutex mutex_;
   PermissionFile file_;
   PermissionCache cache_;

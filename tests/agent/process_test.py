@@ -49,6 +49,22 @@ class Process(AgentTest):
             self.assertEqual(run(AGENT, "--config", agent.file, f"--reload={wrong}").returncode, 2)
         agent.stop()
 
+    def test_an_agent_of_an_early_release_is_told_to_restart(self) -> None:
+        agent = self.new_agent()
+        agent.install(AGENT)
+        agent.start()
+        # Such an agent does not pass this variable to its successor.
+        agent.install(self.script("next", f'unset HOLDFAST_AGENT_MANAGER_SOCKETS; exec {AGENT} "$@"'))
+        self.assertIn("restart the agent instead of reloading it", agent.try_reload())
+        self.assertEqual(fetch(agent.address, "/readyz").status, 200)
+
+    def test_a_flag_cannot_be_given_twice(self) -> None:
+        file = self.new_agent().file
+        for flag, more in ("--config", f"--config={file}"), ("--check-config", "--check-config=false"):
+            done = run(AGENT, "--config", file, "--check-config", more)
+            self.assertEqual(done.returncode, 2, done)
+            self.assertIn(f"{flag} is given twice", done.stderr)
+
     def test_it_is_not_ready_while_its_first_files_cannot_be_written(self) -> None:
         obstacle = self.folder / "out/k"
         obstacle.mkdir(parents=True)

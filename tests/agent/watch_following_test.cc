@@ -297,7 +297,7 @@ TEST_F(Following, ARepeatedDifferenceWaitsAndNoProgressOvertakesIt) {
   EXPECT_THAT(Resume(12), IsEmpty());
 }
 
-TEST_F(Following, ALibraryThatRevealsItselfByAProbeGetsOnlyTheClustersEvents) {
+TEST_F(Following, AClientThatSendsAProbeGetsOnlyTheClustersEvents) {
   a_.SetOverride({{"/a/x", "mine"}});
   Watch(11);
   etcdserverpb::WatchMark probe;
