@@ -21,11 +21,10 @@
 
 namespace holdfast::protocol {
 
-// Of api/holdfast/backup.proto's Header.
+// The formats of api/holdfast/backup.proto's Header. All eight are read.
 inline constexpr uint32_t kBackupFormat = 1;
-// With users and roles: an older program refuses it, and so restores no store without its locks.
-inline constexpr uint32_t kBackupFormatWithAuth = 2;
-// The same two with attributes of keys. An older program would restore keys that never expire.
+inline constexpr uint32_t kBackupFormatWithAuth = 2;  // It has users and roles.
+// The same two, whose keys may have attributes.
 inline constexpr uint32_t kBackupFormatWithAttributes = 3;
 inline constexpr uint32_t kBackupFormatWithBoth = 4;
 // Added to one of those four if the events of one revision may continue in the next frame.
@@ -33,16 +32,15 @@ inline constexpr uint32_t kBackupFormatSpanning = 4;
 inline constexpr uint32_t kBackupFormatMax = kBackupFormatWithBoth + kBackupFormatSpanning;
 constexpr bool BackupSpansFrames(uint32_t format) { return format > kBackupFormatSpanning; }
 constexpr bool BackupHasAuth(uint32_t format) { return format != 0 && format % 2 == 0; }
-constexpr bool BackupHasAttributes(uint32_t format) {
-  return format >=
-         kBackupFormatWithAttributes + (BackupSpansFrames(format) ? kBackupFormatSpanning : 0);
+// These two return the formats that are written.
+constexpr uint32_t FullBackupFormat(bool has_auth) {
+  return has_auth ? kBackupFormatWithBoth : kBackupFormatWithAttributes;
 }
-constexpr uint32_t BackupFormatFor(bool auth, bool attributes) {
-  if (attributes) return auth ? kBackupFormatWithBoth : kBackupFormatWithAttributes;
-  return auth ? kBackupFormatWithAuth : kBackupFormat;
+constexpr uint32_t IncrementFormat(bool has_auth) {
+  return FullBackupFormat(has_auth) + kBackupFormatSpanning;
 }
 // Metadata of Maintenance.Snapshot, of any value: asks for users and roles alone, as an increment
-// whose after_revision is its revision. A cluster that never had any sends its usual format 1.
+// whose after_revision is its revision. A cluster that never had any sends a full backup.
 inline constexpr char kAuthOnlyKey[] = "holdfast-auth-only";
 // Metadata of Maintenance.Snapshot whose value is a revision. It asks for what an increment needs
 // besides events and users: all leases, and the times of the revisions after that one.

@@ -6,6 +6,7 @@
 #include <map>
 #include <string>
 #include <string_view>
+#include <utility>
 #include <vector>
 
 #include <fmt/format.h>
@@ -19,14 +20,15 @@
 namespace holdfast::ctl {
 namespace {
 
-// Writes a full backup and three increments of random changes. Each file has one lease and one
-// user, both named after its revision.
+// Writes a full backup and three increments of random changes. Each file has one lease and, if its
+// format allows, one user, both named after its revision.
 class RandomBackups {
  public:
   using Records = std::map<std::string, std::string>;
   static constexpr int64_t kRevisionsPerFile = 40;
 
-  explicit RandomBackups(uint64_t seed) : rng_(seed) {
+  explicit RandomBackups(uint64_t seed, uint32_t format = protocol::IncrementFormat(true))
+      : rng_(seed), format_(format) {
     for (int file = 0; file < 4; ++file) WriteFile(file == 0 ? 0 : revision_);
   }
 
@@ -66,18 +68,28 @@ class RandomBackups {
   }
 
   void WriteFile(int64_t after) {
-    std::vector<backup::v1::Frame> frames(kRevisionsPerFile);
-    for (backup::v1::Frame& frame : frames) AddRevision(frame.mutable_revisions()->add_revisions());
+    std::vector<backup::v1::Frame> frames;
+    for (int64_t i = 0; i < kRevisionsPerFile; ++i) {
+      auto& revision = *frames.emplace_back().mutable_revisions()->add_revisions();
+      AddRevision(&revision);
+      if (!protocol::BackupSpansFrames(format_) || revision.events_size() == 1) continue;
+      backup::v1::Frame rest = frames.back();
+      revision.mutable_events()->DeleteSubrange(1, revision.events_size() - 1);
+      rest.mutable_revisions()->mutable_revisions(0)->mutable_events()->DeleteSubrange(0, 1);
+      frames.push_back(std::move(rest));
+    }
     if (after == 0) {
       frames.assign(1, {});
       for (const auto& [key, bytes] : records_)
         CHECK(frames[0].mutable_records()->add_kvs()->ParseFromString(bytes));
     }
-    backup::v1::Auth& auth = *frames.emplace_back().mutable_auth();
-    auth.add_items()->mutable_state()->set_revision(static_cast<uint64_t>(revision_));
-    auth.add_items()->mutable_user()->set_name(fmt::to_string(revision_));
+    if (protocol::BackupHasAuth(format_)) {
+      backup::v1::Auth& auth = *frames.emplace_back().mutable_auth();
+      auth.add_items()->mutable_state()->set_revision(static_cast<uint64_t>(revision_));
+      auth.add_items()->mutable_user()->set_name(fmt::to_string(revision_));
+    }
     backup::v1::Header header;
-    header.set_format(protocol::kBackupFormatWithAuth);
+    header.set_format(format_);
     header.set_after_revision(after);
     header.set_revision(revision_);
     const auto file = DurableFile::Create(paths_.emplace_back(dir_ / fmt::to_string(revision_)));
@@ -91,6 +103,7 @@ class RandomBackups {
 
   ScratchDir dir_;
   base::Rng rng_;
+  const uint32_t format_;
   int64_t revision_ = 1;
   Records records_;
   std::map<int64_t, Records> history_;
@@ -133,6 +146,21 @@ TEST(BackupMerge, GivesTheStateOfEveryRevision) {
     std::vector<int64_t> expected = {end};
     if (revision < end) expected.insert(expected.begin(), end - RandomBackups::kRevisionsPerFile);
     EXPECT_EQ(leases, expected);
+  }
+}
+
+TEST(BackupMerge, ReadsEveryFormat) {
+  for (uint32_t format = protocol::kBackupFormat; format <= protocol::kBackupFormatMax; ++format) {
+    const RandomBackups backups(TestSeed(), format);
+    const std::string bytes = MergedBytes(backups.ChainTo(backups.last()), kMergeIndexBytesMax);
+    RandomBackups::Records records;
+    const auto info = ReadBackup(base::SourceOf(bytes), [&](const backup::v1::Frame& frame) {
+      for (const auto& kv : frame.records().kvs()) records[kv.key()] = kv.SerializeAsString();
+      return absl::OkStatus();
+    });
+    ASSERT_TRUE(info.ok()) << format << ": " << info.status();
+    EXPECT_TRUE(records == backups.RecordsAt(backups.last())) << format;
+    EXPECT_EQ(info->auth.has_value(), protocol::BackupHasAuth(format)) << format;
   }
 }
 

@@ -1,7 +1,6 @@
 #!/usr/bin/env python3
 """Tests that users and roles survive backups and restores of real clusters."""
 
-import json
 import subprocess
 
 from client.ctl_auth_test import ENVIRONMENT
@@ -81,8 +80,6 @@ class Backups(Base):
         for content in (b"\n", b"sesame" * 13, "sesame".encode("utf-16")):
             self.write("pw", content)
             self.ctl("snapshot restore --copy file --root-password-file pw --data-dir new", USAGE)
-        self.ctl("snapshot restore --copy file --data-dir new")
-        self.assertEqual(json.loads((self.folder / "new/restore/plan.json").read_text())["format"], 1)
         self.write("pw", "sesame-n\r\n".encode("utf-8-sig"))
         for words, size, users in (("file", 3, "ann\nroot\n"), ("file --without-users", 1, "root\n"),
                                    ("plain", 1, "root\n")):
@@ -103,7 +100,7 @@ class Backups(Base):
             self.assertIn("nothing new", self.ctl(backup))
             self.ctl(f"{ROOT} {line}")
             self.assertEqual((self.summary(backup), self.said), (summary, ""))
-        users_alone = "g00001-inc-000000000001-000000000001"  # Older releases can read this name.
+        users_alone = "g00001-inc-000000000001-000000000001"
         self.assertEqual(sorted(path.stem for path in self.folder.glob("dir/*.hfb")),
                          ["g00001-full-000000000001", users_alone, users_alone + "-2", users_alone + "-3"])
         for lines in (("put k 2", "user add bob:sesame", "put k 3"), ("user add ann:sesame-a",)):

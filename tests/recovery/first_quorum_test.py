@@ -5,7 +5,7 @@ import json
 import shutil
 
 from agent.agents import NO_GUARDS, await_result, holdfastctl, main, prefix
-from harness.programs import RELEASE_0_14, needs_old_releases, old_program
+from harness.programs import last_release
 from harness.waiting import eventually
 from recovery.operators import OperatorTest
 
@@ -107,13 +107,16 @@ class FirstQuorum(OperatorTest):
         eventually(lambda: await_result(lambda: client.local("/config/a")).values == {"/config/a": "new"})
         self.assertEqual(client.get("/config/a", revision=plan["first_revision"]).value, "saved")
 
-    @needs_old_releases
     def test_members_of_two_releases_restore_increments_together(self):
         self.back_up()
         self.store.put("/config/a", "increment")
+        # The deletion is one revision, whose events span the frames of the increment.
+        for i in range(8):
+            self.store.put(f"/config/gone/{i}" + "k" * 60_000, "v")
+        self.store.delete("/config/gone/")
         self.ctl("backup", self.folder / "backups")
         self.prepare_restore("--replace-source")
-        self.start_members(old_program(RELEASE_0_14))
+        self.start_members(last_release())
         self.assertEqual([self.contents(one) for one in self.members], [{"/config/a": "increment"}] * 3)
 
 

@@ -2,7 +2,6 @@
 """Restores a store on a small disk, which exists only in the test's mount namespace."""
 
 import hashlib
-import json
 import os
 import shutil
 import subprocess
@@ -86,11 +85,10 @@ class Room(OperatorTest):
         output("mount", "-o", "remount,size=129m", self.disk)
         self.restore(self.folder / "backups", self.members, "--copy")
         output("mount", "-o", f"remount,size={DISK_MIB}m", self.disk)
-        # Members of 0.15.0 derive the cluster id from the files, so they need the original ones.
+        # Only a member that is short of room gets a merged file.
         self.assertEqual([len(list(one.data.glob("restore/backup-*"))) for one in self.members], [1, 2])
         self.start_members()
-        statuses = json.loads(self.ctl("status", "-w", "json"))
-        self.assertEqual([(one["level"], one["store_format"]) for one in statuses], [(9, 4)] * 2)
+        self.assertEqual(len({one.status()["header"]["cluster_id"] for one in self.members}), 1)
 
     def test_a_disk_that_is_too_small_is_left_as_it_was(self):
         for _ in range(3):

@@ -13,8 +13,6 @@ using backup::v1::Frame;
 
 // A frame is closed once it has this size.
 constexpr size_t kFrameBytes = size_t{256} << 10;
-// A larger revision needs a format that spans frames, which earlier releases cannot read.
-constexpr size_t kWholeRevisionBytesMax = base::kFrameBytesMax - 2 * kFrameBytes;
 constexpr size_t kEventOverheadBytes = 5;  // Its tag and its length.
 // An increment fails if no member sends its events for this long.
 constexpr absl::Duration kEventsTimeout = absl::Seconds(30);
@@ -24,26 +22,12 @@ struct LeasesAndTimes {
   backup::v1::End end;
 };
 
-// Members of 0.14.0 and before send no times, and must be asked for each lease.
-absl::StatusOr<LeasesAndTimes> FetchEachLease(Remote& remote) {
-  const auto ids = remote.Leases();
-  if (!ids.ok()) return ids.status();
-  LeasesAndTimes fetched;
-  for (const int64_t id : *ids) {
-    const auto lease = remote.TimeToLive(id);
-    if (!lease.ok()) return lease.status();
-    if (lease->ttl() > 0 && lease->grantedttl() > 0) fetched.ttl_by_lease[id] = lease->grantedttl();
-  }
-  return fetched;
-}
-
 absl::StatusOr<LeasesAndTimes> FetchLeasesAndTimes(Remote& remote,
                                                    const backup::v1::Header& header) {
   LeasesAndTimes fetched;
   const auto keep = [&](const Frame& frame) {
     if (frame.has_header()) {
       fetched = {};
-      if (!frame.header().without_keys()) return absl::UnimplementedError("an earlier release");
       if (StoreOf(frame.header()) != StoreOf(header))
         return absl::UnavailableError("an endpoint belongs to another store");
     }
@@ -58,34 +42,25 @@ absl::StatusOr<LeasesAndTimes> FetchLeasesAndTimes(Remote& remote,
       remote, {.times_after = header.after_revision()}, [&](SnapshotStream& stream) {
         return ReadBackup([&](char* out, size_t n) { return stream.Read(out, n); }, keep).status();
       });
-  if (absl::IsUnimplemented(status)) return FetchEachLease(remote);
   if (!status.ok()) return status;
   return fetched;
 }
 
-// Packs events into frames.
+// Packs events into frames. A revision may continue in the next frame.
 class EventWriter {
  public:
-  EventWriter(uint32_t format, BackupWriter* writer) : format_(format), writer_(*writer) {}
+  explicit EventWriter(BackupWriter* writer) : writer_(*writer) {}
 
-  // Returns Aborted if the revision needs a format that spans frames.
   absl::Status Add(WatchedRevision revision) {
     backup::v1::Revisions::Revision* out = nullptr;
     for (mvccpb::Event& event : revision.events) {
-      const mvccpb::KeyValue& kv = event.kv();
-      if ((kv.holdfast_expires() != 0 || !kv.holdfast_metadata().empty()) &&
-          !protocol::BackupHasAttributes(format_)) {
-        return absl::FailedPreconditionError(
-            "keys have an expiry or metadata now, which the format of the last backup cannot hold");
-      }
-      if (bytes_ >= kFrameBytes && (out == nullptr || protocol::BackupSpansFrames(format_))) {
+      if (bytes_ >= kFrameBytes) {
         if (absl::Status status = Flush(); !status.ok()) return status;
         out = nullptr;
       }
       if (out == nullptr) out = frame_.mutable_revisions()->add_revisions();
       out->set_revision(revision.revision);
       bytes_ += event.ByteSizeLong() + kEventOverheadBytes;
-      if (bytes_ > kWholeRevisionBytesMax) return absl::AbortedError("a revision is too large");
       *out->add_events() = std::move(event);
     }
     return absl::OkStatus();
@@ -97,7 +72,6 @@ class EventWriter {
   }
 
  private:
-  const uint32_t format_;
   BackupWriter& writer_;
   Frame frame_;
   size_t bytes_ = 0;
@@ -105,7 +79,7 @@ class EventWriter {
 
 absl::Status WriteEvents(Remote& remote, const backup::v1::Header& header, BackupWriter* writer) {
   if (header.after_revision() == header.revision()) return absl::OkStatus();
-  EventWriter events(header.format(), writer);
+  EventWriter events(writer);
   absl::Status status;
   const auto write = [&](WatchedRevision revision) {
     const int64_t number = revision.revision;
@@ -154,15 +128,11 @@ absl::StatusOr<SavedBackup> SaveIncrement(Remote& remote, const std::string& pat
                                           backup::v1::Header header, const AuthPart& auth) {
   header.set_after_revision(previous.revision());
   header.set_version(std::string("holdfastctl ") + base::Version());
-  header.set_format(protocol::BackupFormatFor(auth.summary.has_value(),
-                                              protocol::BackupHasAttributes(header.format())));
+  header.set_format(protocol::IncrementFormat(auth.summary.has_value()));
   UpdatePeerUrls(remote, &header);
   auto rest = FetchLeasesAndTimes(remote, header);
   if (!rest.ok()) return rest.status();
   rest->end.set_after_epoch(previous.epoch());
-  auto saved = WriteIncrement(remote, path, header, auth, *rest);
-  if (!absl::IsAborted(saved.status())) return saved;
-  header.set_format(header.format() + protocol::kBackupFormatSpanning);
   return WriteIncrement(remote, path, header, auth, *rest);
 }
 

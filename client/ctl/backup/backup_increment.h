@@ -10,9 +10,8 @@
 namespace holdfast::ctl {
 
 // Saves and verifies all changes after the backup with the header `previous`. The caller commits
-// the file. `header` gives the last revision, its epoch and the time, and its format says whether
-// keys may have attributes. FailedPrecondition, OutOfRange and Unknown mean that only a full backup
-// can continue.
+// the file. `header` gives the last revision, its epoch and the time. FailedPrecondition,
+// OutOfRange and Unknown mean that only a full backup can continue.
 absl::StatusOr<SavedBackup> SaveIncrement(Remote& remote, const std::string& path,
                                           const backup::v1::Header& previous,
                                           backup::v1::Header header, const AuthPart& auth);

@@ -175,8 +175,6 @@ class BackupRound {
       : common_(common), args_(args), remote_(*remote), io_(io) {}
 
   absl::Status Run();
-  // Whether the directory has the current users, after Run.
-  bool has_users() const { return has_users_; }
   bool has_added_full() const { return has_added_full_; }
 
  private:
@@ -199,7 +197,6 @@ class BackupRound {
   StoreState now_;
   absl::Time began_;
   bool is_intact_ = false;  // The newest generation is verified, and is of the store's history.
-  bool has_users_ = false;
   bool has_added_full_ = false;
 };
 
@@ -290,21 +287,17 @@ absl::Status BackupRound::Continue() {
   const auto saved = same_keys ? AuthOf(newest) : std::optional<AuthSummary>();
   if (!saved.ok()) return absl::FailedPreconditionError(saved.status().message());
   // After `now_` is fixed: no key is restored under rights that ended before it was written.
-  absl::StatusOr<AuthPart> auth = FetchAuthPart(remote_, now_);
-  const bool too_old = absl::IsUnimplemented(auth.status());
-  if (too_old) auth = AuthPart();
+  const absl::StatusOr<AuthPart> auth = FetchAuthPart(remote_, now_);
   if (!auth.ok()) return auth.status();
-  // The contents are compared, because a store that was rolled back repeats auth revisions too.
-  has_users_ = saved->has_value() && *saved == auth->summary;
-  if (saved->has_value() && !auth->summary.has_value() && !too_old) {
+  if (saved->has_value() && !auth->summary.has_value()) {
     return absl::FailedPreconditionError(
         "the store no longer has the users that are in the last backup");
   }
-  if (same_keys && (has_users_ || !auth->summary.has_value())) {
+  // The contents are compared, because a store that was rolled back repeats auth revisions too.
+  if (same_keys && *saved == auth->summary) {
     if (!common_.json) io_.out << fmt::format("nothing new since revision {}\n", Tail().revision());
     return absl::OkStatus();
   }
-  has_users_ = auth->summary.has_value();
   backup::v1::Header header = Tail();
   header.set_revision(now_.revision);
   header.set_epoch(now_.epoch);
@@ -339,7 +332,6 @@ absl::Status BackupRound::AddFull(bool closes_generation) {
   const std::string path =
       fmt::format("{}/{}", args_.dir, BackupName(number + 1, 0, header.revision()));
   if (absl::Status status = saved->file->Commit(path); !status.ok()) return status;
-  has_users_ = saved->info.auth.has_value();
   has_added_full_ = true;
   Print(path, saved->info);
   return absl::OkStatus();
@@ -395,12 +387,10 @@ ExitCode Backup(const Common& common, const BackupArgs& args, Io io) {
   absl::Duration retry = kFirstRetry;
   BackupArgs once = args;
   bool told = false;
-  bool warned = false;
   while (true) {
     const absl::Duration began = base::SteadyNow();
     BackupRound round(common, once, remote->get(), io);
     const absl::Status status = round.Run();
-    if (status.ok() && !round.has_users() && !warned) warned = WarnOfUsers(**remote, io);
     if (!status.ok()) Complain(status, io.err);
     if (args.every == absl::ZeroDuration()) return ExitCodeOf(status);
     // The backups matter more than what is printed of them.

@@ -270,10 +270,7 @@ backup::v1::Header MergedHeader(const VerifiedChain& chain) {
   if (header.revision() != chain.revision) header.clear_epoch();
   header.set_revision(chain.revision);
   header.clear_after_revision();
-  const bool has_attributes = std::ranges::any_of(chain.sources, [](const BackupSource& source) {
-    return protocol::BackupHasAttributes(source.info.header.format());
-  });
-  header.set_format(protocol::BackupFormatFor(!chain.auth.empty(), has_attributes));
+  header.set_format(protocol::FullBackupFormat(!chain.auth.empty()));
   return header;
 }
 

@@ -5,8 +5,7 @@
 // that outgrows its limit, it covers one range of keys at a time, and the increments are read once
 // for each range.
 //
-// Members of 0.15.0 or earlier derive the id of a new cluster from the result. So its bytes depend
-// only on the files and the revision.
+// The bytes of the result depend only on the files and the revision.
 #pragma once
 
 #include <cstddef>

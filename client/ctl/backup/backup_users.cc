@@ -12,10 +12,7 @@ absl::Status CheckAuthHeader(const backup::v1::Header& header, const StoreState&
   if (StoreOf(header) != expected.store) {
     return absl::FailedPreconditionError("the cluster's incarnation changed during the backup");
   }
-  if (!protocol::BackupHasAuth(header.format())) {
-    return absl::UnimplementedError("its release cannot send users: upgrade it to 0.9.0 or later");
-  }
-  return header.revision() >= expected.revision
+  return protocol::BackupHasAuth(header.format()) && header.revision() >= expected.revision
              ? absl::OkStatus()
              : absl::UnavailableError("the member that sent the users lags behind: try again");
 }
@@ -25,9 +22,9 @@ absl::Status CheckAuthHeader(const backup::v1::Header& header, const StoreState&
 absl::StatusOr<AuthPart> FetchAuthPart(Remote& remote, const StoreState& expected) {
   AuthPart part;
   const auto state = remote.AuthStatus();
-  if (!state.ok() && !absl::IsUnimplemented(state.status())) return state.status();
+  if (!state.ok()) return state.status();
   // The cluster has no users. If it were asked for them, it would start to send all of its keys.
-  if (!state.ok() || (!state->enabled && state->revision <= 1)) return part;
+  if (!state->enabled && state->revision <= 1) return part;
   const auto keep = [&](const backup::v1::Frame& frame) {
     if (frame.has_auth()) part.frames.push_back(frame);
     return frame.has_header() ? CheckAuthHeader(frame.header(), expected) : absl::OkStatus();

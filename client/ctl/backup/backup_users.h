@@ -24,7 +24,6 @@ struct AuthPart {
 // them all in memory. `expected` is the state that the cluster reported earlier, as in
 // remote.State(). Requires the role root.
 //
-// Returns Unimplemented if there are users or roles, but no endpoint's release can send them.
 // Returns FailedPrecondition if the response is from another incarnation, which means that the
 // cluster was restored or recovered since `expected`.
 absl::StatusOr<AuthPart> FetchAuthPart(Remote& remote, const StoreState& expected);

@@ -169,14 +169,6 @@ absl::StatusOr<SavedBackup> SaveBackup(Remote& remote, const std::string& path,
   return saved;
 }
 
-bool WarnOfUsers(Remote& remote, Io io) {
-  if (!remote.AuthIsOn().value_or(remote.token() != nullptr)) return false;
-  io.err << "holdfastctl: WARNING: auth is on, but this server's backup contains no users or "
-            "roles: a cluster restored from it is open to any client until you add them and run "
-            "`auth enable`. Upgrade the server to 0.9.0 or later\n";
-  return true;
-}
-
 ExitCode SnapshotSave(const Common& common, const std::string& path, Io io) {
   if (path.empty())
     return Complain(absl::InvalidArgumentError("the name of the file is empty"), io.err);
@@ -205,7 +197,6 @@ ExitCode SnapshotSave(const Common& common, const std::string& path, Io io) {
     info = saved->info;
   }
   if (!warning.empty()) io.err << "holdfastctl: WARNING: " << warning << "\n";
-  if (!info.auth.has_value()) WarnOfUsers(**remote, io);
   std::ostream& out = stream->has_value() && (*stream)->is_output ? io.err : io.out;
   if (common.json) {
     ordered_json json = ToJson(info);

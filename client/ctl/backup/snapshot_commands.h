@@ -57,9 +57,6 @@ struct SavedBackup {
 absl::StatusOr<SavedBackup> SaveBackup(Remote& remote, const std::string& path,
                                        std::string* warning = nullptr);
 
-// For a backup without users, as an older server sends it: if auth is on, says so and returns true.
-bool WarnOfUsers(Remote& remote, Io io);
-
 ExitCode SnapshotSave(const Common& common, const std::string& path, Io io);
 ExitCode SnapshotStatus(const Common& common, const std::string& path, TableStyle style, Io io);
 // `files` receives the paths of a full backup and its increments that have the restored data.

@@ -164,8 +164,8 @@ int64_t DefaultBump(int64_t revision, const backup::v1::Header& header) {
              : std::clamp<int64_t>(lead, 1, kDefaultBumpRevision);
 }
 
-// Earlier releases import the original files. With this, a member that imports their merge gets the
-// same cluster id, cluster version and store format (decision 036).
+// With this, a member that imports the merged file gets the same cluster id as one that imports the
+// original files (decision 036). A member of 1.0.0 also takes its cluster version from it.
 ordered_json MergedFrom(const VerifiedChain& chain) {
   ordered_json from = {{"sha256", ordered_json::array()},
                        {"rules", ordered_json::array()},
@@ -177,15 +177,6 @@ ordered_json MergedFrom(const VerifiedChain& chain) {
   return from;
 }
 
-// An earlier holdfastd ignores MergedFrom, and derives another cluster id from the merged file.
-void WarnOfMerge(const RestoreArgs& args, Io io) {
-  const std::vector<std::string_view> members = base::SplitCommaList(args.initial_cluster);
-  if (std::ranges::all_of(members, [&](auto item) { return item.starts_with(args.name + "="); }))
-    return;
-  io.err << "holdfastctl: the increments were merged to save room. Start this member with a "
-            "holdfastd that is newer than 0.15.0, or the other members may reject it\n";
-}
-
 std::string PlanText(const RestoreArgs& args, const VerifiedChain& chain,
                      const std::vector<FramesSummary>& written, const std::string& root_hash) {
   ordered_json files = ordered_json::array();
@@ -194,13 +185,15 @@ std::string PlanText(const RestoreArgs& args, const VerifiedChain& chain,
                      {"bytes", file.bytes},
                      {"sha256", Hex(file.sha256)}});
   }
-  ordered_json plan = {{"format", 1},
+  ordered_json plan = {{"format", 2},
                        {"name", args.name},
                        {"initial_cluster", args.initial_cluster},
                        {"initial_cluster_token", args.initial_cluster_token},
                        {"initial_advertise_peer_urls", args.initial_advertise_peer_urls},
                        {"revision", chain.revision},
                        {"bump_revision", args.bump_revision},
+                       {"without_users", args.without_users},
+                       {"root_password_hash", root_hash},
                        {"files", files}};
   if (written.size() < chain.sources.size()) plan["merged_from"] = MergedFrom(chain);
   if (args.revision_from_clock) plan["revision_from_clock"] = true;
@@ -212,12 +205,6 @@ std::string PlanText(const RestoreArgs& args, const VerifiedChain& chain,
          std::vector<std::string>(header.peer_urls().begin(), header.peer_urls().end())},
         {"given_up", std::vector<std::string>(header.given_up().begin(), header.given_up().end())},
         {"required", true}};
-  }
-  // An older holdfastd would ignore these fields, so the format number makes it reject the plan.
-  if (args.without_users || !root_hash.empty()) {
-    plan["format"] = 2;
-    plan["without_users"] = args.without_users;
-    plan["root_password_hash"] = root_hash;
   }
   // A name from the command line may be invalid UTF-8, which must not make dump() throw.
   return plan.dump(2, ' ', false, ordered_json::error_handler_t::replace) + "\n";
@@ -279,7 +266,6 @@ ExitCode SnapshotRestore(const Common& common, const RestoreArgs& given, Io io,
   if (files != nullptr)
     *files = sources.size() > 1 ? chosen->paths : std::vector{(*directory)->backup_path()};
   if (!args.is_drill) (*directory)->WarnOfSmallDisk(io.err);
-  if (written->size() < sources.size()) WarnOfMerge(args, io);
   if (!args.without_users) WarnOfLaterUsers(revision, sources, io);
   const int64_t begins = revision + args.bump_revision;
   const AuthSummary auth = RestoredAuth(args, sources);
