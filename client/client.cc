@@ -25,6 +25,7 @@
 #include "client/mirror/mirror_set.h"
 #include "client/mirror/own_write_wait.h"
 #include "etcd/rpc.pb.h"
+#include "protocol/etcd_texts.h"
 
 namespace holdfast {
 namespace {
@@ -482,12 +483,11 @@ class Client::Impl {
     auto tell = [answer](const absl::StatusOr<CallAnswer>& call) {
       // The library sends a lease only as protocol::kAttributesRequiredLease.
       if (!absl::IsInvalidArgument(call.status()) ||
-          base::Message(call.status()).find("lease is provided") == std::string_view::npos) {
+          !base::Message(call.status()).contains(protocol::etcd::kLeaseProvided)) {
         return answer->Tell(call);
       }
       answer->Tell(absl::FailedPreconditionError(
-          "the server does not support an expiry or metadata, and nothing was written: upgrade "
-          "holdfastd"));
+          "the server is etcd, which stores no expiry or metadata; nothing was written"));
     };
     spec.invalid.Update(internal::CheckWhy(options.why));
     spec.invalid.Update(internal::CheckWhy(options.push));
@@ -559,9 +559,9 @@ auto ReadPrefix(std::string_view prefix, const ReadOptions& options) {
              const internal::MirrorImpl& mirror) -> Result<std::vector<Entry>> {
     Result<std::vector<Entry>> read = mirror.Scan(prefix);
     if (!read.ok() || static_cast<int64_t>(read->value.size()) <= most) return read;
-    return absl::ResourceExhaustedError(
-        base::ToAbsl(fmt::format("Scan \"{}\": {} keys exceed max_entries ({}); raise it",
-                                 base::Printable(prefix), read->value.size(), most)));
+    return internal::TooManyEntriesError(
+        fmt::format("Scan \"{}\": {} keys exceed max_entries ({}); raise it",
+                    base::Printable(prefix), read->value.size(), most));
   };
 }
 
@@ -632,10 +632,10 @@ class ScanJob : public std::enable_shared_from_this<ScanJob<ImplType>> {
     // The count of the first page is of the whole range; later pages count from their own start.
     const int64_t all = static_cast<int64_t>(entries_.size()) + page->value.count;
     if (all > options_.max_entries()) {
-      return std::move(done_)(absl::ResourceExhaustedError(base::ToAbsl(
+      return std::move(done_)(internal::TooManyEntriesError(
           fmt::format("{}: the prefix has {} keys, which exceeds max_entries ({}); scan a longer "
                       "prefix, read the range in pages, or raise the limit",
-                      what_.ToText(), all, options_.max_entries()))));
+                      what_.ToText(), all, options_.max_entries())));
     }
     for (Entry& entry : page->value.entries) {
       bytes_ += static_cast<int64_t>(entry.key.size() + entry.value.size());

@@ -17,6 +17,7 @@ inline constexpr const char* kNotForLearner = "etcdserver: rpc not supported for
 
 inline constexpr const char* kEmptyKey = "etcdserver: key is not provided";
 inline constexpr const char* kKeyNotFound = "etcdserver: key not found";
+inline constexpr const char* kLeaseProvided = "etcdserver: lease is provided";
 inline constexpr const char* kDuplicateKey = "etcdserver: duplicate key given in txn request";
 inline constexpr const char* kTooManyOps = "etcdserver: too many operations in txn request";
 inline constexpr const char* kRequestTooLarge = "etcdserver: request is too large";
@@ -26,6 +27,7 @@ inline constexpr const char* kFutureRevision =
 inline constexpr const char* kNoSpace = "etcdserver: mvcc: database space exceeded";
 inline constexpr const char* kLeaseExists = "etcdserver: lease already exists";
 inline constexpr const char* kWatchCanceled = "etcdserver: watch canceled";
+inline constexpr const char* kBadLeaderTransferee = "etcdserver: bad leader transferee";
 
 inline constexpr const char* kAuthNotEnabled = "etcdserver: authentication is not enabled";
 inline constexpr const char* kAuthFailed =

@@ -13,6 +13,7 @@
 #include <cstdlib>
 
 #include "base/check.h"
+#include "base/endpoint.h"
 #include "bench/cluster/connect.h"
 #include "bench/cluster/monotonic.h"
 
@@ -47,7 +48,7 @@ MemberSocket::MemberSocket(const std::string& endpoint)
   sockaddr_in address = {};
   address.sin_family = AF_INET;
   address.sin_addr.s_addr = htonl(INADDR_LOOPBACK);
-  address.sin_port = htons(uint16_t(std::atoi(endpoint.substr(endpoint.rfind(':') + 1).c_str())));
+  address.sin_port = htons(base::ParsePort(base::SplitEndpoint(endpoint).value().port).value());
   (void)!connect(fd_, reinterpret_cast<const sockaddr*>(&address), sizeof(address));
   if (endpoint.starts_with(kHttps)) tls_ = NewTlsClient(TlsOf(endpoint));
 }

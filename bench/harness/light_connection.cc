@@ -19,6 +19,7 @@
 #include <openssl/pem.h>
 
 #include "base/check.h"
+#include "base/endpoint.h"
 #include "base/strings.h"
 #include "bench/cluster/connect.h"
 #include "client/config/tls_files.h"
@@ -121,11 +122,12 @@ absl::StatusOr<LightEndpoint> LightEndpoint::Resolve(const std::string& endpoint
     if (!tls.ok()) return tls.status();
     out.tls = *tls;
   }
-  const size_t colon = out.authority.rfind(':');
-  out.host = out.authority.substr(0, colon);
-  std::erase_if(out.host, [](char c) { return c == '[' || c == ']'; });
+  const std::optional<base::EndpointParts> parts = base::SplitEndpoint(out.authority);
+  if (!parts.has_value()) return absl::InvalidArgumentError(endpoint + " has no port");
+  out.host = base::ParseHost(parts->host).value_or(parts->host);
+  const std::string port(parts->port);
   addrinfo* found = nullptr;
-  if (const int error = getaddrinfo(out.host.c_str(), &out.authority[colon + 1], nullptr, &found))
+  if (const int error = getaddrinfo(out.host.c_str(), port.c_str(), nullptr, &found))
     return absl::UnavailableError(fmt::format("{}: {}", out.host, gai_strerror(error)));
   // A name may have addresses on which the member does not listen, as `localhost` has.
   for (const addrinfo* one = found; one != nullptr; one = one->ai_next) {

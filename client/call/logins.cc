@@ -21,6 +21,12 @@ bool MeansAuthDisabled(const absl::Status& status) {
           absl::StrContains(status.message(), protocol::etcd::kAuthNotEnabled));
 }
 
+absl::Status WithFileProblem(const absl::Status& why, const absl::Status& file_problem) {
+  if (file_problem.ok()) return why;
+  return {why.code(), fmt::format("{} The previously loaded secret is still in use because of {}.",
+                                  base::Message(why), base::Message(file_problem))};
+}
+
 }  // namespace
 
 Logins::Logins(Dispatcher* dispatcher, Credentials credentials, uint64_t seed)
@@ -142,7 +148,7 @@ void Logins::OnLoginResponse(const absl::Status& status, AuthToken token) {
     return SendLogin(*read, std::nullopt);
   } else if (absl::IsInvalidArgument(status) || absl::IsUnauthenticated(status) ||
              absl::IsPermissionDenied(status)) {
-    BackOff(absl::UnauthenticatedError(status.message()));
+    BackOff(WithFileProblem(absl::UnauthenticatedError(status.message()), file_problem_));
   } else if (absl::IsUnauthenticated(failure_)) {
     // Servers delay their response to a password that they have rejected before, so a missing
     // response does not cancel the earlier rejection.
@@ -154,7 +160,7 @@ void Logins::OnLoginResponse(const absl::Status& status, AuthToken token) {
     failure_ = status;
     ++failed_;
   } else {
-    BackOff(status);
+    BackOff(WithFileProblem(status, file_problem_));
   }
   const absl::Status result = failure_;
   std::vector<Done> waiting = std::exchange(waiting_, {});
@@ -166,10 +172,11 @@ absl::Status Logins::OnNewTokenRejected(const std::string& message) {
   const absl::MutexLock lock(&mutex_);
   // Calls that fail together count as one failure.
   if (Now() < backoff_until_) return backoff_error_;
-  BackOff(absl::UnauthenticatedError(fmt::format(
+  const absl::Status rejection = absl::UnauthenticatedError(fmt::format(
       "The store rejects the token: {}. {}", message,
       credentials_.user().empty() ? "Give this client a new one."
-                                  : "The store had only just issued it: check the servers.")));
+                                  : "The store had only just issued it: check the servers."));
+  BackOff(WithFileProblem(rejection, file_problem_));
   return backoff_error_;
 }
 
@@ -179,11 +186,6 @@ void Logins::SetToken(AuthToken token) {
 }
 
 void Logins::BackOff(absl::Status why) {
-  if (!file_problem_.ok() && !absl::StrContains(why.message(), file_problem_.message())) {
-    why = absl::Status(why.code(),
-                       fmt::format("{} The previously loaded secret is still in use because of {}.",
-                                   base::Message(why), base::Message(file_problem_)));
-  }
   const absl::Duration now = Now();
   // Time resets the back-off. A successful login does not, because its token may be rejected again.
   if (now > backoff_until_ + kBackoffMax) backoffs_ = 0;

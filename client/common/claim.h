@@ -49,6 +49,9 @@ uint64_t WriteTicket(const absl::Status& status);
 // The server's own words, of a refusal; nullopt: the status is none.
 void SetServerSaid(absl::Status& status, const std::string& text);
 std::optional<std::string> ServerSaid(const absl::Status& status);
+// The error of a scan whose prefix has more keys than ReadOptions::MaxEntries allows.
+absl::Status TooManyEntriesError(const std::string& message);
+bool IsTooManyEntries(const absl::Status& status);
 void SetRetryAfter(absl::Status& status, absl::Duration delay);
 void SetBestAvailable(absl::Status& status, const Freshness& fresh);
 

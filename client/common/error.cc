@@ -26,6 +26,7 @@ constexpr char kMaybeCommittedUrl[] = "holdfast/maybe-committed";
 constexpr char kWriteTicketUrl[] = "holdfast/write-ticket";
 constexpr char kRetryAfterUrl[] = "holdfast/retry-after-ns";
 constexpr char kServerSaidUrl[] = "holdfast/server-said";
+constexpr char kTooManyEntriesUrl[] = "holdfast/too-many-entries";
 constexpr char kBestAvailableUrl[] = "holdfast/best-available";
 
 // A payload is bytes, and a clock is not: this gives clocks names. It holds one weak pointer per
@@ -144,6 +145,16 @@ void SetServerSaid(absl::Status& status, const std::string& text) {
 
 std::optional<std::string> ServerSaid(const absl::Status& status) {
   return Payload(status, kServerSaidUrl);
+}
+
+absl::Status TooManyEntriesError(const std::string& message) {
+  absl::Status status = absl::ResourceExhaustedError(message);
+  status.SetPayload(kTooManyEntriesUrl, absl::Cord("1"));
+  return status;
+}
+
+bool IsTooManyEntries(const absl::Status& status) {
+  return status.GetPayload(kTooManyEntriesUrl).has_value();
 }
 
 void SetRetryAfter(absl::Status& status, absl::Duration delay) {

@@ -15,7 +15,7 @@ absl::Status ErrValueProvided() {
   return absl::InvalidArgumentError("etcdserver: value is provided");
 }
 absl::Status ErrLeaseProvided() {
-  return absl::InvalidArgumentError("etcdserver: lease is provided");
+  return absl::InvalidArgumentError(protocol::etcd::kLeaseProvided);
 }
 absl::Status ErrTooManyOps() { return absl::InvalidArgumentError(protocol::etcd::kTooManyOps); }
 absl::Status ErrDuplicateKey() { return absl::InvalidArgumentError(protocol::etcd::kDuplicateKey); }
@@ -77,7 +77,7 @@ absl::Status ErrTooManyLearners() {
 absl::Status ErrUnhealthy() { return absl::UnavailableError("etcdserver: unhealthy cluster"); }
 absl::Status ErrNotLeader() { return absl::FailedPreconditionError("etcdserver: not leader"); }
 absl::Status ErrBadLeaderTransferee() {
-  return absl::FailedPreconditionError("etcdserver: bad leader transferee");
+  return absl::FailedPreconditionError(protocol::etcd::kBadLeaderTransferee);
 }
 absl::Status ErrTimeoutLeaderTransfer() {
   return absl::UnavailableError("etcdserver: request timed out, leader transfer took too long");

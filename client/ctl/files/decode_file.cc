@@ -7,7 +7,6 @@
 
 #include "absl/strings/ascii.h"
 #include "absl/strings/escaping.h"
-#include "absl/strings/match.h"
 #include "base/strings.h"
 #include "base/user_text.h"
 #include "client/ctl/files/env_file.h"
@@ -97,7 +96,7 @@ absl::Status AddLookalikeHint(const absl::Status& error, FileFormat format, std:
   std::string_view rest = text;
   for (size_t n = 1; n < line; ++n) rest.remove_prefix(rest.find('\n') + 1);
   const std::string_view name = NameOfLookalike(rest.substr(0, rest.find('\n')));
-  if (line == 0 || name.empty() || absl::StrContains(error.message(), "(U+") ||
+  if (line == 0 || name.empty() || IsLookalikeError(error) ||
       LineOfError(ParseFileText(format, WithoutLookalikes(text), document).status()) == line) {
     return error;
   }

@@ -63,7 +63,7 @@ class EnvReader {
     }
     Consume(1);
     absl::StatusOr<std::string> value = ReadValue(exported);
-    if (!value.ok()) return ErrorAtLine(line, base::Message(value.status()));
+    if (!value.ok()) return ErrorAtLine(line, value.status());
     tree_.AddName(std::string(name), line);
     return tree_.AddScalar(SourceNode::Kind::kString, *std::move(value), line);
   }

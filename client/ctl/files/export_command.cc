@@ -9,6 +9,7 @@
 
 #include "base/strings.h"
 #include "base/user_text.h"
+#include "client/common/claim.h"
 #include "client/ctl/changes/changes_json.h"
 #include "client/ctl/changes/changes_text.h"
 #include "client/ctl/files/directory_tree.h"
@@ -80,8 +81,7 @@ ExitCode ExportFiles(const Common& common, const FilesArgs& args, Io io) {
   ReadOptions options = args.consistency;
   auto read =
       (*client)->Scan(args.prefix, options.Deadline(common.timeout).MaxEntries(kSourceKeysMax));
-  if (absl::IsResourceExhausted(read.status()) &&
-      base::Message(read.status()).contains("max_entries")) {
+  if (internal::IsTooManyEntries(read.status())) {
     io.err << fmt::format(
         "holdfastctl: {} has more than {} keys; nothing was written: export longer prefixes\n",
         ScopeText({args.prefix}), kSourceKeysMax);

@@ -8,6 +8,8 @@
 namespace holdfast::ctl {
 namespace {
 
+constexpr char kLookalikeUrl[] = "holdfast/lookalike";
+
 struct Lookalike {
   std::string_view text;
   std::string_view ascii;
@@ -68,13 +70,23 @@ std::string_view NameOfLookalike(std::string_view text) {
   return "";
 }
 
+absl::Status LookalikeError(std::string_view name, std::string_view how_to_keep) {
+  absl::Status error = absl::InvalidArgumentError(fmt::format(
+      "{} would become part of the text: retype it, or {} to keep it", name, how_to_keep));
+  error.SetPayload(kLookalikeUrl, absl::Cord("1"));
+  return error;
+}
+
+bool IsLookalikeError(const absl::Status& error) {
+  return error.GetPayload(kLookalikeUrl).has_value();
+}
+
 absl::Status CheckUnquotedText(std::string_view text, bool is_yaml) {
   for (size_t at = 0; at < text.size(); ++at) {
     const Lookalike* const one = LookalikeAt(text.substr(at));
     if (one != nullptr &&
         IsMeantAsSyntax(*one, text.substr(0, at), text.substr(at + one->text.size()), is_yaml)) {
-      return absl::InvalidArgumentError(fmt::format(
-          "{} would become part of the text: retype it, or quote the text to keep it", one->name));
+      return LookalikeError(one->name, "quote the text");
     }
   }
   return absl::OkStatus();

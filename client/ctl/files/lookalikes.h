@@ -17,6 +17,10 @@ std::string WithoutLookalikes(std::string_view text);
 // is none.
 std::string_view NameOfLookalike(std::string_view text);
 
+// Returns InvalidArgument for the lookalike `name`. `how_to_keep` says how to write it on purpose.
+absl::Status LookalikeError(std::string_view name, std::string_view how_to_keep);
+bool IsLookalikeError(const absl::Status& error);
+
 // Checks an unquoted name or value. Returns InvalidArgument if it has a lookalike in a position
 // where that was probably meant as syntax. `is_yaml` means that the text is from a YAML file, whose
 // syntax differs.

@@ -120,11 +120,8 @@ class PropertiesReader {
     // Quotes are not syntax in this format, but a space before the value is.
     if (lookalike.empty() && WithoutLookalikes(raw_value).starts_with(' '))
       lookalike = NameOfLookalike(raw_value);
-    if (!lookalike.empty()) {
-      return ErrorAtLine(line, fmt::format("{} would become part of the text: retype it, or write "
-                                           "it as \\uXXXX to keep it",
-                                           lookalike));
-    }
+    if (!lookalike.empty())
+      return ErrorAtLine(line, LookalikeError(lookalike, "write it as \\uXXXX"));
     absl::StatusOr<std::string> name = UnescapeProperty(raw_name);
     if (!name.ok()) return ErrorAtLine(line, base::Message(name.status()));
     absl::StatusOr<std::string> value = UnescapeProperty(raw_value);

@@ -128,6 +128,12 @@ absl::Status ErrorAtLine(size_t line, std::string_view what) {
   return error;
 }
 
+absl::Status ErrorAtLine(size_t line, const absl::Status& cause) {
+  absl::Status error = ErrorAtLine(line, base::Message(cause));
+  cause.ForEachPayload([&](auto url, const absl::Cord& value) { error.SetPayload(url, value); });
+  return error;
+}
+
 size_t LineOfError(const absl::Status& error) {
   const auto payload = error.GetPayload(kErrorLineUrl);
   size_t line = 0;

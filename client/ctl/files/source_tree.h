@@ -15,6 +15,8 @@ namespace holdfast::ctl {
 
 // Returns InvalidArgument with the message "line N: WHAT".
 absl::Status ErrorAtLine(size_t line, std::string_view what);
+// The same for the message of `cause`, whose payloads it keeps.
+absl::Status ErrorAtLine(size_t line, const absl::Status& cause);
 // Returns the line of such an error, or 0 for any other status.
 size_t LineOfError(const absl::Status& error);
 

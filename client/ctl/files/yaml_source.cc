@@ -107,7 +107,7 @@ class YamlTreeReader {
     if (absl::Status status = CheckStart(tag); !status.ok()) return status;
     if (const absl::Status status = CheckUnquotedText(plain ? text : "", /*is_yaml=*/true);
         !status.ok()) {
-      return ErrorAtLine(line_, base::Message(status));
+      return ErrorAtLine(line_, status);
     }
     if (tree_.expects_name()) {
       const bool merges = plain && text == "<<";
