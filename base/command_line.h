@@ -1,4 +1,5 @@
-// Parses a command line with CLI11 so that no option can consume the next option as its value.
+// Parses a command line with CLI11 so that no option can consume the next option as its value, and
+// only a list can be given more than once.
 //
 // CLI11 reads `--note= --expires-in=1h` and `--note --expires-in=1h` as a note with the text
 // "--expires-in=1h". Scripts produce both when a variable is empty. Here `--name=` means the same
@@ -68,12 +69,29 @@ inline std::vector<std::string> SeparateValues(const CLI::App& app,
   return safe;
 }
 
+// Throws CLI::ValidationError if the parsed command line has an option twice, under any of its
+// names, unless that option is a list. The message has no value, because one may be a password.
+inline void RejectRepeatedOptions(const CLI::App& command) {
+  for (const CLI::Option* const option : OwnOptions(command)) {
+    if (option->nonpositional() && option->get_items_expected_max() <= 1 && option->count() > 1)
+      throw CLI::ValidationError(option->get_name() + " is given twice: keep one");
+  }
+  for (const CLI::App* const subcommand : command.get_subcommands())
+    RejectRepeatedOptions(*subcommand);
+}
+
 // Parses `args`, which does not include the program's name. Throws CLI::ParseError.
 inline void ParseCommandLine(CLI::App& app, const std::vector<std::string>& args) {
   HelpText::UseFor(app);
   std::vector<std::string> safe = SeparateValues(app, args);
   std::reverse(safe.begin(), safe.end());  // CLI11 expects them in reverse order.
-  app.parse(safe);
+  try {
+    app.parse(safe);
+  } catch (const CLI::ArgumentMismatch&) {
+    RejectRepeatedOptions(app);  // CLI11 would only say how many values it has received.
+    throw;
+  }
+  RejectRepeatedOptions(app);
 }
 
 }  // namespace holdfast::base

@@ -30,6 +30,7 @@
 #include "base/rng.h"
 #include "bench/cluster/certificates.h"
 #include "bench/cluster/connect.h"
+#include "bench/cluster/default_flags.h"
 #include "bench/cluster/endpoint.h"
 #include "bench/cluster/monotonic.h"
 #include "bench/cluster/server_process.h"
@@ -84,14 +85,6 @@ absl::Status AddVoter(const std::string& endpoint, const std::string& peer_url,
       fmt::format("MemberAdd of {} at {}: {}", peer_url, endpoint, status.error_message()));
 }
 
-// Without those that `overriding` gives anew.
-void RemoveFlags(const std::vector<std::string>& overriding, std::vector<std::string>& args) {
-  for (const std::string& other : overriding) {
-    const std::string flag = other.substr(0, other.find('=')) + "=";
-    std::erase_if(args, [&](const std::string& arg) { return arg.starts_with(flag); });
-  }
-}
-
 // Adds the flags of a port that asks for certificates, but for those that `args` has.
 void AddTlsFlags(const test::Authority& authority, const std::string& prefix,
                  std::vector<std::string>& args) {
@@ -99,8 +92,7 @@ void AddTlsFlags(const test::Authority& authority, const std::string& prefix,
   std::vector<std::string> flags = {
       prefix + "cert-file=" + server.cert_file, prefix + "key-file=" + server.key_file,
       prefix + "trusted-ca-file=" + authority.ca_file(), prefix + "client-cert-auth=true"};
-  RemoveFlags(args, flags);
-  args.insert(args.end(), flags.begin(), flags.end());
+  AddDefaultFlags(std::move(flags), args);
 }
 
 // Makes all certificates below `dir`, adds the members' flags to `args`, and returns a client's.
@@ -268,7 +260,7 @@ std::vector<std::string> LocalCluster::CommandLine(const Member& member) const {
   const std::string client_url = options_.tls ? member.endpoint : "http://" + member.endpoint;
   const std::string peer_url = PeerUrlAt(member.peer_port);
   const std::string inner_url = PeerUrlAt(member.listen_peer_port);
-  std::vector<std::string> args = {
+  std::vector<std::string> defaults = {
       "--name=" + member.name,
       "--data-dir=" + member.data_dir,
       "--listen-client-urls=" + client_url,
@@ -279,7 +271,8 @@ std::vector<std::string> LocalCluster::CommandLine(const Member& member) const {
       fmt::format("--initial-cluster-state={}", member.joins ? "existing" : "new"),
       "--initial-cluster-token=" + fs::path(dir_).filename().string(),
       "--log-level=" + options_.log_level};
-  args.insert(args.end(), options_.extra_args.begin(), options_.extra_args.end());
+  std::vector<std::string> args = options_.extra_args;
+  AddDefaultFlags(std::move(defaults), args);
   return args;
 }
 
@@ -378,9 +371,8 @@ absl::Status LocalCluster::Restart(int i, const std::vector<std::string>& more_a
     return absl::FailedPreconditionError(fmt::format("member {} is running", At(i).name));
   }
   Member& member = At(i);
-  std::vector<std::string> args = CommandLine(member);
-  RemoveFlags(more_args, args);
-  args.insert(args.end(), more_args.begin(), more_args.end());
+  std::vector<std::string> args = more_args;
+  AddDefaultFlags(CommandLine(member), args);
   absl::StatusOr<pid_t> pid = 0;
   const auto spawn = [&] {
     pid = StartServer(options_.binary, std::move(args), member.log_file, variables);

@@ -46,7 +46,7 @@ struct LocalClusterOptions {
   std::string binary;                   // a path, or a name to be found in $PATH
   int members = 3;                      // 1..kMaxLocalMembers
   std::string root;                     // fresh directory goes below it; empty: the temp dir
-  std::vector<std::string> extra_args;  // behind the others, for every member
+  std::vector<std::string> extra_args;  // for every member; each replaces a default of its name
   std::string log_level = "warn";
   bool proxied_peers = false;
   // The client ports speak TLS and ask for a certificate of a CA that is made for this cluster.

@@ -12,6 +12,7 @@
 
 #include "base/rng.h"
 #include "base/strings.h"
+#include "bench/cluster/default_flags.h"
 
 namespace holdfast::bench {
 namespace {
@@ -76,7 +77,7 @@ absl::StatusOr<std::unique_ptr<DrillStore>> DrillStore::Start(const DrillRun& ru
   local.members = terms.members;
   local.root = options.data_dir_root;
   local.extra_args = terms.etcd ? options.etcd_args : options.holdfastd_args;
-  local.extra_args.insert(local.extra_args.end(), terms.args.begin(), terms.args.end());
+  AddDefaultFlags(terms.args, local.extra_args);
   local.proxied_peers = terms.proxied_peers;
   local.cancelled = &run.cancelled();
   auto cluster = LocalCluster::Start(local);

@@ -267,9 +267,11 @@ void AddCompare(CLI::App& app, Options& o) {
       ->add_option("--memory-keys", o.compare.memory_keys,
                    "keys to load for measuring memory and large ranges")
       ->capture_default_str();
-  compare->add_flag_callback(
-      "--no-memory", [&o] { o.compare.memory_keys = 0; },
-      "skip memory, large ranges and values of 3 KB");
+  compare
+      ->add_flag_callback(
+          "--no-memory", [&o] { o.compare.memory_keys = 0; },
+          "skip memory, large ranges and values of 3 KB")
+      ->excludes("--memory-keys");
   compare
       ->add_option("--failover-rounds", o.compare.failover_rounds,
                    "how often each cluster's leader is killed; 0 skips this")

@@ -8,6 +8,7 @@
 #include "absl/strings/str_join.h"
 #include "base/password.h"
 #include "base/strings.h"
+#include "bench/cluster/default_flags.h"
 #include "bench/harness/auth_calls.h"
 #include "etcd/auth.pb.h"
 
@@ -17,7 +18,7 @@ absl::StatusOr<Servers> AuthRun::Start() {
   // Cheap hashes apply only to the users that set things up. The users whose logins are measured
   // are created with their own hashes.
   Options cheap = options;
-  cheap.holdfastd_args.emplace_back(kCheapHashesFlag);
+  AddDefaultFlags({kCheapHashesFlag}, cheap.holdfastd_args);
   auto servers = OpenServers(cheap, Side::kHoldfast, cancelled);
   if (servers.ok()) turns[0].version = servers->version;
   return servers;

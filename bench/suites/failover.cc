@@ -11,6 +11,7 @@
 
 #include "absl/time/clock.h"
 #include "base/strings.h"
+#include "bench/cluster/default_flags.h"
 #include "bench/cluster/local_cluster.h"
 #include "bench/cluster/monotonic.h"
 #include "bench/cluster/move_leader.h"
@@ -189,9 +190,9 @@ absl::Status MeasureFailover(const Options& options, bool etcd, const std::atomi
                              FailoverSide* side) {
   Options with_timeouts = options;
   for (std::vector<std::string>* args : {&with_timeouts.holdfastd_args, &with_timeouts.etcd_args}) {
-    args->insert(args->begin(),
-                 {fmt::format("--heartbeat-interval={}", absl::ToInt64Milliseconds(kHeartbeat)),
-                  fmt::format("--election-timeout={}", absl::ToInt64Milliseconds(kElection))});
+    AddDefaultFlags({fmt::format("--heartbeat-interval={}", absl::ToInt64Milliseconds(kHeartbeat)),
+                     fmt::format("--election-timeout={}", absl::ToInt64Milliseconds(kElection))},
+                    *args);
   }
   auto cluster = StartLocal(with_timeouts, etcd, cancelled);
   if (!cluster.ok()) return cluster.status();

@@ -55,7 +55,7 @@ void AddTlsOptions(CLI::App& app, const std::string& option_prefix, const std::s
     const auto named = [](const std::string& text) {
       return text.empty() ? "it is empty: name a file" : "";
     };
-    app.add_option(option_prefix + name, path, help)->type_name("FILE")->check(named)->take_last();
+    app.add_option(option_prefix + name, path, help)->type_name("FILE")->check(named);
   };
   file("cacert", tls.ca_file,
        "TLS: CA certificates for verifying " + server + "; default: the system's CAs");
@@ -74,7 +74,7 @@ std::string CheckTextOption(const std::string& text) {
 
 CLI::Option* AddTextOption(CLI::App& app, const std::string& name, const char* type,
                            std::string& value, const std::string& help) {
-  return app.add_option(name, value, help)->type_name(type)->check(CheckTextOption)->take_last();
+  return app.add_option(name, value, help)->type_name(type)->check(CheckTextOption);
 }
 
 // WithEnvironmentDefaults, not CLI11, reads the environment variables of these options, because one
@@ -108,12 +108,10 @@ void AddCommonOptions(CLI::App& app, CommandLine& line) {
          "-w,--write-out", line.output,
          "Output format: simple or json; `member list` and `snapshot status` also support table")
       ->check(CLI::IsMember({"simple", "json", "table"}))
-      ->take_last()  // A shell alias may already include this option.
       ->capture_default_str();
   app.add_option("--timeout", line.timeout,
                  "Timeout for each request, such as 500ms or 5s. The default is 1m for history, "
                  "diff, rollback and undo, and 30m for compact and defrag")
-      ->take_last()
       ->capture_default_str();
   AddTlsOptions(app, "--", "the server", line.common.tls);
   app.get_option("--cacert")->envname("HOLDFAST_CACERT");
@@ -782,7 +780,6 @@ std::string ProgramInvocation(const CLI::App& app, const CommandLine& line) {
 CLI::Validator IntegerInRange(int64_t min, int64_t max) {
   return CLI::Validator(
       [min, max](std::string& text) {
-        // Release 0.5.0 accepted hexadecimal numbers.
         if (text.starts_with("0x") || text.starts_with("0X")) {
           uint64_t value = 0;
           const char* const end = text.data() + text.size();
@@ -816,7 +813,7 @@ void DeclareCommandLine(CLI::App& app, CommandLine& line) {
                      "how long each service would survive an outage")
       ->footer(
           "Exit codes:\n  0  no problem\n  1  there are problems\n  2  usage error\n  3  no member "
-          "responds\n  5  access is denied, or the members are too old");
+          "responds\n  5  access is denied, or the endpoint is etcd");
   app.add_subcommand("status", "Show the status of each endpoint, and the age of its data")
       ->footer(kFooter);
   app.add_subcommand(

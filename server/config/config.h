@@ -118,7 +118,6 @@ struct Config {
   bool logs_json = false;
   absl::Duration slow_request = absl::Seconds(1);  // Zero turns the warning off.
   RepairMode repair = RepairMode::kAuto;
-  bool use_segments = true;      // --store-format 3
   bool batch_scheduling = true;  // while many writes are under way (server/start/thread_policy.h)
   // The last resort when a majority is lost for good: start from this member's data alone.
   bool force_new_cluster = false;

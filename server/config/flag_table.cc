@@ -182,8 +182,6 @@ constexpr FlagChoice<bool> kLogFormats[] = {{"console", false}, {"json", true}};
 constexpr FlagChoice<RepairMode> kRepairModes[] = {{"auto", RepairMode::kAuto},
                                                    {"manual", RepairMode::kManual}};
 constexpr FlagChoice<bool> kSchedulingModes[] = {{"auto", true}, {"normal", false}};
-constexpr FlagChoice<bool> kStoreFormats[] = {{"2", false}, {"3", true}};
-constexpr FlagChoice<bool> kClientTransports[] = {{"wire", false}, {"grpc", true}};
 constexpr FlagChoice<TlsVersion> kTlsVersions[] = {{"TLS1.2", TlsVersion::kTls12},
                                                    {"TLS1.3", TlsVersion::kTls13}};
 
@@ -280,13 +278,6 @@ constexpr Flag kFlags[] = {
      "URLs to listen on for HTTP and JSON requests. If set, --listen-client-urls serve only gRPC "
      "(default: none)",
      [](std::string_view v, Config* c) { return SetUrls(v, &c->listen_client_http_urls); }},
-    {"client-transport", "MODE",
-     "Has no effect, and is accepted for earlier releases' sake: wire or grpc",
-     [](std::string_view v, Config*) {
-       bool unused = false;
-       return SetChoice(v, kClientTransports, &unused);
-     },
-     NamesOf<kClientTransports>},
     {"ui", kBooleanValue, "Serve the web UI at /ui/ on the client port (default: true)",
      [](std::string_view v, Config* c) { return SetBool(v, &c->ui); }, NamesOf<kBooleanChoices>},
     {"listen-metrics-urls", kUrls,
@@ -415,12 +406,6 @@ constexpr Flag kFlags[] = {
      [](std::string_view v, Config* c) {
        return SetSize(v, 0, Config::kHistoryBytesMax, &c->history_bytes);
      }},
-    {"store-format", "FORMAT",
-     "Store format, 2 or 3. The cluster moves to format 3 once every member agrees. Set 2 on any "
-     "member to prevent that, so that you can still downgrade to a release before 0.12.0; keys "
-     "cannot expire and prefixes cannot be staged then (default: 3)",
-     [](std::string_view v, Config* c) { return SetChoice(v, kStoreFormats, &c->use_segments); },
-     NamesOf<kStoreFormats>},
     {"watch-progress-notify-interval", "DURATION",
      "Interval between progress notifications for watches that request them, at least 100ms "
      "(default: 10m)",
@@ -604,7 +589,6 @@ constexpr std::string_view kTuningFlags[] = {
     "auto-compaction-mode",
     "auto-compaction-retention",
     "cache-bytes",
-    "client-transport",
     "cpu-scheduling",
     "disk-reserve-bytes",
     "election-timeout",
@@ -645,6 +629,11 @@ absl::Span<const Flag> Flags() { return kFlags; }
 const Flag* FindFlag(std::string_view name) {
   const Flag* flag = std::ranges::find(kFlags, name, &Flag::name);
   return flag == std::end(kFlags) ? nullptr : flag;
+}
+
+std::string_view MainNameOf(std::string_view name) {
+  return name == "experimental-watch-progress-notify-interval" ? "watch-progress-notify-interval"
+                                                               : name;
 }
 
 bool IsKnownFlag(std::string_view name) {

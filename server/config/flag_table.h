@@ -51,6 +51,8 @@ struct Flag {
 absl::Span<const Flag> Flags();
 // Returns null for an unknown flag, and for --config-file.
 const Flag* FindFlag(std::string_view name);
+// Returns the flag of which `name` is an alias, or else `name`.
+std::string_view MainNameOf(std::string_view name);
 // Returns whether `name` is one of holdfastd's own flags, including --config-file.
 bool IsKnownFlag(std::string_view name);
 // Returns whether the flag has an effect only with an https:// URL (TLS T1, T10).

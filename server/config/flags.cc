@@ -9,6 +9,7 @@
 #include <optional>
 
 #include "absl/strings/ascii.h"
+#include "base/command_line.h"
 #include "base/help_text.h"
 #include "base/strings.h"
 #include "base/user_text.h"
@@ -32,13 +33,11 @@ constexpr std::string_view kDefaultPrefix = "HOLDFAST_DEFAULT_";
 // library, the agent or a check program. A name that ends in '_' matches every variable that begins
 // with it.
 constexpr std::string_view kForeignVariables[] = {
-    "HOLDFAST_AGENT_",        "HOLDFAST_BUILD_DIR",  "HOLDFAST_CACERT",
-    "HOLDFAST_CACHE_DIR",     "HOLDFAST_CERT",       "HOLDFAST_CHECK_DIR",
-    "HOLDFAST_CHECK_PREFIX",  "HOLDFAST_CMAKE_ARGS", "HOLDFAST_ENDPOINTS",
-    "HOLDFAST_KEY",           "HOLDFAST_KILLS",      "HOLDFAST_LIBRARY",
-    "HOLDFAST_OLD_RELEASES",  "HOLDFAST_OLD_SERVER", "HOLDFAST_PASSWORD",
-    "HOLDFAST_PASSWORD_FILE", "HOLDFAST_SEED",       "HOLDFAST_SEEDS",
-    "HOLDFAST_TOKEN_FILE",    "HOLDFAST_USER",       "HOLDFAST_WERROR",
+    "HOLDFAST_AGENT_",       "HOLDFAST_BUILD_DIR",  "HOLDFAST_CACERT",        "HOLDFAST_CACHE_DIR",
+    "HOLDFAST_CERT",         "HOLDFAST_CHECK_DIR",  "HOLDFAST_CHECK_PREFIX",  "HOLDFAST_CMAKE_ARGS",
+    "HOLDFAST_ENDPOINTS",    "HOLDFAST_KEY",        "HOLDFAST_KILLS",         "HOLDFAST_LIBRARY",
+    "HOLDFAST_LAST_RELEASE", "HOLDFAST_PASSWORD",   "HOLDFAST_PASSWORD_FILE", "HOLDFAST_SEED",
+    "HOLDFAST_SEEDS",        "HOLDFAST_TOKEN_FILE", "HOLDFAST_USER",          "HOLDFAST_WERROR",
 };
 
 // For a Service named holdfast or holdfast-web, Kubernetes sets NAME_SERVICE_HOST,
@@ -64,7 +63,7 @@ struct Setting {
   std::string value;
   std::string origin;  // "--name=x", "HOLDFAST_NAME=x", "x.toml line 3: name = x"
 };
-// By flag, including those that only etcd has. Later layers replace earlier ones.
+// By flag, including those that only etcd has. An alias is stored under its flag's main name.
 using Settings = std::map<std::string, Setting, std::less<>>;
 
 // `place` and `equals` are what stands before the value. Messages omit a value that may be a
@@ -78,6 +77,16 @@ Setting MakeSetting(std::string_view flag, std::string_view place, std::string_v
                              : std::string(place)};
 }
 
+// `layer` is the command line, the variables or the file. One layer may override another, but none
+// may have a setting twice.
+absl::Status AddOnce(std::string_view flag, const Setting& setting, Settings* layer) {
+  const auto [first, is_new] = layer->try_emplace(std::string(MainNameOf(flag)), setting);
+  if (is_new) return absl::OkStatus();
+  return absl::InvalidArgumentError(fmt::format("{} is given twice, as {} and as {}: keep one",
+                                                first->first, first->second.origin,
+                                                setting.origin));
+}
+
 // Mistakes are collected, so that one attempt shows all that an etcd configuration has to lose.
 struct SettingsReport {
   std::vector<std::string> mistakes;
@@ -85,6 +94,9 @@ struct SettingsReport {
 
   void Refuse(const Setting& setting, std::string_view why) {
     mistakes.push_back(fmt::format("{}: {}", setting.origin, why));
+  }
+  void Note(const absl::Status& status) {
+    if (!status.ok()) mistakes.emplace_back(base::Message(status));
   }
 };
 
@@ -126,7 +138,8 @@ absl::StatusOr<std::vector<std::string>> TakeSettings(const std::vector<std::str
     } else {
       value = args[++i];
     }
-    (*settings)[name] = MakeSetting(name, "--" + name, "=", value);
+    const absl::Status added = AddOnce(name, MakeSetting(name, "--" + name, "=", value), settings);
+    if (!added.ok()) return added;
   }
   return others;
 }
@@ -170,6 +183,7 @@ absl::StatusOr<FromFlags> ReadFlags(const std::vector<std::string>& args) {
   try {
     std::ranges::reverse(*others);  // CLI11 takes them from the back
     app.parse(*others);
+    base::RejectRepeatedOptions(app);
   } catch (const CLI::CallForHelp&) {
     base::HelpText::UseFor(app);
     result.print = app.help();
@@ -219,7 +233,8 @@ void ReportMisnamed(std::string_view variable, std::string_view flag, SettingsRe
 void ReadVariable(std::string_view variable, std::string_view value, FromEnvironment* layers,
                   SettingsReport* report) {
   const auto add = [&](const std::string& flag, Settings* layer) {
-    if (!IsUnset(flag, value)) (*layer)[flag] = MakeSetting(flag, variable, "=", value);
+    if (!IsUnset(flag, value))
+      report->Note(AddOnce(flag, MakeSetting(flag, variable, "=", value), layer));
   };
   if (variable.starts_with(kDefaultPrefix)) {
     const std::string flag = NormalizeFlagName(variable.substr(kDefaultPrefix.size()));
@@ -277,7 +292,7 @@ absl::StatusOr<Settings> ReadFile(const std::string& path, SettingsReport* repor
     } else if (flag != nullptr && one.items > 1 && !flag->IsList()) {
       report->Refuse(setting, "it takes one value, and not a list");
     } else {
-      settings[one.key] = setting;
+      report->Note(AddOnce(one.key, setting, &settings));
     }
   }
   return settings;

@@ -22,6 +22,7 @@ os.environ["GRPC_ENABLE_FORK_SUPPORT"] = "0"  # Child processes only call exec.
 
 from agent.calls import NOT_SENT, Client, Refusal, fetch, load_api  # noqa: E402
 from agent.stand_ins import CuttableProxy, Relay  # noqa: E402
+from harness.flags import with_defaults
 from harness.members import Cluster  # noqa: E402
 from harness.scratch import open_log  # noqa: E402
 from harness.seed import SEED  # noqa: E402
@@ -52,7 +53,7 @@ def output(*command, cwd: Path | None = None) -> str:
 
 
 def holdfastctl(*words) -> str:
-    return output("holdfastctl", f"--timeout={PATIENCE}s", *words)
+    return output("holdfastctl", *with_defaults([f"--timeout={PATIENCE}s"], words))
 
 
 def await_result(attempt):

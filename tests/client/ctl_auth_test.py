@@ -71,7 +71,8 @@ class Base(Cluster):
 
     def start(self, words: str, variables: dict | None = None, lead: str = "setsid", **streams) -> subprocess.Popen:
         """Starts holdfastctl in a new session, so that it cannot use the test runner's terminal."""
-        return self.spawn(f"{lead} holdfastctl --timeout {PATIENCE}s {words}",
+        timeout = "" if "--timeout" in words else f"--timeout {PATIENCE}s"
+        return self.spawn(f"{lead} holdfastctl {timeout} {words}",
                           {"HOLDFAST_ENDPOINTS": self.endpoints} | (variables or {}), **streams)
 
     def ctl(self, words: str, code: int = 0, given: bytes = b"", **variables: str) -> str:

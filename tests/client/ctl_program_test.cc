@@ -122,9 +122,27 @@ TEST_F(CtlProgramTest, UsageErrorsSayWhatToWrite) {
   EXPECT_EQ(server_.calls(), 0);
   EXPECT_EQ(shell_.Run("ctl put -- -key -value").out, "OK\n");
   EXPECT_EQ(server_.seen().back().put.key() + server_.seen().back().put.value(), "-key-value");
-  // The last occurrence of an option applies. Here `ctl` already passes --timeout, as an alias
-  // might.
-  EXPECT_EQ(shell_.Run("ctl put k v -w json --timeout 9s -w simple").out, "OK\n");
+}
+
+TEST_F(CtlProgramTest, AnOptionThatIsNoListCannotBeGivenTwice) {
+  const std::vector<std::pair<std::string, std::string>> cases = {
+      {"--timeout 1s get k --timeout 1s", "--timeout"},
+      {"get k -wjson --write-out=simple", "--write-out"},
+      {"get k --limit 1 --limit=2", "--limit"},
+      {"get k --prefix --prefix=false", "--prefix"},
+      {"undo 5 -y --yes", "--yes"},
+      {"put k v --why a --why b", "--why"},
+      {"put k v --wait-served --wait-served=1s", "--wait-served"},
+      {"--password hunter2 get k --user a --password hunter2", "--password"},
+      {"canary /a/ --check true --label a=1 --label a=2", "--label: a"},
+  };
+  for (const auto& [line, option] : cases) {
+    const auto end = shell_.Run("ctl " + line + " </dev/null");
+    EXPECT_EQ(end.exit_code, 2) << line;
+    EXPECT_THAT(end.err, AllOf(HasSubstr(option + " is given twice"), Not(HasSubstr("hunter2"))))
+        << line;
+  }
+  EXPECT_EQ(server_.calls(), 0);
 }
 
 }  // namespace

@@ -37,8 +37,8 @@ class CtlShell {
   // contains `full`, a link to /dev/full that simulates a disk without free space.
   Result Run(const std::string& line) const {
     const std::string command = fmt::format(
-        "cd '{}' && export HOLDFAST_ENDPOINTS={} && ctl() {{ '{}' --timeout 20s \"$@\"; }} && {{ "
-        "{}\n}} >.out 2>.err",
+        "cd '{0}' && export HOLDFAST_ENDPOINTS={1} && ctl() {{ case \"$*\" in *--timeout*) ;; "
+        "*) set -- --timeout 20s \"$@\";; esac; '{2}' \"$@\"; }} && {{ {3}\n}} >.out 2>.err",
         dir_.string(), endpoint_, bench::BinaryBesideOwn("holdfastctl"), line);
     const int status = std::system(command.c_str());
     return {WIFEXITED(status) ? WEXITSTATUS(status) : -1, Read(".out"), Read(".err")};

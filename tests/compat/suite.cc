@@ -15,6 +15,7 @@
 #include <thread>
 
 #include "absl/strings/str_join.h"
+#include "bench/cluster/default_flags.h"
 #include "session.h"
 #include "tests/scratch_dir.h"
 
@@ -39,7 +40,11 @@ void KeepLogs(const bench::LocalCluster& cluster, std::string_view side) {
 
 // One server's answers to all cases of a group.
 std::vector<Outcomes> RunSide(Group group, const SuiteOptions& options, bool ours) {
-  if (ours) std::ranges::copy(options.holdfastd_args, std::back_inserter(group.args));
+  if (ours) {
+    std::vector<std::string> args = options.holdfastd_args;
+    bench::AddDefaultFlags(std::move(group.args), args);
+    group.args = std::move(args);
+  }
   std::vector<Outcomes> all;
   const auto target = Target::Start(ours ? options.holdfastd : options.etcd, group, options.tls);
   bool alive = target.ok();

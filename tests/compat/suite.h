@@ -19,7 +19,7 @@ struct SuiteOptions {
   std::string cases_dir;
   std::string etcd = kEtcdPath;
   std::string holdfastd;
-  std::vector<std::string> holdfastd_args;  // behind those of a group
+  std::vector<std::string> holdfastd_args;  // replace a group's of the same name
   bool tls = false;                         // both sides, with client certificates
   bool self = false;
   // Only groups with a case whose name contains this, and of those all (they build on each other);

@@ -6,13 +6,13 @@ A test that imports this module takes the build directory as its first argument.
 import base64
 import itertools
 import json
-import signal
 import unittest
 from collections.abc import Iterable
 from pathlib import Path
 
+from harness.flags import last_of_each
 from harness.ports import reserved_address
-from harness.programs import NEW, version_of
+from harness.programs import NEW
 from harness.scratch import scratch_folder
 from harness.server import Server, await_all_ready
 from harness.waiting import PATIENCE, eventually
@@ -39,33 +39,25 @@ class Member(Server):
         self.name, self.data, self.peer = name, test.folder / name, "http://" + test.address()
         self.listen = None  # The URLs on which it listens for peers, if they differ from `peer`.
         self.front = None  # The address that it advertises to clients, if it differs from `client`.
-        self.base_flags, self.flags, self._new_flags = test.base_flags, [], test.new_flags
+        self.base_flags, self.flags = test.base_flags, []
         self.program = self.env = self.cwd = None
         test.addCleanup(self.kill)
 
     def launch(self, program: Path, *flags: str, **streams) -> None:
-        """Starts the process, and does not wait."""
+        """Starts the process, and does not wait. A flag replaces an earlier one of its name."""
         self.program = program
-        self.run([program, "--name", self.name, "--data-dir", self.data, *self.base_flags,
-                  f"--listen-client-urls={self.url}",
-                  f"--advertise-client-urls={self.scheme}://{self.front or self.client}",
-                  "--listen-peer-urls", self.listen or self.peer,
-                  "--initial-advertise-peer-urls", self.peer,
-                  *self.flags, *(self._new_flags if program == NEW else ()), *flags],
-                 self.env, self.cwd, **streams)
+        flags = last_of_each(["--name", self.name, "--data-dir", self.data, *self.base_flags,
+                              f"--listen-client-urls={self.url}",
+                              "--advertise-client-urls",
+                              f"{self.scheme}://{self.front or self.client}",
+                              "--listen-peer-urls", self.listen or self.peer,
+                              "--initial-advertise-peer-urls", self.peer, *self.flags, *flags])
+        self.run([program, *flags], self.env, self.cwd, **streams)
 
     def start(self, program: Path = NEW, *flags: str) -> None:
         """Returns once the member accepts clients. It may have no leader yet."""
         self.launch(program, *flags)
         self.await_log("ready to serve client requests")
-
-    def stop(self, patience: float = PATIENCE) -> None:
-        self.process.terminate()
-        code = self.exit_code(patience)
-        # Release 0.5.0 can crash if a JSON request arrives while it stops. It loses no data.
-        known_crash = (code == -signal.SIGSEGV and self.program not in (None, NEW)
-                       and version_of(self.program) == (0, 5, 0))
-        assert code == 0 or known_crash, self.log
 
     def call(self, path: str, token: str = "", patience: float = PATIENCE, **fields) -> dict:
         status, body = self.request("POST", "/v3/" + path, json.dumps(fields),
@@ -110,7 +102,6 @@ class Cluster(unittest.TestCase):
     """A base class for tests that run a cluster in a temporary directory."""
 
     base_flags: tuple[str, ...] = (FAST_HASHES, "--snapshot-count=100")  # For every member.
-    new_flags: tuple[str, ...] = ()  # Extra flags for the members that run the current build.
 
     def setUp(self) -> None:
         self.folder = scratch_folder(self)

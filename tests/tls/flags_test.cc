@@ -1,5 +1,6 @@
 // Tests the TLS flags, with and without an https:// URL (TLS T1).
 #include "server/config/flags.h"
+#include "bench/cluster/default_flags.h"
 
 #include "absl/strings/str_cat.h"
 #include "server/config/flag_table.h"
@@ -100,12 +101,6 @@ TEST_F(TlsFlags, AMistakeInTheRulesForBrowsersIsRejected) {
   }
 }
 
-TEST_F(TlsFlags, TheTransportOfEarlierReleasesIsAcceptedEvenWithTls) {
-  EXPECT_TRUE(ParseCommandLine(
-                  {"--client-transport=grpc", "--auto-tls", "--listen-client-urls=https://h:1"}, {})
-                  .ok());
-}
-
 TEST_F(TlsFlags, WithHttpsAMistakeIsRejected) {
   const std::pair<const char*, const char*> cases[] = {
       {"--trusted-ca-file=", "the value is empty"},
@@ -114,12 +109,13 @@ TEST_F(TlsFlags, WithHttpsAMistakeIsRejected) {
       {"--tls-min-version=TLS1.1", "TLS1.2 or TLS1.3"},
       {"--client-cert-allowed-hostname=,", "is not a host"},
       {"--client-cert-allowed-hostname=.example", "is not a host"},
-      {"--client-transport=quic", "wire or grpc"},
       {"--listen-client-urls=https://h:1,http://h:1", "separate ports"},
       {"--listen-client-urls=https://0.0.0.0:1", "--advertise-client-urls=https://10.0.0.1:1"},
       {"--listen-client-http-urls=http://localhost:1", "a separate port"}};
   for (const auto& [flag, cause] : cases) {
-    EXPECT_THAT(ParseCommandLine({kHttps, flag}, {}).status().ToString(), HasSubstr(cause)) << flag;
+    std::vector<std::string> args = {flag};
+    bench::AddDefaultFlags({kHttps}, args);
+    EXPECT_THAT(ParseCommandLine(args, {}).status().ToString(), HasSubstr(cause)) << flag;
   }
 }
 

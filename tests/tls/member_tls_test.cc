@@ -1,5 +1,6 @@
 // Tests a member's TLS setup (TLS T7 to T14), and the logs and metrics about its certificates.
 #include "server/tls/member_tls.h"
+#include "bench/cluster/default_flags.h"
 
 #include "absl/time/clock.h"
 #include "base/log.h"
@@ -22,7 +23,8 @@ class TlsOfMember : public TlsFixture {
   static void SetUpTestSuite() { CHECK_OK(base::SetUpLog("info", "")); }
 
   absl::Status Start(std::vector<std::string> args) {
-    args.insert(args.begin(), {"--data-dir=" + data_, "--listen-client-urls=https://localhost:1"});
+    bench::AddDefaultFlags({"--data-dir=" + data_, "--listen-client-urls=https://localhost:1"},
+                           args);
     const absl::StatusOr<CommandLine> line = ParseCommandLine(args, {});
     CHECK_MSG(line.ok(), line.status().ToString());
     tls_.reset();
@@ -31,7 +33,8 @@ class TlsOfMember : public TlsFixture {
     return tls.status();
   }
   void StartWithFiles(std::vector<std::string> args = {}) {
-    args.insert(args.begin(), {"--cert-file", server_.cert_file, "--key-file", server_.key_file});
+    bench::AddDefaultFlags({"--cert-file=" + server_.cert_file, "--key-file=" + server_.key_file},
+                           args);
     CHECK_OK(Start(std::move(args)));
   }
   // Starts with TLS on the peer port, and returns what the start logs.
@@ -164,7 +167,7 @@ TEST_F(TlsOfMember, AutoTlsBootstrapsNoMemberAndWritesToNoForeignDirectory) {
 
 TEST_F(TlsOfMember, UnprotectedPortsAreReportedInMetrics) {
   const auto open = [this](std::vector<std::string> args) {
-    args.insert(args.begin(), "--listen-metrics-urls=https://localhost:3");  // For the files.
+    bench::AddDefaultFlags({"--listen-metrics-urls=https://localhost:3"}, args);  // For the files.
     StartWithFiles(std::move(args));
     return std::pair(Metric("holdfast_exposed{what=\"clients_without_auth\"}"),
                      Metric("holdfast_exposed{what=\"plain_peers\"}"));

@@ -29,6 +29,7 @@ ISSUE = "".join(SET_UP[2:5])
 # These are the settings and calls of docs/run/tls.md, for one member in the CA's directory.
 SERVE = (f"holdfastd --name a --listen-client-urls {HTTPS} --cert-file a.crt --key-file a.key "
          "--trusted-ca-file ca.crt --client-cert-auth")
+SERVE_BOTH = SERVE.replace(HTTPS, f"{HTTP},{HTTPS}")
 CALL = f"""curl -fsS --cacert ca.crt --cert alice.crt --key alice.key {HTTPS}/health
     export HOLDFAST_CACERT=ca.crt HOLDFAST_CERT=alice.crt HOLDFAST_KEY=alice.key
     holdfastctl --endpoints {HTTPS} put greeting hello"""
@@ -144,7 +145,7 @@ class Tls(unittest.TestCase):
         before = self.start(f"holdfastd --name a --listen-client-urls {HTTP}")
         self.assertIn(" 200", self.curl(f"-H 'Host: any' {before.urls()[0]}{PUT}"))
         before.stop()
-        plain, url = self.start(f"{SERVE} --listen-client-urls {HTTP},{HTTPS}").urls()
+        plain, url = self.start(SERVE_BOTH).urls()
         self.assertEqual(self.etcdctl(url, "get k"), "k\nv\n")
         listed = self.shell(f"etcdctl --endpoints {plain} member list")
         self.assertIn(f"{plain},{url}", listed)
@@ -184,7 +185,7 @@ class Tls(unittest.TestCase):
         self.shell(f"etcdctl --endpoints {plain} --command-timeout 1s get k", succeeds=False)
 
     def test_browsers(self) -> None:
-        plain, url = self.start(f"{SERVE} --listen-client-urls {HTTP},{HTTPS} --cors https://ui").urls()
+        plain, url = self.start(f"{SERVE_BOTH} --cors https://ui").urls()
         for protocol in ("--http1.1", "--http2-prior-knowledge"):
             self.assertRegex(self.curl(f"{protocol} -H 'Host: page' {plain}{PUT}"), "(?s) 403.*--host-whitelist")
         for version in VERSIONS:
@@ -200,7 +201,7 @@ class Tls(unittest.TestCase):
                 self.assertEqual(response.count("access-control-allow-origin: https://ui"), 1, response)
 
     def test_a_mistake_shows_before_the_disk_is_touched(self) -> None:
-        for command, cause in ((f"{SERVE} --key-file alice.key", "is not the key of --cert-file=a.crt"),
+        for command, cause in ((SERVE.replace("a.key", "alice.key"), "is not the key of --cert-file=a.crt"),
                                (f"{SERVE} --client-crl-file nowhere", "nowhere cannot be read"),
                                (SERVE.replace("--trusted-ca-file ca.crt", ""), "needs --trusted-ca-file")):
             self.start(command, exit_code=1).await_log(cause)

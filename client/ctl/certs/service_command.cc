@@ -206,8 +206,7 @@ void DeclareService(CLI::App& app, ServiceArgs& args) {
                  "Take the endpoints and certificates from this directory of `service add` or "
                  "`certs`, instead of from the environment")
       ->type_name("DIR")
-      ->check(check)
-      ->take_last();
+      ->check(check);
   CLI::App* const add = app.add_subcommand("service", "Give services access to a secure cluster")
                             ->require_subcommand(1)
                             ->add_subcommand("add",

@@ -217,8 +217,7 @@ std::string CheckReasonOption(const std::string& text) {
 CLI::Option* AddWhy(CLI::App& command, Common& common) {
   return command
       .add_option("--why", common.why, "Reason to record in the history; at most 256 bytes")
-      ->check(CheckReasonOption)
-      ->take_last();
+      ->check(CheckReasonOption);
 }
 
 void DeclareChanges(CLI::App& app, CommandLine& line) {

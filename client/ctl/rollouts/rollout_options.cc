@@ -281,6 +281,8 @@ void AddCanary(CLI::App& app, RolloutArgs& args) {
     for (const std::string& label : labels) {
       const size_t equal = label.find('=');
       const std::string name = label.substr(0, equal);
+      if (args.labels.contains(name))
+        throw CLI::ValidationError("--label", base::EscapeForMessage(name) + " is given twice");
       args.labels[name] = equal == std::string::npos ? "" : label.substr(equal + 1);
       if (const absl::Status status = protocol::CheckLabel(name, args.labels[name]); !status.ok()) {
         throw CLI::ValidationError("--label", std::string(base::Message(status)));

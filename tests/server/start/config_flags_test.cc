@@ -119,9 +119,50 @@ TEST(ConfigDefaults, FollowFromWhatIsGiven) {
 }
 
 TEST(ConfigFlags, EveryFormOfGoIsTaken) {
-  for (const Args& args : {Args{"--name=n1"}, Args{"--name", "n1"}, Args{"-name=n1"},
-                           Args{"-name", "n1"}, Args{"--name=x", "--name", "n1"}}) {
+  for (const Args& args :
+       {Args{"--name=n1"}, Args{"--name", "n1"}, Args{"-name=n1"}, Args{"-name", "n1"}}) {
     EXPECT_EQ(Parsed(args).name, "n1") << args[0];
+  }
+}
+
+TEST(ConfigFlags, ASettingThatIsGivenTwiceIsAnError) {
+  EXPECT_EQ(ErrorOf({"--name=a", "-name", "b"}),
+            "name is given twice, as --name=a and as --name=b: keep one");
+  for (const Args& args :
+       {Args{"--name=a", "--name=a"}, Args{"--ui", "--ui=false"},
+        Args{"--cors=http://a", "--cors=http://b"}, Args{"--config-file=a", "--config-file=b"},
+        Args{"--logger=zap", "--logger=zap"}, Args{"--check-config", "--check-config"}}) {
+    EXPECT_THAT(ErrorOf(args), HasSubstr(" is given twice")) << args[0];
+  }
+  EXPECT_THAT(ErrorOf({}, {"HOLDFAST_NAME=a", "HOLDFAST_NAME=b"}),
+              HasSubstr("name is given twice"));
+  EXPECT_THAT(ErrorOf({}, {"HOLDFAST_DEFAULT_NAME=a", "HOLDFAST_DEFAULT_name=b"}),
+              HasSubstr("name is given twice"));
+  EXPECT_THAT(ErrorOf({"--auth-token=hunter2", "--auth-token=hunter2"}),
+              AllOf(HasSubstr("auth-token is given twice"), Not(HasSubstr("hunter2"))));
+}
+
+TEST(ConfigFlags, AnAliasIsTheSameSettingAsItsFlag) {
+  const std::string name = "watch-progress-notify-interval";
+  const std::string alias = "experimental-" + name;
+  const auto variable = [](const std::string& flag) { return "HOLDFAST_" + VariableOf(flag); };
+  const TemporaryFile file(name + " = '1s'\n" + alias + " = '2s'\n");
+  for (const std::string& error : {ErrorOf({"--" + name + "=1s", "--" + alias + "=2s"}),
+                                   ErrorOf({}, {variable(name) + "=1s", variable(alias) + "=2s"}),
+                                   ErrorOf({"--config-file", file.path()})}) {
+    EXPECT_THAT(error, testing::StartsWith(name + " is given twice"));
+  }
+  // A flag overrides a variable under either name.
+  EXPECT_EQ(Parsed({"--" + alias + "=2s"}, {variable(name) + "=1s"}).watch_progress_interval,
+            absl::Seconds(2));
+}
+
+TEST(ConfigFlags, RemovedSettingsAreUnknown) {
+  for (const std::string name : {"store-format", "client-transport"}) {
+    const TemporaryFile file(name + " = '2'");
+    EXPECT_THAT(ErrorOf({"--" + name + "=2"}), HasSubstr("is an unknown flag"));
+    EXPECT_THAT(ErrorOf({}, {"HOLDFAST_" + VariableOf(name) + "=2"}), HasSubstr("is unknown"));
+    EXPECT_THAT(ErrorOf({"--config-file", file.path()}), HasSubstr("is unknown"));
   }
 }
 
@@ -303,7 +344,7 @@ TEST(ConfigEnvironment, WhatOthersSetIsLeftAlone) {
       {}, {"HOLDFAST_SERVICE_HOST=10.0.0.1", "HOLDFAST_SERVICE_PORT_CLIENT=2379",
            "HOLDFAST_PORT=tcp://10.0.0.1:2379", "HOLDFAST_PORT_2379_TCP_ADDR=10.0.0.1",
            "HOLDFAST_NAME_PORT=udp://10.0.0.2:53", "HOLDFAST_NAME_SERVICE_HOST=10.0.0.2",
-           "HOLDFAST_BUILD_DIR=build", "HOLDFAST_CACHE_DIR=/c", "HOLDFAST_OLD_RELEASES=/r",
+           "HOLDFAST_BUILD_DIR=build", "HOLDFAST_CACHE_DIR=/c", "HOLDFAST_LAST_RELEASE=/r",
            "HOLDFAST_ENDPOINTS=a:2379", "HOLDFAST_USER=", "HOLDFAST_CHECK_DIR=/c",
            "HOLDFAST_AGENT_STANDS_IN_FOR=1", "ETCDCTL_API=3", "ETCD_VERSION=3.5",
            "ETCD_NAME=", "ETCD_PORT_2379_TCP=tcp://10.0.0.1:2379", "NAME=x"});
