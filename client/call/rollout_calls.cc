@@ -59,11 +59,9 @@ void Overrule(Dispatcher& dispatcher, v1::SteerRequest steer, const WriteOptions
   spec.deadline = options.deadline;
   auto finish = [written = std::move(written), done = std::move(done)](
                     const absl::StatusOr<v1::SteerResponse>& response) mutable {
-    // etcd and members up to release 0.13.0 do not support this action.
-    if (response.ok() || absl::IsUnimplemented(response.status()) ||
-        absl::IsInvalidArgument(response.status())) {
+    // etcd has no rollouts.
+    if (response.ok() || absl::IsUnimplemented(response.status()))
       return std::move(done)(std::move(written));
-    }
     absl::Status unknown = absl::UnknownError(base::ToAbsl(fmt::format(
         "the push was written, but a rollout may still bring its deleted keys back "
         "({}): delete them again",
@@ -91,7 +89,7 @@ void Propose(Dispatcher& dispatcher, const std::vector<Op>& changes, const Propo
     if (response.ok()) return std::move(done)(static_cast<uint64_t>(response->id()));
     if (!absl::IsUnimplemented(response.status())) return std::move(done)(response.status());
     std::move(done)(absl::UnimplementedError(
-        "the server has no staged rollouts, and nothing was written: upgrade holdfastd"));
+        "the server is etcd, which has no staged rollouts; nothing was written"));
   };
   CallRollouts<v1::ProposeResponse>(dispatcher, std::move(spec),
                                     request.ok() ? request->SerializeAsString() : "",

@@ -48,7 +48,7 @@ bool IsNoSpace(const absl::Status& status) {
   return ServerSaid(status).value_or("").ends_with(protocol::etcd::kNoSpace);
 }
 
-// Whether an open was refused for a full table of sessions. Members before 1.0.0 drop none.
+// Whether an open was refused for a full table of sessions.
 bool IsTableFull(const absl::Status& status) {
   return absl::IsResourceExhausted(status) && ServerSaid(status).has_value() && !IsNoSpace(status);
 }

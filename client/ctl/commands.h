@@ -22,8 +22,7 @@ struct Io {
   std::ostream& out;      // results only
   std::ostream& err;      // everything else
   bool terminal = false;  // somebody types at `in`
-  enum class Sink { kTerminal, kFile, kPipe };
-  Sink sink = Sink::kTerminal;  // where `out` leads
+  bool out_is_terminal = true;
 };
 
 struct Common {

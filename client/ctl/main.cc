@@ -1,5 +1,4 @@
 // holdfastctl: keys and members of a Holdfast (or etcd v3) store from the command line.
-#include <sys/stat.h>
 #include <unistd.h>
 
 #include <atomic>
@@ -16,13 +15,6 @@
 
 namespace holdfast::ctl {
 namespace {
-
-Io::Sink SinkOfOutput() {
-  if (isatty(STDOUT_FILENO) == 1) return Io::Sink::kTerminal;
-  struct stat output = {};
-  const bool file = fstat(STDOUT_FILENO, &output) == 0 && S_ISREG(output.st_mode);
-  return file ? Io::Sink::kFile : Io::Sink::kPipe;
-}
 
 // gRPC writes up to three lines for each handshake that fails, and calls a refusal "corruption".
 // Only the server's alert adds to our own message.
@@ -42,7 +34,8 @@ void LogOfGrpc(const base::GrpcLogLine& line) {
 int Main(int argc, char** argv) {
   if (std::getenv("GRPC_VERBOSITY") == nullptr) base::SetGrpcLogSink(LogOfGrpc);
   return RunCommandLine(
-      argc, argv, {std::cin, std::cout, std::cerr, isatty(STDIN_FILENO) == 1, SinkOfOutput()});
+      argc, argv,
+      {std::cin, std::cout, std::cerr, isatty(STDIN_FILENO) == 1, isatty(STDOUT_FILENO) == 1});
 }
 
 }  // namespace

@@ -88,14 +88,6 @@ class Backups(Base):
         self.rounds("7", options="--keep 1")
         self.assertEqual(self.generations(), [4])
 
-    def test_the_first_limit_of_each_kind_says_that_it_prevents_a_downgrade(self):
-        self.serve()
-        for option, release in ("--max-keys 5", "0.15.0"), ("--max-byte-rate 1M", "1.0.0"):
-            self.ctl(f"rule limit /a/ {option}")
-            self.assertIn(f"no longer go back to a release before {release}", self.said)
-            self.ctl(f"rule limit /b/ {option}")
-            self.assertNotIn("go back", self.said)
-
     def test_the_listed_files_give_the_same_restore(self):
         self.serve()
         self.rounds("2", "3 4", "5", "6", "7", "8", options="--increments 2")

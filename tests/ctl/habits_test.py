@@ -23,12 +23,12 @@ class EverydayUse(Changes):
 
     def test_member_add_serves_scripts_that_parse_it_and_scripts_that_run_it(self) -> None:
         add = f"holdfastctl member add d --learner --peer-urls http://{self.address()} 2>/dev/null"
-        self.bash(f"id=$({add} | awk '/^Member/ {{print $2}}'); holdfastctl member remove $id")
+        self.bash(f"id=$({add} | awk '/^#Member/ {{print $2}}'); holdfastctl member remove $id")
         remove = "; holdfastctl member remove $(holdfastctl member list | awk -F, '/unstarted/ {print $1}')"
         for run in (f'eval "$({add})"', f"{add} | cat > d.env; . ./d.env",
                     f"{add} > d.env; grep -q '^#Member' d.env; . ./d.env"):
             self.assertRegex(self.bash(f"{run}; echo $HOLDFAST_NAME{remove}"), r"\Ad\nMember .* removed")
-        self.assertRegex(self.bash(f"HOLDFAST_USER=root:unused {add}"), r"\A#Member +\w+ added to cluster +\w+\n")
+        self.assertRegex(self.bash(add), r"\A#Member +\w+ added to cluster +\w+\n")
 
     def test_a_variable_that_would_be_ignored_is_refused(self) -> None:
         for name in "ENDPOINTS CACERT CERT KEY USER PASSWORD PASSWORD_FILE TOKEN_FILE".split():

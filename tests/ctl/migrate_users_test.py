@@ -152,7 +152,7 @@ class UserMigration(Base):
 
     def test_obstacles_are_reported_before_anything_is_written(self) -> None:
         self.start_both()
-        self.refused(f"--endpoints {self.endpoints},{self.source}", "is etcd or an older")
+        self.refused(f"--endpoints {self.endpoints},{self.source}", "is etcd, and passwords")
         self.on_source("role grant-permission app read '' --prefix", f"role add {'n' * 1025}")
         self.refused("--from-user ann:sesame-a", "--from-user with role root")
         self.refused("", "1025 bytes in its name")

@@ -35,7 +35,7 @@ class CreatingARequest(Base):
             self.ctl(line, USAGE)
         self.serve(program="etcd")
         for line in (NEW, "auth end-tokens --all", "auth rotate-key"):
-            self.assertIn("etcd, or an older Holdfast release", self.ctl(line, REFUSED))
+            self.assertIn("it is etcd", self.ctl(line, REFUSED))
 
 
 class SubmittingARequest(Base):

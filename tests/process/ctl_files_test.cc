@@ -125,7 +125,7 @@ TEST_F(CtlFilesTest, TheSettingsOfANewMemberAreAFileForAShell) {
   EXPECT_THAT(end.out, HasSubstr(id + ", unstarted"));
   // Like etcdctl, holdfastctl pads an id that begins with a zero with spaces.
   EXPECT_THAT(shell_->Read("d.env"),
-              ::testing::ContainsRegex("Member +" + id + " added to cluster "));
+              ::testing::ContainsRegex("^#Member +" + id + " added to cluster "));
 }
 
 }  // namespace

@@ -48,20 +48,12 @@ class Migrate(OperatorTest):
         self.migrate("--prefix", "/config/", *FINISH)
         self.assertEqual(self.moved.get("/other", revision=first).value, "0")
 
-    def test_an_unreachable_member_leaves_the_migration_unfinished(self):
+    def test_an_unreachable_member_does_not_hold_up_the_migration(self):
         self.begin()
         self.store.put("/config/a", "1")
         self.target.call("cluster/member/add", peerURLs=["http://" + self.address()], isLearner=True)
-        self.assertIn("start or remove", self.migrate(*FINISH, code=REFUSED))
-        self.assertIn("resuming", self.migrate(*FINISH, "--bump-revision=0"))
-        self.assertLess(self.moved.get("/config/a").revision, 100)
-
-    def assert_finishes_only_without_a_bump(self, reason: str, *login: str) -> None:
-        self.store.put("/config/a", "1")
-        self.assertIn(reason, self.migrate(*login, *FINISH, code=REFUSED))
-        self.assertIn("resuming", self.migrate(*login, *FINISH, "--bump-revision=0"))
-        self.assertIn("already has 1 keys", self.migrate(*login, *FINISH, code=REFUSED))
-        self.assertLess(self.moved.get("/config/a").revision, 100)
+        self.migrate(*FINISH)
+        self.assertGreater(self.moved.get("/config/a").revision, 100)
 
     def test_a_user_without_the_role_root_must_keep_the_revision(self):
         self.begin()
@@ -72,11 +64,12 @@ class Migrate(OperatorTest):
             holdfastctl(self.endpoints(self.target), *words)
         token = self.target.call("auth/authenticate", name="mover", password="sesame-m")["token"]
         self.moved = self.client(self.target.client, token)
-        self.assert_finishes_only_without_a_bump("permission denied", "--user=mover:sesame-m")
-
-    def test_a_target_that_keeps_store_format_2_must_keep_the_revision(self):
-        self.begin("--store-format=2")
-        self.assert_finishes_only_without_a_bump("without --store-format=2")
+        self.store.put("/config/a", "1")
+        words = ("--user=mover:sesame-m", *FINISH)
+        self.assertIn("permission denied", self.migrate(*words, code=REFUSED))
+        self.assertIn("resuming", self.migrate(*words, "--bump-revision=0"))
+        self.assertIn("already has 1 keys", self.migrate(*words, code=REFUSED))
+        self.assertLess(self.moved.get("/config/a").revision, 100)
 
     def test_a_value_just_under_the_limit_is_moved(self):
         self.begin()

@@ -453,14 +453,10 @@ class Directories(OperatorTest):
             self.assertFalse(below.data.exists())
 
     def test_status_shows_release_cluster_version_and_format(self):
-        self.start_store(1, "--store-format=2")
+        self.start_store(1)
+        self.store.put("k", "v")
         release = holdfastctl("--version").split()[1]
-        self.assertRegex(self.ctl("status"), rf"RELEASE +LEVEL +FORMAT.*\n.* {release} +0 +2\n")
-        self.member.stop()
-        self.member.flags.remove("--store-format=2")
-        self.member.start()
-        self.member.logs("(?s)cannot downgrade.*has format 3 from now on")
-        self.assertRegex(self.ctl("status"), rf" {release} +4 +3\n")
+        self.assertRegex(self.ctl("status"), rf"RELEASE +LEVEL +FORMAT.*\n.* {release} +10 +4\n")
 
 
 if __name__ == "__main__":

@@ -49,7 +49,6 @@ class SmallMachines(OperatorTest):
             member.data = disks / member.name / "data"
         self.start_members(*[self.program] * 3)
         self.member = self.leader()
-        self.member.await_log("has format 3")
         self.store = self.client(self.member.client)
         # Ascending keys are cheap to load. After 512 MiB, random ones cause large compactions.
         self.key_numbers = itertools.chain(range(0, 1 << 32, 1 << 18),

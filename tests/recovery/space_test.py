@@ -6,7 +6,7 @@ import os
 
 from agent.agents import main, refusal_of, run
 from agent.calls import base64_of, fetch
-from harness.programs import KEEP_FORMAT, NEW
+from harness.programs import NEW
 from harness.waiting import eventually
 from recovery.operators import REFUSED, UNAVAILABLE, OperatorTest, health
 
@@ -56,7 +56,6 @@ class Quota(OperatorTest):
 
     def test_corrections_pass_a_full_store_while_a_member_is_down(self):
         self.start_store(3, "--quota-backend-bytes=4MiB")
-        self.member.await_log("has format 3")
         self.ctl("accounts", "add", "ann", "--no-password")
         good = self.store.put("/app/limit", "200")
         bad = self.store.put("/app/limit", "2")
@@ -75,13 +74,6 @@ class Quota(OperatorTest):
             for i in range(20):
                 self.store.ask("Put", key=b"/%d" % i, value=os.urandom(1 << 20), holdfast_push=b"no")
         self.ctl("accounts", "remove", "ann")
-
-    def test_a_push_is_rejected_as_in_earlier_releases_while_the_version_cannot_rise(self):
-        self.start_store(1, "--quota-backend-bytes=4MiB", KEEP_FORMAT)
-        self.fill()
-        with self.refused("RESOURCE_EXHAUSTED", "etcdserver: mvcc: database space exceeded"):
-            self.store.put("/app/limit", "4", holdfast_push=b"an emergency")
-        self.member.await_log("the reserve of a full store cannot be used")
 
     def test_the_deletion_of_nearly_all_of_it_can_be_undone(self):
         self.start_store(1, "--quota-backend-bytes=4MiB")
@@ -118,7 +110,7 @@ class Disk(OperatorTest):
         wrapper = self.script("holdfastd", f"""exec /usr/bin/unshare -rm /bin/sh -c \\
             '/bin/mount -t tmpfs -o size={megabytes}m none {self.member.data} {setup} && exec "$0" "$@"' {NEW} "$@" """)
         self.member.start(wrapper, *flags)
-        self.member.await_log("has format 3")
+        self.member.await_ready()
         self.store = self.client(self.member.client)
 
     def check_shortened(self, begin: bytes, end: bytes) -> None:

@@ -177,11 +177,6 @@ class InPlace(StoreTest):
             last = revision
         self.assertEqual(self.restore_in_place(self.backups, "--copy", "--bump-revision=10"), 13)
 
-    def test_the_flag_for_format_2_keeps_the_fixed_bump(self):
-        self.member.flags.append("--store-format=2")
-        self.assertEqual(self.restore_in_place(self.backups, "--copy"), 10**9 + 3)
-        self.member.await_log("may have used the same revisions")
-
     def test_a_restore_needs_exactly_one_of_the_two_flags(self):
         for flags in (), ("--copy", "--replace-source"):
             done = run("holdfastctl", "snapshot", "restore", self.backups, "--data-dir", self.folder / "new", *flags)

@@ -24,7 +24,7 @@ namespace accounts_handler {
 namespace {
 
 constexpr int kConflictAttemptsMax = 16;
-// The cluster's first limit needs every member, so the call may wait for one that is silent.
+// In a cluster of 1.0.0, the first limit needs every member, so the call may wait for a silent one.
 constexpr absl::Duration kGuardWaitMax = absl::Seconds(2);
 
 enum class AccountsEffect { kReads, kChanges, kCreates };

@@ -476,8 +476,7 @@ absl::Status AuthCommand::RotateKey() {
 ExitCode AuthCommand::ReportFailure(const absl::Status& status) {
   io_.err << "holdfastctl: " << base::Message(status) << "\n";
   if (absl::IsUnimplemented(status)) {
-    io_.err << "holdfastctl: this server does not support the command: it is etcd, or an older "
-               "Holdfast release\n";
+    io_.err << "holdfastctl: this server does not support the command: it is etcd\n";
   }
   if (!absl::IsAborted(status)) return sent_ ? ExitCodeOf(status) : kUsage;
   io_.err << "holdfastctl: the outcome is unknown: the change may have taken effect. Check with "

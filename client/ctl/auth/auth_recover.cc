@@ -41,8 +41,7 @@ absl::StatusOr<protocol::RecoveryRequest> RequestFor(const Common& common) {
   etcdserverpb::AuthStatusResponse auth;
   const absl::Status status = (*remote)->Call(&etcdserverpb::Auth::Stub::AuthStatus, {}, &auth);
   if (absl::IsUnimplemented(status) || IsAccessDenied(status)) {
-    return absl::UnimplementedError(
-        "this server does not support the command: it is etcd, or an older Holdfast release");
+    return absl::UnimplementedError("this server does not support the command: it is etcd");
   }
   if (!status.ok()) return About("a recovery needs a running cluster with a quorum", status);
   if (!auth.enabled()) {
@@ -191,7 +190,7 @@ absl::StatusOr<std::string> MemberDirectory::Submit(const std::string& request) 
   if (Remove(protocol::kRecoveryRequestFile)) {
     return absl::UnavailableError(
         "the member did not pick up the request, so it was withdrawn and had no effect. See the "
-        "member's log; a release before 0.9.0 must be upgraded first");
+        "member's log");
   }
   return fmt::format(
       "{}: the member picked up the request but has not responded; see its log, or submit the "

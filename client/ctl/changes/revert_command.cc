@@ -117,7 +117,7 @@ ExitCode RevertCommand::Run() {
   const absl::Status planned = Plan();
   if (absl::IsUnimplemented(planned)) {
     io_.err << fmt::format(
-        "holdfastctl: {}\nholdfastctl: nothing was changed: a member of release 1.0.0 or older "
+        "holdfastctl: {}\nholdfastctl: nothing was changed: a member of release 1.0.0 "
         "cannot tell whether this {} gives revoked access back, so use an upgraded one as the "
         "endpoint\n",
         base::Message(planned), name());

@@ -10,8 +10,7 @@ enum class Values { kShown, kHidden };
 
 // For what is printed to standard output. `show_secrets` is the option of that name.
 inline Values ValuesOfOutput(bool show_secrets, Io io) {
-  return show_secrets || (io.terminal && io.sink == Io::Sink::kTerminal) ? Values::kShown
-                                                                         : Values::kHidden;
+  return show_secrets || (io.terminal && io.out_is_terminal) ? Values::kShown : Values::kHidden;
 }
 
 inline constexpr char kShowSecretsHelp[] =

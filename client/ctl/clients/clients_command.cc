@@ -33,8 +33,7 @@ absl::StatusOr<v1::ClientsResponse> AskOne(const std::string& text, const Common
         return v1::Mirror::NewStub(channel)->Clients(context, {}, &response);
       });
   if (absl::IsUnimplemented(status)) {
-    return absl::UnimplementedError(
-        "it keeps no list of clients: it is etcd, or an older Holdfast release");
+    return absl::UnimplementedError("it keeps no list of clients: it is etcd");
   }
   if (!status.ok()) return status;
   return response;

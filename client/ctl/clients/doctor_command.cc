@@ -34,12 +34,10 @@ Diagnosed DiagnoseAt(const std::string& text, const Common& common) {
         AskEndpoint(common, *endpoint, common.timeout, [&](const auto& channel, auto* context) {
           return v1::Overview::NewStub(channel)->Get(context, request, &overview);
         });
-    if (!status.ok() && !absl::IsUnimplemented(status)) return status;
+    if (absl::IsUnimplemented(status))
+      return absl::UnimplementedError("it is etcd, and doctor needs a member of Holdfast");
+    if (!status.ok()) return status;
     if (overview.clients_denied()) return absl::PermissionDeniedError("doctor needs the role root");
-    if (!overview.has_diagnosis())
-      return absl::UnimplementedError("doctor needs a member of Holdfast 0.15.0 or later");
-    if (v1::Diagnosis& found = *overview.mutable_diagnosis(); found.summary().empty())
-      *found.mutable_summary() = found.problems();  // The member runs 0.15.0.
     if (overview.diagnosis().unreported() == 0 || waits == kWaitsForReports) return overview;
     std::this_thread::sleep_for(kWaitForReports);
   }

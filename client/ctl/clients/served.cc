@@ -63,8 +63,7 @@ absl::StatusOr<WriteStatus> PollMirrors(
   for (const absl::Duration end = base::SteadyNow() + wait;;) {
     v1::OverviewResponse response;
     const absl::Status status = (*remote)->Call(&v1::Overview::Stub::Get, request, &response);
-    if (status.ok() ? !response.has_served() : absl::IsUnimplemented(status))
-      return absl::UnimplementedError("the endpoint is etcd, or an older Holdfast release");
+    if (absl::IsUnimplemented(status)) return absl::UnimplementedError("the endpoint is etcd");
     const WriteStatus& served = response.served();
     const bool incomplete = absl::IsUnavailable(status) || absl::IsResourceExhausted(status) ||
                             !served.unknown().empty();

@@ -47,7 +47,7 @@ absl::StatusOr<ApplyPreview> PreviewApply(const Common& common, const std::vecto
   if (!request.ok()) return request.status();
   const auto response = remote.Read(&v1::Rollouts::Stub::Preview, *request);
   if (absl::IsUnimplemented(response.status()))
-    return ApplyPreview{.warning = "members before 1.0.0 cannot tell whether they would refuse it"};
+    return ApplyPreview{.warning = "etcd cannot tell whether it would refuse it"};
   if (IsRequestTooLarge(response.status()))
     return ApplyPreview{.refusal = "the change is larger than the members' --max-request-bytes"};
   if (!response.ok()) return response.status();

@@ -13,6 +13,7 @@
 #include "client/ctl/json_fields.h"
 #include "client/ctl/members/member_admin.h"
 #include "client/ctl/output.h"
+#include "protocol/etcd_texts.h"
 
 namespace holdfast::ctl {
 namespace {
@@ -71,19 +72,6 @@ std::string Quoted(std::string_view text) {
   return quoted + "\"";
 }
 
-// The line before the settings. It is a comment, because the output is a file for a shell or for
-// systemd. But scripts for release 0.5.0, which had neither TLS nor logins, look for a line that
-// starts with "Member". They get one that a shell can also run, as a command that fails silently.
-// The id is always the second word.
-std::string HeadOfSettings(const std::string& line, const Common& common, Io io) {
-  const bool secured = common.tls.given() || common.credentials.given() ||
-                       std::ranges::any_of(common.endpoints, [](const std::string& endpoint) {
-                         return endpoint.starts_with("https://");
-                       });
-  if (secured || io.sink == Io::Sink::kFile) return "#" + line;
-  return io.sink == Io::Sink::kPipe ? line + " 2>/dev/null || :" : line;
-}
-
 // As `etcdctl member add` prints it, with our prefix: holdfastd reads these variables as they are.
 void PrintHowToStart(const MemberAnswer& answer, const std::string& name, uint64_t replaced,
                      Io io) {
@@ -109,9 +97,10 @@ absl::StatusOr<MemberAnswer> Run(const Common& common, const MemberRequest& requ
   } else {
     const uint64_t id =
         answer->member.id() != 0 && request.kind == Kind::kAdd ? answer->member.id() : request.id;
-    const std::string line =
-        fmt::format("Member {:16x} {} cluster {:16x}", id, done, answer->header.cluster_id());
-    io.out << (request.kind == Kind::kAdd ? HeadOfSettings(line, common, io) : line) << "\n"
+    // Before settings it is a comment, because that output is a file for a shell or for systemd.
+    io.out << fmt::format("{}Member {:16x} {} cluster {:16x}\n",
+                          request.kind == Kind::kAdd ? "#" : "", id, done,
+                          answer->header.cluster_id())
            << std::flush;
   }
   return answer;
@@ -125,7 +114,7 @@ ExitCode FailToMove(const Common& common, uint64_t to, const absl::Status& statu
               "leads, and whether the target is running\n";
     return kMaybeCommitted;
   }
-  if (base::Message(status).find("bad leader transferee") != std::string_view::npos) {
+  if (base::Message(status).contains(protocol::etcd::kBadLeaderTransferee)) {
     io.err << fmt::format("holdfastctl: {:x} is {}\n", to,
                           AskRoles(common).contains(to)
                               ? "not a voter: promote it first"
@@ -194,9 +183,8 @@ ExitCode ReplaceMember(const Common& common, const std::string& id,
     io.out << MemberAnswerJson(*answer) << std::flush;
     return kOk;
   }
-  const std::string line = fmt::format("Member {:16x} replaces {:16x} in cluster {:16x}",
-                                       answer->member.id(), *old, answer->header.cluster_id());
-  io.out << HeadOfSettings(line, common, io) << "\n";
+  io.out << fmt::format("#Member {:16x} replaces {:16x} in cluster {:16x}\n", answer->member.id(),
+                        *old, answer->header.cluster_id());
   const Member* const replaced = Find(answer->members, *old);
   const std::string name = replaced != nullptr && !replaced->name().empty()
                                ? replaced->name()

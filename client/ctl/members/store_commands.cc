@@ -111,8 +111,6 @@ absl::Status KeepStore(const Common& common, const StoreId& store, const StoreAr
   absl::Status status = SendOnce(common, members, [&](const auto& channel, auto* context) {
     return v1::Stores::NewStub(channel)->Keep(context, request, &response);
   });
-  if (absl::IsUnimplemented(status))
-    return About("upgrade the members of that store to release 0.15.0 or later first", status);
   if (!status.ok()) return status;
   io.out << (common.json ? JsonLine(nlohmann::ordered_json{{"store", response.store()}})
                          : fmt::format("Kept the store, whose id is now {}.\n", response.store()));
@@ -152,8 +150,7 @@ absl::Status UndoReplacement(const Common& common, const StoreId& mistake, const
   }
   io.out << (common.json
                  ? JsonLine(nlohmann::ordered_json{{"data_dir", dir}, {"undone", mistake.ToText()}})
-                 : "Start this member with release 0.15.0 or later. The undo needs its cluster's "
-                   "quorum.\n");
+                 : "Start this member. The undo needs its cluster's quorum.\n");
   return absl::OkStatus();
 }
 

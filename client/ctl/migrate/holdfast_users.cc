@@ -147,14 +147,11 @@ absl::StatusOr<std::vector<std::string>> EndpointsForHashes(const Common& common
   for (const std::string& endpoint : common.endpoints) {
     const auto remote = Remote::Open({endpoint}, common.timeout, common.tls, common.credentials);
     if (!remote.ok()) return remote.status();
-    // This request names no user, so it has no effect. It serves as a probe, because the same
-    // release added this call and users in backups.
+    // This request names no user, so it has no effect. It tells Holdfast from etcd.
     result = SendFilled(**remote, &v1::Access::Stub::EndTokens, [](auto&) {});
     if (absl::IsUnimplemented(result)) {
       return absl::FailedPreconditionError(
-          endpoint +
-          " is etcd or an older Holdfast release, and passwords can only be moved into Holdfast "
-          "0.9.0 or later: upgrade it, or leave out --users");
+          endpoint + " is etcd, and passwords can only be moved into Holdfast: leave out --users");
     }
     if (IsAccessDenied(result)) return result;
     if (result.ok() || absl::IsInvalidArgument(result)) usable.push_back(endpoint);

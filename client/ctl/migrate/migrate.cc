@@ -24,6 +24,7 @@
 #include "client/ctl/migrate/ordered_writer.h"
 #include "client/ctl/remote/remote.h"
 #include "holdfast/members.grpc.pb.h"
+#include "protocol/etcd_texts.h"
 #include "protocol/key_attributes.h"
 #include "protocol/large_values.h"
 #include "protocol/reasons.h"
@@ -878,7 +879,7 @@ absl::Status Migration::RaiseRevision() {
   if (status.ok()) return status;
   return absl::Status(
       status.code(),
-      fmt::format("cannot raise the target's revision, which needs the role root and all members: "
+      fmt::format("cannot raise the target's revision, which needs the role root: "
                   "{}. The migration is not finished. Fix that and run it again, or finish with "
                   "--bump-revision=0 to keep the revision",
                   base::Message(status)));
@@ -947,12 +948,11 @@ ExitCode Migrate(const Common& common, const MigrateArgs& args, Io io) {
   if (!target.ok()) return Fail(target.status(), io);
   const absl::Status status = Migration(common, args, source->get(), target->get(), io).Run();
   // See protocol::RequireAttributes.
-  if (base::Message(status).find("lease is provided") != std::string_view::npos) {
-    return Fail(
-        absl::FailedPreconditionError(
-            "the source has keys with an expiry or metadata, which the target cannot store: "
-            "upgrade the target, or write those keys again without them"),
-        io);
+  if (base::Message(status).contains(protocol::etcd::kLeaseProvided)) {
+    return Fail(absl::FailedPreconditionError(
+                    "the source has keys with an expiry or metadata, which etcd cannot store: "
+                    "migrate into Holdfast, or write those keys again without them"),
+                io);
   }
   return status.ok() ? kOk : Fail(status, io);
 }

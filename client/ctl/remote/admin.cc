@@ -206,19 +206,6 @@ absl::Status SendOnce(const Common& common, const std::vector<std::string>& endp
 
 std::vector<EndpointStatus> AskStatus(const Common& common) { return AskEach(common, AskOne); }
 
-std::optional<uint32_t> AskClusterVersion(const Common& common) {
-  std::optional<uint32_t> version;
-  const auto ask = [&version](const auto& channel, grpc::ClientContext* context) {
-    etcdserverpb::StatusResponse response;
-    grpc::Status status =
-        etcdserverpb::Maintenance::NewStub(channel)->Status(context, {}, &response);
-    if (status.ok()) version = ReleaseTold(*context).level;
-    return status;
-  };
-  SendOnce(common, common.endpoints, ask).IgnoreError();
-  return version;
-}
-
 std::vector<EndpointHealth> AskHealth(const Common& common) { return AskEach(common, ProbeHealth); }
 
 absl::StatusOr<MemberList> AskMembers(const Common& common) {

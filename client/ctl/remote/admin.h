@@ -28,8 +28,7 @@ absl::Status AskEndpoint(const Common& common, const internal::Endpoint& endpoin
 absl::Status SendOnce(const Common& common, const std::vector<std::string>& endpoints,
                       const ChannelCall& call, std::optional<absl::Duration> work = std::nullopt);
 
-// What a member says of itself beyond etcd's answer. All is empty or 0 for etcd and earlier
-// releases.
+// What a member says of itself beyond etcd's answer. All is empty or 0 for etcd.
 struct ReleaseInfo {
   std::string release = {};
   std::optional<uint32_t> level = std::nullopt;
@@ -48,9 +47,6 @@ struct EndpointStatus {
 // Asks all endpoints at once, each for at most the timeout; in the order given. One that
 // fails says so in its status. REQUIRES: endpoints that ParseEndpoint accepts.
 std::vector<EndpointStatus> AskStatus(const Common& common);
-
-// Returns the cluster version at the first endpoint that responds, or nullopt if it tells none.
-std::optional<uint32_t> AskClusterVersion(const Common& common);
 
 struct EndpointHealth {
   std::string endpoint;

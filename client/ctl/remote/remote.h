@@ -124,9 +124,9 @@ class Remote {
   // OK also if there is such a lease already.
   absl::Status Grant(int64_t lease, int64_t ttl_s);
   absl::Status KeepAlive(const std::vector<int64_t>& leases);
-  // By a member's own data. Unimplemented: it is an etcd, or an old release.
+  // By a member's own data. Unimplemented: it is an etcd.
   absl::StatusOr<bool> AuthIsOn();
-  // Linearizable. Unimplemented: it is an etcd 3.4, or a release without auth.
+  // Linearizable. Unimplemented: it is an etcd 3.4.
   absl::StatusOr<AuthState> AuthStatus();
   // For what may not be done twice: only the endpoint that answered last is asked.
   absl::Status Once(const ChannelCall& call);

@@ -158,7 +158,7 @@ void PrintOtherRollouts(const v1::SteerResponse& response, Io io) {
 std::optional<ExitCode> ConfirmNext(const Common& common, const RolloutArgs& args,
                                     ChangesRemote& remote, v1::SteerRequest* request, Io io) {
   absl::StatusOr<v1::SteerPlan> plan = remote.Read(&RolloutsStub::Plan, *request);
-  if (absl::IsUnimplemented(plan.status())) {
+  if (absl::IsUnimplemented(plan.status())) {  // Members of 1.0.0 lack this call.
     if (args.yes && !args.dry_run) return std::nullopt;
     io.err << "holdfastctl: nothing was changed: no endpoint can tell whether this commits the "
               "change, so use an upgraded member as the endpoint, or add --yes\n";
@@ -208,7 +208,7 @@ std::string SteeredText(v1::SteerRequest::Action action, const v1::SteerResponse
 ExitCode ReportRolloutError(const absl::Status& status, Io io) {
   if (absl::IsUnimplemented(status)) {
     io.err << "holdfastctl: no endpoint has staged rollouts, and nothing was written: they are "
-              "etcd, or an older holdfastd\n";
+              "etcd\n";
     return kRefused;
   }
   const ExitCode code = Complain(status, io.err);

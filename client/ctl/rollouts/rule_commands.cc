@@ -16,7 +16,6 @@
 #include "client/ctl/changes/changes_remote.h"
 #include "client/ctl/changes/changes_text.h"
 #include "client/ctl/changes/moment.h"
-#include "client/ctl/remote/admin.h"
 #include "client/ctl/rollouts/rollout_commands.h"
 #include "client/ctl/rollouts/rollout_text.h"
 #include "holdfast/overview.grpc.pb.h"
@@ -152,18 +151,6 @@ absl::StatusOr<int64_t> ShareOfByteRate(ChangesRemote& remote, double percent) {
                              protocol::kBytesPerSecondMax);
 }
 
-// Says so if these limits have raised the cluster version from `before` (docs/run/upgrade.md).
-void WarnOfRaisedVersion(std::optional<uint32_t> before, const v1::PrefixLimits& limits, Io io) {
-  constexpr uint32_t kVersionOfLimits = 9;
-  constexpr uint32_t kVersionOfByteRates = 10;
-  const bool has_rate = limits.has_max_bytes_per_second();
-  if (!before.has_value() || *before >= (has_rate ? kVersionOfByteRates : kVersionOfLimits)) return;
-  io.err << fmt::format(
-      "holdfastctl: this was the cluster's first {}, so its members can no longer go back to a "
-      "release before {}\n",
-      has_rate ? "rate in bytes" : "limit", has_rate ? "1.0.0" : "0.15.0");
-}
-
 // Returns the prefix's present rule, if any, with the options of `args`.
 absl::StatusOr<v1::Rule> ChangedRule(ChangesRemote& remote, const RolloutArgs& args) {
   v1::RolloutStatusRequest request;
@@ -198,17 +185,11 @@ ExitCode SetLimits(const Common& common, const RolloutArgs& args, Io io) {
   }
   request.set_remove(args.removes_limits);
   request.set_why(common.why);
-  const std::optional<uint32_t> version = AskClusterVersion(common);
   const auto response = remote->Write(&v1::Rollouts::Stub::SetLimits, request);
   if (absl::IsUnimplemented(response.status())) {
-    io.err << "holdfastctl: limits need Holdfast 0.15.0 on every member; nothing was changed\n";
+    io.err << "holdfastctl: the endpoints are etcd, which has no limits; nothing was changed\n";
     return kRefused;
   }
-  // An older member ignores the field, and rejects the request only if it has no other limit.
-  const bool has_byte_rate = request.limits().max_bytes_per_second() > 0;
-  constexpr std::string_view kNeedsRelease = "--max-byte-rate needs Holdfast 1.0.0 on every member";
-  if (has_byte_rate && absl::IsInvalidArgument(response.status()))
-    io.err << fmt::format("holdfastctl: note that {}\n", kNeedsRelease);
   if (!response.ok() && !absl::IsUnknown(response.status()))
     return Complain(response.status(), io.err);
   const auto limited = response.ok() ? AwaitCount(*remote, args.prefix, io) : response.status();
@@ -226,15 +207,9 @@ ExitCode SetLimits(const Common& common, const RolloutArgs& args, Io io) {
          << "\n"
          << std::flush;
   if (has_limits) WarnOfOpenPrefix(args.prefix, io);
-  if (has_limits) WarnOfRaisedVersion(version, limited->limits(), io);
   if (limited->limits().has_max_delete_percent() != limited->limits().has_max_growth())
     io.err << "holdfastctl: mirrors keep their own guards until the prefix has both --max-delete "
               "and --max-growth, either of which may be off\n";
-  if (has_byte_rate && !limited->limits().has_max_bytes_per_second()) {
-    io.err << fmt::format("holdfastctl: only the other limits were set, because {}\n",
-                          kNeedsRelease);
-    return kRefused;
-  }
   return kOk;
 }
 
@@ -255,11 +230,6 @@ ExitCode SetRule(const Common& common, const RolloutArgs& args, Io io) {
          << std::flush;
   WarnOfOpenPrefix(args.prefix, io);
   io.err << RecentWritersText(*remote, response->rule());
-  if (response->rule().services_size() != request.rule().services_size())
-    return Complain(
-        absl::FailedPreconditionError(
-            "the rule was set without --services, which needs members of release 0.15.0 or later"),
-        io.err);
   return kOk;
 }
 
