@@ -126,9 +126,7 @@ class FilledMachine {
     auto opened = KvStateMachine::Open(options);
     CHECK_OK(opened.status());
     machine_ = *std::move(opened);
-    Command format;
-    format.mutable_use_segments();
-    std::vector<raft::EntryRef> batch = {Entry(format)};
+    std::vector<raft::EntryRef> batch;
     for (uint64_t session = 1; session <= kSessions; ++session) {
       Command open;
       open.mutable_session_open()->set_session(session);

@@ -1,5 +1,4 @@
-// Compares the two layouts of the store's history: segments:0 is store format 2, and segments:1 is
-// store format 3.
+// Measures how the store writes and reads its history.
 //
 // The store is created in the directory HOLDFAST_BENCH_DIR (default: the system's temporary
 // directory). The times of puts are the CPU time of the whole process, including flushes and
@@ -48,14 +47,13 @@ double BytesWritten() {
 class BusyStore {
  public:
   explicit BusyStore(const benchmark::State& state)
-      : keys_(static_cast<uint64_t>(state.range(1))), pool_(kPoolBytes + kValueBytes, '\0') {
+      : keys_(static_cast<uint64_t>(state.range(0))), pool_(kPoolBytes + kValueBytes, '\0') {
     const char* const parent = std::getenv("HOLDFAST_BENCH_DIR");
     dir_ = parent != nullptr ? parent : std::filesystem::temp_directory_path();
     dir_ /= fmt::format("holdfast_history_bench_{}", ::getpid());
     for (char& c : pool_) c = static_cast<char>(rng_.Next());
     store_ = MvccStore::Open({.dir = dir_}).value();
     writer_ = store_->NewWriter();
-    if (state.range(0) != 0) writer_->UseSegments();
   }
   ~BusyStore() {
     writer_.reset();
@@ -112,8 +110,8 @@ void BM_Put(benchmark::State& state) {
   state.counters["disk_mb"] = static_cast<double>(busy.store().current_bytes()) / (1 << 20);
 }
 BENCHMARK(BM_Put)
-    ->ArgNames({"segments", "keys"})
-    ->ArgsProduct({{0, 1}, {10'000, 100'000, 1'000'000}})
+    ->ArgNames({"keys"})
+    ->ArgsProduct({{10'000, 100'000, 1'000'000}})
     ->Iterations(kMeasuredBatches* kBatch)
     ->MeasureProcessCPUTime();
 
@@ -122,31 +120,28 @@ void BM_ReadVersionsBack(benchmark::State& state) {
   busy.FillHistory();
   const auto view = busy.store().NewView();
   RangeOptions options;
-  options.revision = view->applied().revision - kVersionsBack * state.range(1);
+  options.revision = view->applied().revision - kVersionsBack * state.range(0);
   RangeResult result;
   while (state.KeepRunning()) {
     options.key = busy.RandomKey();
     CHECK_OK(view->Range(options, &result));
   }
 }
-BENCHMARK(BM_ReadVersionsBack)
-    ->ArgNames({"segments", "keys"})
-    ->ArgsProduct({{0, 1}, {10'000}})
-    ->Iterations(10'000);
+BENCHMARK(BM_ReadVersionsBack)->ArgNames({"keys"})->ArgsProduct({{10'000}})->Iterations(10'000);
 
 // Measures the time per event for a watcher that catches up.
 void BM_CatchUp(benchmark::State& state) {
   BusyStore busy(state);
   busy.FillHistory();
   const auto view = busy.store().NewView();
-  const bool with_previous = state.range(2) != 0;
+  const bool with_previous = state.range(1) != 0;
   CHECK_OK(view->ScanHistory(
       1, [with_previous](std::string_view) { return with_previous; },
       [&state](const EventView&) { return state.KeepRunning(); }));
 }
 BENCHMARK(BM_CatchUp)
-    ->ArgNames({"segments", "keys", "prev_kv"})
-    ->ArgsProduct({{0, 1}, {10'000}, {0, 1}})
+    ->ArgNames({"keys", "prev_kv"})
+    ->ArgsProduct({{10'000}, {0, 1}})
     ->Iterations(250'000);
 
 }  // namespace

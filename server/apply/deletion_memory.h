@@ -10,7 +10,7 @@ inline constexpr size_t kDeletedRecordBytes = 400;
 inline constexpr size_t kDeletedKeyCopies = 5;
 inline constexpr size_t kDeletedValueCopies = 3;
 
-// `value_bytes` is 0 unless the value is returned, or the store has format 2.
+// `value_bytes` is 0 unless the value is returned.
 constexpr size_t DeletionMemory(size_t key_bytes, size_t value_bytes) {
   return kDeletedRecordBytes + kDeletedKeyCopies * key_bytes + kDeletedValueCopies * value_bytes;
 }

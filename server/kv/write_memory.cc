@@ -23,10 +23,8 @@ size_t WriteMemory::BytesOf(storage::RangeOptions range) const {
 }
 
 size_t WriteMemory::BytesOf(const etcdserverpb::DeleteRangeRequest& deletion) const {
-  // In store format 2, the history of the deleted values passes through the write buffer.
-  return BytesOf(storage::RangeOptions{.key = deletion.key(),
-                                       .range_end = deletion.range_end(),
-                                       .keys_only = !deletion.prev_kv() && store_.has_segments()});
+  return BytesOf(storage::RangeOptions{
+      .key = deletion.key(), .range_end = deletion.range_end(), .keys_only = !deletion.prev_kv()});
 }
 
 // NOLINTNEXTLINE(misc-no-recursion): CheckTxn has limited the depth.

@@ -87,15 +87,7 @@ class LeaseReader {
   }
 
  private:
-  size_t MemoryOfKey(std::string_view key) const {
-    size_t value_bytes = 0;
-    // In store format 2, the history of the deleted values passes through the write buffer.
-    if (!pinned_.store->has_segments()) {
-      const auto found = view().Get(key);
-      if (found.ok()) value_bytes = found->value_or(storage::KeyValue()).value.size();
-    }
-    return DeletionMemory(key.size(), value_bytes);
-  }
+  static size_t MemoryOfKey(std::string_view key) { return DeletionMemory(key.size(), 0); }
 
   const KvStateMachine::Pinned pinned_;
 };
@@ -164,7 +156,7 @@ ApplyResult LeaseEnds::RevokeLarge(const Command& command) {
   }
   if (!status.ok()) return {status, nullptr};
 
-  // A leader of 0.15.0, or a renewal that was already in flight, can replace the final checkpoint.
+  // A renewal that was already in flight can replace the final checkpoint.
   // The lease must not then live on without the keys that are gone.
   constexpr int kCheckpointsMax = 100;
   status = ErrTimeoutDueToLeaderFail();

@@ -164,7 +164,7 @@ class Compactor::Impl {
     const std::shared_ptr<storage::MvccStore> store = member_.machine->store();
     const int64_t compacted = store->applied().compact_revision;
     // Store S6: only a flush lets segments go, and the next one may be further away than the quota.
-    if (store->has_segments() && flushed_ != compacted && store->FlushFits()) {
+    if (flushed_ != compacted && store->FlushFits()) {
       flushed_ = compacted;
       const absl::Status status = store->Flush().status();
       if (!status.ok()) return member_.on_fatal(status);

@@ -33,7 +33,7 @@ namespace holdfast::storage::mvcc {
 // Of the files, not of the program. Raise it when an older program could misread the bytes.
 //   1: no leases. 2: attachments, which an older program would not keep up.
 inline constexpr uint32_t kFormatVersion = 2;
-//   3: history in segments. A store has it from the commit of Writer::UseSegments on.
+//   3: history in segments. A store has it from the first commit of a Writer on.
 inline constexpr uint32_t kSegmentsFormatVersion = 3;
 //   4: records with attributes, with or without segments. From Writer::UseAttributes on.
 inline constexpr uint32_t kAttributesFormatVersion = 4;

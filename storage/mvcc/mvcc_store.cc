@@ -46,10 +46,6 @@ class RocksMvccStore : public MvccStore {
 
   AppliedState applied() const override { return folds_.progress().newest.applied; }
 
-  bool has_segments() const override {
-    return folds_.progress().newest.history_end.first_revision != 0;
-  }
-
   ExpiryState expiry() const override { return folds_.progress().newest.expiry; }
 
   std::unique_ptr<View> NewView() const override {

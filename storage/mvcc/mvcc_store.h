@@ -5,8 +5,8 @@
 //            tombstone until a compaction passes its revision.
 //   history: (main, sub) big endian -> {event: put or delete, kv, previous record}: an undo log in
 //            revision order. A read at revision R walks a key back from its current record;
-//            compaction is one range delete of a sorted prefix. With Writer::UseSegments the events
-//            lie in files of our own, and this is their index.
+//            compaction is one range delete of a sorted prefix. The events lie in segment files,
+//            and this is their index. Only those that store format 2 wrote lie here.
 //   meta:    applied {index, term, revision, compact revision}, which keys are attached to which
 //            lease, which keys expire when, the notes of revisions, and the state machine's own
 //            records.
@@ -278,9 +278,6 @@ class MvccStore {
     // has them. REQUIRES: no revision is open; those are not committed, and have no note yet.
     virtual void NoteRevisions(int64_t since, std::string_view note) = 0;
 
-    // The events of all later revisions go to segments, also after a restart; from the next
-    // commit on the store has format 3. REQUIRES: no revision is open.
-    virtual void UseSegments() = 0;
     // Records may have attributes from now on; from the next commit on the store has format 4.
     virtual void UseAttributes() = 0;
     virtual const ExpiryState& expiry() const = 0;
@@ -351,9 +348,8 @@ class MvccStore {
   // a newer format. DataLoss: corrupt.
   static absl::StatusOr<std::unique_ptr<MvccStore>> Open(const Options& options);
 
-  virtual AppliedState applied() const = 0;            // of the last Commit
-  virtual bool has_segments() const { return false; }  // likewise: Writer::UseSegments
-  virtual ExpiryState expiry() const { return {}; }    // likewise
+  virtual AppliedState applied() const = 0;          // of the last Commit
+  virtual ExpiryState expiry() const { return {}; }  // likewise
   virtual std::unique_ptr<View> NewView() const = 0;
   virtual std::unique_ptr<Writer> NewWriter() = 0;
 

@@ -23,6 +23,12 @@ constexpr size_t kBufferedEventBytesMax = size_t{2} << 20;
 // Fewer keys are looked up one by one: there is nothing to share.
 constexpr size_t kPrefetchKeysMin = 2;
 
+// A store that is new, restored or of format 2 begins its segments with the next revision.
+HistoryEnd EndOfSegments(const CommitState& state) {
+  if (state.history_end.first_revision != 0) return state.history_end;
+  return {.first_revision = state.applied.revision + 1, .last = {}, .tail = {}};
+}
+
 }  // namespace
 
 RocksWriter::RocksWriter(Database& database, FoldPipeline& folds)
@@ -31,12 +37,10 @@ RocksWriter::RocksWriter(Database& database, FoldPipeline& folds)
       next_(folds.progress().newest),
       layers_(folds.buffers()),
       sight_{.database = &database, .buffers = layers_.get()},
+      appender_(&database.segments(), database.segment_options(), EndOfSegments(next_)),
       expiry_cursor_(EncodeExpiryPrefix(next_.expiry.first)),
       reader_(&sight_, kNewest) {
   ++next_.number;
-  if (next_.history_end.first_revision != 0) {
-    appender_.emplace(&database.segments(), database.segment_options(), next_.history_end);
-  }
 }
 
 RocksWriter::~RocksWriter() {
@@ -47,13 +51,6 @@ RocksWriter::~RocksWriter() {
   if (next_.history_end.tail.end != folds_.progress().newest.history_end.tail.end)
     database_.Fail(absl::AbortedError("a commit was abandoned after it had written history"))
         .IgnoreError();
-}
-
-void RocksWriter::UseSegments() {
-  CHECK(!open_);
-  if (appender_.has_value()) return;
-  appender_.emplace(&database_.segments(), database_.segment_options(),
-                    HistoryEnd{.first_revision = revision() + 1, .last = {}, .tail = {}});
 }
 
 void RocksWriter::BeginRevision() {
@@ -99,7 +96,7 @@ WriteBufferTable& RocksWriter::TableFor(ColumnFamily family, size_t bytes) {
 
 void RocksWriter::Append(const HashedKey& key, Record record, std::string_view previous,
                          uint64_t previous_position) {
-  if (appender_.has_value()) record.position = appender_->AssignPosition(record.mod);
+  record.position = appender_.AssignPosition(record.mod);
   std::array<char, kRecordHeaderBytesMax> header;
   const size_t header_bytes = EncodeRecordHeader(record, header.data());
   const std::string_view bytes =
@@ -113,30 +110,20 @@ void RocksWriter::Append(const HashedKey& key, Record record, std::string_view p
     CHECK(MakeEventView(key.key, record, previous, &event));
     sink_(event);
   }
-  const bool copies = !appender_.has_value() || !appender_->CanPointTo(previous_position);
-  if (!record.live && copies && !TakeRoomForDeleted(previous.size())) {
+  if (!record.live && !appender_.CanPointTo(previous_position) &&
+      !TakeRoomForDeleted(previous.size())) {
     previous = {};
     database_.NoteDropped(record.mod.main);
   }
-  if (appender_.has_value()) {
-    appender_->Append(key.key, bytes, previous, previous_position);
-    if (appender_->buffered_bytes() < kBufferedEventBytesMax) return;
-    WriteSegments().IgnoreError();  // The store has then failed, and Commit reports that.
-    // A large deletion shares the disk with the compactions that run meanwhile.
-    if (room_for_deleted_.has_value()) {
-      const auto compaction =
-          static_cast<int64_t>(NextCompactionBytes(database_.db(), database_.current()));
-      room_for_deleted_ = std::min(*room_for_deleted_, database_.RoomForDeleted() - compaction);
-    }
-    return;
+  appender_.Append(key.key, bytes, previous, previous_position);
+  if (appender_.buffered_bytes() < kBufferedEventBytesMax) return;
+  WriteSegments().IgnoreError();  // The store has then failed, and Commit reports that.
+  // A large deletion shares the disk with the compactions that run meanwhile.
+  if (room_for_deleted_.has_value()) {
+    const auto compaction =
+        static_cast<int64_t>(NextCompactionBytes(database_.db(), database_.current()));
+    room_for_deleted_ = std::min(*room_for_deleted_, database_.RoomForDeleted() - compaction);
   }
-  std::array<char, kVarintBytesMax> key_size;
-  std::array<char, kVarintBytesMax> record_size;
-  AddToHistory(record.mod, {{key_size.data(), EncodeVarint(key.key.size(), key_size.data())},
-                            key.key,
-                            {record_size.data(), EncodeVarint(bytes.size(), record_size.data())},
-                            bytes,
-                            previous});
 }
 
 bool RocksWriter::TakeRoomForDeleted(size_t bytes) {
@@ -144,14 +131,6 @@ bool RocksWriter::TakeRoomForDeleted(size_t bytes) {
   if (std::cmp_less(*room_for_deleted_, bytes)) return false;
   *room_for_deleted_ -= static_cast<int64_t>(bytes);
   return true;
-}
-
-void RocksWriter::AddToHistory(ModRevision mod, std::initializer_list<std::string_view> parts) {
-  const HistoryKey key = EncodeHistoryKey(mod);
-  size_t bytes = key.size();
-  for (const std::string_view part : parts) bytes += part.size();
-  TableFor(ColumnFamily::kHistory, bytes)
-      .Push(HashedKey(AsView(key)), next_.number, Version::Kind::kValue, parts);
 }
 
 absl::Status RocksWriter::Put(std::string_view key, std::string_view value, int64_t lease,
@@ -329,11 +308,15 @@ absl::Status RocksWriter::ScanLeaseKeys(int64_t lease, std::string_view from, st
 }
 
 absl::Status RocksWriter::WriteSegments() {
-  if (!appender_.has_value()) return absl::OkStatus();
   if (absl::Status failure = database_.failure(); !failure.ok()) return failure;
-  const absl::StatusOr<HistoryAppender::WriteResult> written = appender_->Write();
+  const absl::StatusOr<HistoryAppender::WriteResult> written = appender_.Write();
   if (!written.ok()) return database_.Fail(Annotate(written.status(), "cannot write the history"));
-  for (const auto& [last, block] : written->blocks) AddToHistory(last, {EncodeHistoryBlock(block)});
+  for (const auto& [last, block] : written->blocks) {
+    const HistoryKey key = EncodeHistoryKey(last);
+    const std::string value = EncodeHistoryBlock(block);
+    TableFor(ColumnFamily::kHistory, key.size() + value.size())
+        .Push(HashedKey(AsView(key)), next_.number, Version::Kind::kValue, {value});
+  }
   next_.history_end = written->end;
   return absl::OkStatus();
 }

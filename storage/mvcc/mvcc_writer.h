@@ -1,10 +1,9 @@
 // MvccStore::Writer: puts the effect of log entries into the newest layer, where nobody else sees
-// it before the commit. Events go to the appender, or in a store without segments to the layer too.
+// it before the commit. Events go to the appender.
 #pragma once
 
 #include <cstdint>
 #include <functional>
-#include <initializer_list>
 #include <memory>
 #include <optional>
 #include <string>
@@ -38,7 +37,6 @@ class RocksWriter : public MvccStore::Writer {
   void BeginRevision() override;
   bool EndRevision() override;
   void NoteRevisions(int64_t since, std::string_view note) override;
-  void UseSegments() override;
   void UseAttributes() override { next_.expiry.uses_attributes = true; }
   const ExpiryState& expiry() const override { return next_.expiry; }
   void Prefetch(absl::Span<const std::string_view> keys) override;
@@ -75,7 +73,6 @@ class RocksWriter : public MvccStore::Writer {
               uint64_t previous_position);
   // Takes the room for a copy of a deleted record. False: there is none (Store S8).
   bool TakeRoomForDeleted(size_t bytes);
-  void AddToHistory(ModRevision mod, std::initializer_list<std::string_view> parts);
   // Writes the events to their files, and their blocks to the layer.
   absl::Status WriteSegments();
   void Delete(const HashedKey& key, const Record& old, std::string_view previous);
@@ -99,7 +96,7 @@ class RocksWriter : public MvccStore::Writer {
   uint32_t next_sub_ = 0;  // of the open revision; 0: nothing written in it
   NoteRuns notes_;
   std::optional<int64_t> room_for_deleted_;  // what is left in this commit; nullopt: not asked yet
-  std::optional<HistoryAppender> appender_;  // nullopt: events go into the layer
+  HistoryAppender appender_;
   // What the database holds of meta records that were asked for, so that the next batch need not
   // look for them again. One that enters a layer leaves this. Emptied when it is full.
   mutable absl::flat_hash_map<std::string, std::optional<std::string>> known_metas_;

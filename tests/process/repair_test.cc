@@ -224,8 +224,6 @@ TEST(Repair, RotAndWipedDisksAreRepairedWhileWritesGoOn) {
   // Small enough for a closed segment (64 MiB) to stay, large enough for flushes.
   auto cluster = StartCluster({"--snapshot-count=100000000", "--log-level=info"});
   ASSERT_NE(cluster, nullptr);
-  // Else a large event might lie in a table, and the last one there is read at the start.
-  ASSERT_TRUE(Eventually([&] { return Count(LogOf(*cluster, 0), "has format 3") > 0; }));
   {
     auto client = OpenClient(cluster->Endpoints());
     base::Rng rng(1);

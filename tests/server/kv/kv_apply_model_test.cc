@@ -239,8 +239,6 @@ void RunSeed(uint64_t seed, int commands) {
   Index index;
   int refused = 0, transactions = 0;
   for (int i = 0; i < commands; ++i) {
-    // The silent one keeps format 2.
-    if (i == commands / 8) writer->UseSegments();
     const Command command = generator.Next(model);
     if (command.has_txn() && !CheckTxn(command.txn(), TxnLimits()).ok()) continue;
     transactions += command.has_txn() ? 1 : 0;

@@ -491,9 +491,8 @@ class World {
  public:
   explicit World(uint64_t seed) : rng_(seed) {
     follower_.want_answer_ = false;
-    // The follower keeps format 2, and commits nothing: each layout stands beside the other.
+    // The follower commits nothing, so its write buffer stands beside the leader's files.
     leader_.open_ = testing::OpenTinyStore;
-    leader_.writer_->UseSegments();
     leader_.Restart();
   }
 

@@ -50,9 +50,6 @@ class CompactorTest : public ::testing::Test, protected testing::TestMember {
     node_->ApplyForeign(command.SerializeAsString());
   }
   void WriteSegments() {
-    command::v1::Command command;
-    command.mutable_use_segments();
-    node_->ApplyForeign(command.SerializeAsString());
     base::Rng rng(1);
     std::string value(100'000, '\0');
     for (int i = 0; i < 100; ++i) {

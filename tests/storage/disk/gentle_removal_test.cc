@@ -100,7 +100,6 @@ TEST_F(GentleRemoval, HistorySegmentsShrinkInStepsUnlessFreedAtOnce) {
   const std::string folder = dir_ / "segmented";
   const auto store = MustOpen(SegmentedOptions(folder));
   const auto writer = store->NewWriter();
-  writer->UseSegments();
   uint64_t index = 0;
   while (index < 200) {
     MustPut(*writer, "key", std::string(100, 'v'));

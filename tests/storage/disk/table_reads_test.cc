@@ -90,7 +90,6 @@ class TableReads : public ::testing::Test {
     options.block_cache_bytes = options.record_cache_bytes = 0;
     store_ = MustOpen(options);
     auto writer = store_->NewWriter();
-    writer->UseSegments();
     for (int round = 0; round < rounds; ++round) {
       for (uint64_t number = 0; number < kKeys; ++number) {
         if (round > 0 && !rng_.OneIn(3)) continue;
@@ -170,7 +169,6 @@ TEST_F(TableReads, ALongScanReadsLargeChunksAndEvictsNoCachedBlock) {
   options.record_cache_bytes = 0;
   store_ = MustOpen(options);
   auto writer = store_->NewWriter();
-  writer->UseSegments();
   for (uint64_t number = 0; number < kKeys; ++number) {
     std::string& value = model_[Key(number)];
     while (value.size() < kValueBytes) base::AppendBigEndian64(value, rng_.Next());

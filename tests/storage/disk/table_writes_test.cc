@@ -50,7 +50,6 @@ class TableWrites : public ::testing::Test {
     store_.reset();
     store_ = MustOpen(MvccStore::Options{.dir = dir_.store()});
     writer_ = store_->NewWriter();
-    writer_->UseSegments();
     chunks_that_waited = tables_trashed = 0;
   }
 

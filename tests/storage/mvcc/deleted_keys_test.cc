@@ -84,7 +84,6 @@ TEST_F(DeletedKeysTest, ALargeDeletionIsAtomicAlthoughItsHistoryIsWrittenInPiece
   };
   std::string value(100'000, '\0');
   for (char& c : value) c = static_cast<char>(rng_.Next());
-  writer_->UseSegments();
   for (int i = 0; i < 70; ++i) MustPut(*writer_, Key(i), value);
   Commit();
   RangeOptions before = AllKeys();

@@ -18,9 +18,8 @@ constexpr int64_t kCompactLag = 20;
 
 // Commit i: both keys and the meta record hold i, revision 1 + i, everything older than
 // kCompactLag revisions compacted now and then.
-void WriteAll(MvccStore& store, bool segments) {
+void WriteAll(MvccStore& store) {
   auto writer = store.NewWriter();
-  if (segments) writer->UseSegments();
   for (uint64_t i = 1; i <= kCommits; ++i) {
     const std::string value = std::to_string(i);
     writer->BeginRevision();
@@ -64,10 +63,10 @@ void WriteAll(MvccStore& store, bool segments) {
   return ::testing::AssertionSuccess();
 }
 
-void ReadWhileWriting(bool segments) {
+void ReadWhileWriting(bool small_segments) {
   StoreDir dir;
-  const auto open = [segments](const std::string& path) {
-    return MustOpen(segments ? SegmentedOptions(path) : StoreOptions(path, kTinyWriteBuffer));
+  const auto open = [small_segments](const std::string& path) {
+    return MustOpen(small_segments ? SegmentedOptions(path) : StoreOptions(path, kTinyWriteBuffer));
   };
   auto store = open(dir.store());
   std::atomic<bool> done = false;
@@ -107,7 +106,7 @@ void ReadWhileWriting(bool segments) {
       EXPECT_TRUE(IsWhole(*opened->NewView()));
     }
   });
-  WriteAll(*store, segments);
+  WriteAll(*store);
   done = true;
   for (std::thread& reader : readers) reader.join();
   flusher.join();

@@ -1,5 +1,4 @@
-// The store against its twin, on random entries: with its history in RocksDB, in segments, and
-// moving from the one to the other.
+// The store against its twin, on random entries.
 #include <algorithm>
 #include <deque>
 #include <map>
@@ -191,16 +190,16 @@ void CompareView(const OldView& old, const MvccTwin& twin, TwinWorkload& workloa
 }
 
 // One store's life: entries in commits of random size, views kept while later entries pile up,
-// flushes, restarts. `segments_from`: the step before which it begins to use them.
-void LiveOnce(uint64_t seed, int segments_from) {
+// flushes, restarts. `small_segments`: each has only a few events.
+void LiveOnce(uint64_t seed, bool small_segments) {
   SCOPED_TRACE(fmt::format("run with seed {}", seed));
   StoreDir dir;
   TwinWorkload workload(seed);
   base::Rng& rng = workload.rng();
   MvccTwin twin;
   const auto open = [&] {
-    return MustOpen(segments_from > kStepsPerRun ? StoreOptions(dir.store(), kTinyWriteBuffer)
-                                                 : SegmentedOptions(dir.store()));
+    return MustOpen(small_segments ? SegmentedOptions(dir.store())
+                                   : StoreOptions(dir.store(), kTinyWriteBuffer));
   };
   auto store = open();
   auto writer = store->NewWriter();
@@ -209,7 +208,6 @@ void LiveOnce(uint64_t seed, int segments_from) {
   const auto listen = [&heard](const EventView& event) { heard.push_back(EventText(event)); };
   writer->SetEventSink(listen);
   for (int step = 1; step <= kStepsPerRun && !testing::Test::HasFailure(); ++step) {
-    if (step == segments_from) writer->UseSegments();
     workload.Step(twin, writer.get());
     if (rng.OneIn(8)) CompareAttachments(*writer, twin.Records(twin.Now()));
     if (!rng.OneIn(4)) continue;
@@ -245,15 +243,13 @@ void LiveOnce(uint64_t seed, int segments_from) {
 
 TEST(MvccQuickCheck, TheStoreAnswersAsItsTwin) {
   const uint64_t seed = TestSeed();
-  for (uint64_t run = 0; run < kRuns && !HasFailure(); ++run) LiveOnce(seed + run, INT32_MAX);
+  for (uint64_t run = 0; run < kRuns && !HasFailure(); ++run) LiveOnce(seed + run, false);
 }
 
-TEST(MvccQuickCheck, SoDoesOneWithSegments) { LiveOnce(TestSeed(), 1); }
-
-TEST(MvccQuickCheck, SoDoesOneThatMovesToSegments) {
+TEST(MvccQuickCheck, SoDoesOneWithSmallSegments) {
   const uint64_t seed = TestSeed();
   for (uint64_t run = 0; run < kRuns / 2 && !HasFailure(); ++run) {
-    LiveOnce(seed + run, static_cast<int>(1 + base::Rng(seed + run).Below(kStepsPerRun / 2)));
+    LiveOnce(seed + run, true);
   }
 }
 

@@ -174,46 +174,43 @@ TEST(MvccReadErrors, NoScanShowsCompactedHistoryThatIsStillInATable) {
 }
 
 TEST(MvccReadErrors, ADeletedValueThatWasDroppedIsCompactedAndNeverMissing) {
-  for (const bool segments : {false, true}) {
-    const StoreDir dir;
-    MvccStore::Options options = SegmentedOptions(dir.store());
-    options.room_for_deleted = [] { return kLongValueBytes * 3 / 2; };
-    auto store = MustOpen(options);
-    auto writer = store->NewWriter();
-    for (const char* key : {"a", "b"}) MustPut(*writer, key, std::string(kLongValueBytes, 'v'));
-    MustCommit(*writer, 1);
-    if (segments) writer->UseSegments();
-    MustDelete(*writer, "a");  // Revision 4. This value fits the limit for deleted values.
-    MustDelete(*writer, "b");
-    MustCommit(*writer, 2);
-    ASSERT_TRUE(store->Flush().ok());
-    writer.reset();
-    store.reset();
-    store = MustOpen(options);
-    writer = store->NewWriter();
-    EXPECT_EQ(store->last_dropping_revision(), 5);
+  const StoreDir dir;
+  MvccStore::Options options = SegmentedOptions(dir.store());
+  options.room_for_deleted = [] { return kLongValueBytes * 3 / 2; };
+  auto store = MustOpen(options);
+  auto writer = store->NewWriter();
+  for (const char* key : {"a", "b"}) MustPut(*writer, key, std::string(kLongValueBytes, 'v'));
+  MustCommit(*writer, 1);
+  MustDelete(*writer, "a");  // Revision 4. This value fits the limit for deleted values.
+  MustDelete(*writer, "b");
+  MustCommit(*writer, 2);
+  ASSERT_TRUE(store->Flush().ok());
+  writer.reset();
+  store.reset();
+  store = MustOpen(options);
+  writer = store->NewWriter();
+  EXPECT_EQ(store->last_dropping_revision(), 5);
 
-    const auto read_at_3 = [&store](const char* key) {
-      RangeResult result;
-      absl::Status status =
-          store->NewView()->Range({.key = key, .range_end = "", .revision = 3}, &result);
-      EXPECT_EQ(result.kvs.size(), status.ok() ? 1 : 0);
-      return status;
-    };
-    const auto visit = [](const EventView&) { return true; };
-    const auto scan = [&](int64_t from, bool previous) {
-      return store->NewView()->ScanHistory(
-          from, [=](std::string_view) { return previous; }, visit);
-    };
-    EXPECT_TRUE(read_at_3("a").ok());
-    EXPECT_EQ(read_at_3("b").message(), absl::string_view(kCompactedText.data()));
-    EXPECT_TRUE(absl::IsOutOfRange(store->NewView()->ScanKeyHistory("b", 0, visit)));
-    EXPECT_TRUE(absl::IsOutOfRange(scan(2, /*previous=*/true)));
-    EXPECT_TRUE(scan(2, /*previous=*/false).ok());
-    ASSERT_TRUE(writer->Compact(5).ok());
-    MustCommit(*writer, 3);
-    EXPECT_TRUE(scan(5, /*previous=*/true).ok());
-  }
+  const auto read_at_3 = [&store](const char* key) {
+    RangeResult result;
+    absl::Status status =
+        store->NewView()->Range({.key = key, .range_end = "", .revision = 3}, &result);
+    EXPECT_EQ(result.kvs.size(), status.ok() ? 1 : 0);
+    return status;
+  };
+  const auto visit = [](const EventView&) { return true; };
+  const auto scan = [&](int64_t from, bool previous) {
+    return store->NewView()->ScanHistory(
+        from, [=](std::string_view) { return previous; }, visit);
+  };
+  EXPECT_TRUE(read_at_3("a").ok());
+  EXPECT_EQ(read_at_3("b").message(), absl::string_view(kCompactedText.data()));
+  EXPECT_TRUE(absl::IsOutOfRange(store->NewView()->ScanKeyHistory("b", 0, visit)));
+  EXPECT_TRUE(absl::IsOutOfRange(scan(2, /*previous=*/true)));
+  EXPECT_TRUE(scan(2, /*previous=*/false).ok());
+  ASSERT_TRUE(writer->Compact(5).ok());
+  MustCommit(*writer, 3);
+  EXPECT_TRUE(scan(5, /*previous=*/true).ok());
 }
 
 TEST(MvccEnv, RocksDbCannotDeleteTheLiveManifest) {

@@ -97,7 +97,6 @@ TEST(SegmentReads, OnlyAnErrorOfTheDiskIsDamage) {
   LockedFileSystem fs(/*seed=*/1);
   const auto store = MustOpen(SegmentedOptions(dir.store(), &fs));
   const auto writer = store->NewWriter();
-  writer->UseSegments();
   MustPut(*writer, "k", "v");
   MustCommit(*writer, 1);
   const auto scan = [&](absl::Status error) {
@@ -135,7 +134,6 @@ class CrashingStore {
     const auto writer = store.NewWriter();
     absl::Status status;
     while (status.ok() && !fs_.With([](auto& fs) { return fs.fault_hit(); })) {
-      if (index >= kSegmentsFrom) writer->UseSegments();
       workload.Step(twin, writer.get());
       ++index;
       if (rng_.OneIn(3)) status = writer->Commit(Index(index), Term(1));
@@ -158,8 +156,6 @@ class CrashingStore {
   }
   uint64_t flushed_index() const { return flushed_index_; }
 
-  static constexpr uint64_t kSegmentsFrom = 30;
-
  private:
   const uint64_t seed_;
   base::Rng rng_;
@@ -174,7 +170,7 @@ void CrashAgainAndAgain(Fault fault) {
   base::Rng rng(seed);
   // The test uses few crashes, because RocksDB waits a second after each failed flush. Every other
   // crash hits the first operations after a start, one by one.
-  constexpr uint64_t kFarEnough = 10 * CrashingStore::kSegmentsFrom;
+  constexpr uint64_t kFarEnough = 300;
   for (uint64_t round = 0; round < 100 && !::testing::Test::HasFailure(); ++round) {
     if (round >= 16 && store.flushed_index() > kFarEnough) break;
     const uint64_t nth = round % 2 == 0 ? 20 + rng.Below(60) : 1 + round / 2;

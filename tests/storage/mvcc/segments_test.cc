@@ -72,10 +72,6 @@ class Segments : public ::testing::Test {
     }
     Commit();
   }
-  void WriteSegments(int puts) {
-    writer_->UseSegments();
-    Write(puts);
-  }
   void CompactAndFlush(int64_t revision) {
     CHECK_OK(writer_->Compact(revision));
     Commit();
@@ -115,20 +111,15 @@ class Segments : public ::testing::Test {
   base::Rng rng_{1};
 };
 
-TEST_F(Segments, TheFormatRisesWithTheCommitThatBeginsThemAndNotBefore) {
-  Write(10);
-  writer_->UseSegments();
+TEST_F(Segments, TheFormatRisesWithTheFirstCommitAndNotBefore) {
   Close();
   EXPECT_EQ(FormatOnDisk(), 2);
   Open();
-  EXPECT_FALSE(store_->has_segments());
-  writer_->UseSegments();
   Commit();
   Close();
   EXPECT_EQ(FormatOnDisk(), 3);
   Open();
-  EXPECT_TRUE(store_->has_segments());
-  Write(1);  // UseSegments does not have to be called again.
+  Write(1);
   EXPECT_EQ(files().size(), 1);
   EXPECT_TRUE(ReadAll(*store_->NewView()).ok());
 }
@@ -136,7 +127,6 @@ TEST_F(Segments, TheFormatRisesWithTheCommitThatBeginsThemAndNotBefore) {
 TEST_F(Segments, AValueOverwrittenInTheSameSegmentIsStoredOnce) {
   options_.segments = MvccStore::SegmentOptions();
   Open();
-  writer_->UseSegments();
   Write(200, 10, 1000);
   ASSERT_EQ(files().size(), 1);
   EXPECT_LT(stdfs::file_size(files()[0]), 200 * 1040);
@@ -145,7 +135,6 @@ TEST_F(Segments, AValueOverwrittenInTheSameSegmentIsStoredOnce) {
 TEST_F(Segments, LongValuesAreCompressedEvenAfterIncompressibleOnes) {
   options_.segments = MvccStore::SegmentOptions();
   Open();
-  writer_->UseSegments();
   Write(50, 10, 1000);
   const uint64_t before = stdfs::file_size(files().at(0));
   blank_ = true;
@@ -160,7 +149,7 @@ TEST_F(Segments, LongValuesAreCompressedEvenAfterIncompressibleOnes) {
 }
 
 TEST_F(Segments, ACompactionRemovesFilesOnceItIsFlushedAndNobodyReadsThem) {
-  WriteSegments(1000);
+  Write(1000);
   const size_t all = files().size();
   ASSERT_GT(all, mvcc::HistoryFiles::kOpenMax);
   const uint64_t half = store_->history_bytes(500);
@@ -181,7 +170,7 @@ TEST_F(Segments, ACompactionRemovesFilesOnceItIsFlushedAndNobodyReadsThem) {
 }
 
 TEST_F(Segments, NoFileIsRemovedBeforeItsCompactionIsFlushed) {
-  WriteSegments(200);
+  Write(200);
   CHECK_OK(writer_->Compact(201));
   Commit();
   EXPECT_FALSE(store_->FreeSpace(MvccStore::Pace::kAtOnce));
@@ -197,7 +186,6 @@ TEST_F(Segments, OpenFilesStayWithinTheDescriptorLimit) {
   options_.segments.segment_bytes_max = options_.segments.segment_bytes_min;
   options_.write_buffer_bytes = size_t{64} << 20;  // So that no flush syncs the segments.
   Open();
-  writer_->UseSegments();
   for (int i = 0; i < 30; ++i) {
     Write(100);
     ASSERT_TRUE(ReadAll(*store_->NewView()).ok());
@@ -223,7 +211,7 @@ TEST_F(Segments, ABlockIsLimitedByItsUncompressedSize) {
 }
 
 TEST_F(Segments, NoRevisionThatIsKeptLosesItsSegment) {
-  WriteSegments(120);
+  Write(120);
   for (int64_t revision = 2; revision <= 121 && !HasFailure(); ++revision) {
     CompactAndFlush(revision);
     if (revision % 10 == 0) Open();
@@ -232,7 +220,6 @@ TEST_F(Segments, NoRevisionThatIsKeptLosesItsSegment) {
 }
 
 TEST_F(Segments, LargeValuesAndRevisionsLargerThanASegment) {
-  writer_->UseSegments();
   Write(6, 2, size_t{3} << 20);
   EXPECT_TRUE(ReadAll(*store_->NewView()).ok());
   EXPECT_EQ(MustDelete(*writer_, "k", "l"), 2);
@@ -246,7 +233,7 @@ TEST_F(Segments, LargeValuesAndRevisionsLargerThanASegment) {
 }
 
 TEST_F(Segments, ACheckpointLinksWhatItNeedsAndNeitherSideWritesToTheOthersFiles) {
-  WriteSegments(200);
+  Write(200);
   const auto keeps_all = store_->NewView();
   CompactAndFlush(100);
   ASSERT_TRUE(store_->Checkpoint(dir_ / "copy").ok());
@@ -268,7 +255,7 @@ TEST_F(Segments, ACheckpointLinksWhatItNeedsAndNeitherSideWritesToTheOthersFiles
 }
 
 TEST_F(Segments, OpenReportsAMissingOrTruncatedSegmentAndRemovesNothing) {
-  WriteSegments(100);
+  Write(100);
   Close();
   const std::vector<std::string> all = files();
   for (const std::string& path : all) {
@@ -287,12 +274,12 @@ TEST_F(Segments, OpenReportsAMissingOrTruncatedSegmentAndRemovesNothing) {
 }
 
 TEST_F(Segments, ASegmentOfAnotherStoreIsRejected) {
-  WriteSegments(100);
+  Write(100);
   Close();
   stdfs::rename(dir_.store(), dir_ / "other");
   rng_ = base::Rng(1);
   Open();
-  WriteSegments(100);
+  Write(100);
   Close();
   const std::string ours = files().at(1);
   const std::string theirs = SegmentsIn(dir_ / "other").at(1);
@@ -307,7 +294,6 @@ TEST_F(Segments, ASegmentOfAnotherStoreIsRejected) {
 }
 
 TEST_F(Segments, EveryFlippedBitIsReportedWithItsFileAndOffset) {
-  writer_->UseSegments();
   Write(12, 3, 20);
   Close();
   const std::string path = files().at(0);
