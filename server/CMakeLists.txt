@@ -29,7 +29,7 @@ add_library(holdfast_server STATIC
   apply/alarm_set.cc apply/apply_auth.cc apply/apply_check.cc apply/apply_command.cc
   apply/apply_lease.cc apply/apply_session.cc apply/command_keys.cc apply/db_directory.cc
   apply/epochs.cc  apply/kv_codec.cc apply/kv_validate.cc apply/lease_record.cc apply/marker_keys.cc apply/session_table.cc
-  apply/state_machine.cc apply/txn_execution.cc
+  apply/pseudo_members.cc apply/state_machine.cc apply/txn_execution.cc
   peers/address_file.cc
   peers/known_peers.cc peers/peer_validation.cc
   peers/peers.cc peers/routes.cc peers/sites.cc
@@ -40,7 +40,6 @@ add_library(holdfast_server STATIC
   request/client_table.cc
   request/responders.cc request/write_queue.cc request/write_window.cc
   request/rejection_pacer.cc
-  features/features.cc features/format_raiser.cc
   metrics/measured_storage.cc metrics/metrics.cc metrics/process_metrics.cc metrics/rpc_metrics.cc
   metrics/server_metrics.cc
   kv/exchange_codec.cc kv/exchange_request.cc kv/exchange_permissions.cc kv/exchange_service.cc
@@ -62,7 +61,7 @@ add_library(holdfast_server STATIC
   members/member_answer.cc members/member_changer.cc members/member_rules.cc
   members/member_service.cc members/members.cc members/peer_member_service.cc members/publisher.cc
   members/history_check.cc members/own_store.cc members/revision_service.cc members/store_replacement.cc
-  members/new_store_gate.cc members/store_record.cc members/store_service.cc
+  members/call_gate.cc members/new_store_gate.cc members/version_gate.cc members/store_record.cc members/store_service.cc
   maintenance/compactor.cc maintenance/divergence.cc maintenance/divergence_checker.cc
   maintenance/downgrade.cc maintenance/history_limits.cc maintenance/maintenance.cc
   maintenance/maintenance_service.cc maintenance/snapshot_export.cc maintenance/snapshot_stream.cc

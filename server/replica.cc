@@ -11,11 +11,12 @@
 #include "base/log.h"
 #include "base/steady.h"
 #include "base/strings.h"
-#include "server/apply/feature_table.h"
+#include "server/apply/cluster_version.h"
 #include "server/config/store_memory.h"
 #include "server/members/store_record.h"
 #include "server/members/store_replacement.h"
 #include "server/peers/peer_snapshot_assembler.h"
+#include "server/rights/auth_tables.h"
 #include "server/start/first_identity.h"
 #include "server/start/force_new_cluster.h"
 #include "server/start/outdated_store.h"
@@ -97,8 +98,7 @@ absl::Status Replica::OpenDataDir() {
            identity_.cluster_id, config.data_dir);
   if (options_.restore.has_value()) {
     return ImportRestore(*options_.restore, config.data_dir, *data_dir_, identity_,
-                         StoreOptionsFor(config), /*step=*/{},
-                         AllowedClusterVersion(config.use_segments));
+                         StoreOptionsFor(config));
   }
   RemoveRestoreLeftovers(config.data_dir);
   return absl::OkStatus();
@@ -218,11 +218,10 @@ absl::Status Replica::OpenTransport() {
     const std::optional<MemberAttributes> published = machine_->member(id.value);
     return published ? published->disk_id : 0;
   };
-  options.program_level = kMaxClusterVersion;
+  options.program_level = kNewestClusterVersion;
   // This does not use the state machine's cluster version, which may rise a moment after a
   // checkpoint already contains the new version.
   options.data_level = [this] { return data_dir_->level(); };
-  options.store_level = [this] { return machine_->store_level(); };
   options.on_level = std::bind_front(&Replica::RaiseClusterVersion, this);
   options.peer_disks_path = data_dir_->peer_disks_path();
   options.on_removed = options_.on_removed;
@@ -309,8 +308,12 @@ uint64_t Replica::OldLogBytes() const {
 
 protocol::StoreId Replica::store() const { return own_store_->Get(); }
 
+bool Replica::may_have_users() const {
+  return !machine_->auth()->never_modified() || machine_->applied() < identity_.joined_at;
+}
+
 Index Replica::IndexOfPermissions() const {
-  if (data_dir_->level() == 0) return Index();
+  if (!may_have_users()) return Index();
   const raft::NodeStatus status = node_->status();
   // The commit index in the log lags slightly. A sole voter will commit every entry that it has.
   const raft::Membership& members = *status.membership;

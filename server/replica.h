@@ -74,11 +74,15 @@ class Replica {
   // first responses after a restart are not older than its last ones before it. The wait has a time
   // limit, because stale responses, which report their age, are better than none.
   void WaitForReplay() const;
+  // Returns true if the store has had a user or a role, or if this member has joined a cluster that
+  // may have some and has not caught up yet. The store is flushed with its first user or role, so
+  // the result does not depend on a replay of the log.
+  bool may_have_users() const;
   // Returns true while the key-value data may still be in a state from before auth was enabled, and
-  // so must not be served to clients. That is the case if the cluster version (the feature level,
-  // which using auth raises) was above 0 when this member started, and the member has not yet
-  // applied what was committed when it joined, or what it knew to be committed before it restarted.
-  // Once the result is false, it stays false. Cheap and thread-safe.
+  // so must not be served to clients. That is the case if may_have_users() was true when this
+  // member started, and the member has not yet applied what was committed when it joined, or what
+  // it knew to be committed before it restarted. Once the result is false, it stays false. Cheap
+  // and thread-safe.
   bool awaits_permissions() const;
 
   const Identity& identity() const { return identity_; }

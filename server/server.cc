@@ -22,7 +22,6 @@
 #include "server/config/store_memory.h"
 #include "server/expiry/expiry.h"
 #include "server/expiry/part_sweeper.h"
-#include "server/features/features.h"
 #include "server/http/client_port.h"
 #include "server/http/descriptor_plan.h"
 #include "server/kv/key_values.h"
@@ -33,6 +32,7 @@
 #include "server/members/new_store_gate.h"
 #include "server/members/store_record.h"
 #include "server/members/store_replacement.h"
+#include "server/members/version_gate.h"
 #include "server/metrics/server_metrics.h"
 #include "server/mirror/mirror_service.h"
 #include "server/peer_metrics.h"
@@ -129,6 +129,7 @@ class ServerImpl : public Server {
   std::unique_ptr<Messenger> messenger_;
   std::unique_ptr<Replica> replica_;
   std::unique_ptr<Peers> peers_;
+  std::unique_ptr<VersionGate> version_gate_;  // null if the store has the newest version
   std::unique_ptr<NewStoreGate> gate_;
   MemberContext member_;
   std::unique_ptr<ServerMetrics> metrics_;
@@ -166,7 +167,7 @@ absl::Status ServerImpl::StartAll(const std::optional<RestorePlan>& restore) {
   if (absl::Status status = OpenReplica(restore); !status.ok()) return status;
   const absl::StatusOr<std::string> root_hash = FoundersHash();
   // One that joins, or was repaired, gets its users from the others: its file may be long gone.
-  if (!root_hash.ok() && replica_->data_dir().level() == 0) return root_hash.status();
+  if (!root_hash.ok() && !replica_->may_have_users()) return root_hash.status();
   MakeContext();
   metrics_ = std::make_unique<ServerMetrics>(member_, replica_->log(), replica_->metrics(),
                                              descriptors_.clients_end);
@@ -321,8 +322,10 @@ void ServerImpl::MakeContext() {
   member_.access = access_.get();
   member_.freshness_file = replica_->freshness_file();
   if (config_.slow_request > absl::ZeroDuration()) member_.slow_request = config_.slow_request;
-  member_.features = Add<Features>(AllowedClusterVersion(config_.use_segments));
-  // Features stays behind the gate, because a store needs it to get its first revision.
+  if (VersionGate::IsNeeded(*member_.machine)) {
+    version_gate_ = std::make_unique<VersionGate>(member_);
+    member_.pipeline = version_gate_.get();
+  }
   gate_ = std::make_unique<NewStoreGate>(member_, [this] { return replica_->store(); });
   const protocol::StoreId store = replica_->store();
   if (store.known() ? store.since_ms != 0 && !IsInUse(*member_.machine, store)
@@ -398,9 +401,9 @@ void ServerImpl::MakeComponents(const absl::StatusOr<std::string>& root_hash) {
                                 .listen_client_urls = config_.listen_client_urls,
                                 .advertise_client_urls = config_.advertise_client_urls,
                                 .peer_tls = tls_->peer_connecting() != nullptr,
-                                .use_segments = config_.use_segments,
                                 .store = own_store,
-                                .predecessor = replica_->predecessor()});
+                                .predecessor = replica_->predecessor(),
+                                .ungated_pipeline = gate_->pipeline_behind()});
   const auto served_store = [this] {
     const protocol::StoreId own = replica_->store();
     if (own.known()) return own;
@@ -559,6 +562,7 @@ absl::Status ServerImpl::OpenClientPort() {
 void ServerImpl::CloseClientPort() {
   if (client_port_ != nullptr) client_port_->Drain(kStopGrace);
   if (gate_ != nullptr) gate_->Stop();
+  if (version_gate_ != nullptr) version_gate_->Stop();
   replica_->pipeline()->Stop();
   if (client_port_ != nullptr) client_port_->Shutdown(kStopGrace);
 }

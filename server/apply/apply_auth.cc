@@ -6,7 +6,7 @@
 #include "absl/container/flat_hash_set.h"
 #include "base/strings.h"
 #include "server/apply/apply_session.h"
-#include "server/apply/feature_table.h"
+#include "server/apply/cluster_version.h"
 #include "server/apply/marker_keys.h"
 #include "server/apply/staging_keys.h"
 #include "server/rights/auth_change.h"
@@ -88,10 +88,9 @@ absl::Status CheckSignerPermissions(const Command& command, const CallerPermissi
   }
   absl::Status verdict;
   absl::flat_hash_set<int64_t> checked_leases;
-  // Below the cluster version of kUserMarkerKeys, the command must be authorized exactly as an
-  // older member would authorize it (Changes M2).
   const bool with_markers =
-      command.with_marks() && permissions.tables().state.level() >= kUserMarkerKeys.cluster_version;
+      command.with_marks() &&
+      VersionRules::Of(permissions.tables().state.level()).exempts_marker_keys;
   const bool of_rollout = with_markers && command.staging() != command::v1::NOT_STAGING;
   VisitAccessesOf(command, [&](const KeyAccess& access) {
     if (of_rollout && (access.mode == AccessMode::kRead || IsStagingKey(access.keys.begin)))

@@ -13,8 +13,8 @@
 #include "server/apply/apply_proposal.h"
 #include "server/apply/apply_session.h"
 #include "server/apply/apply_staging.h"
+#include "server/apply/cluster_version.h"
 #include "server/apply/epochs.h"
-#include "server/apply/feature_table.h"
 #include "server/apply/kv_codec.h"
 #include "server/apply/kv_validate.h"
 #include "server/apply/lease_record.h"
@@ -131,7 +131,7 @@ absl::StatusOr<ApplyResult> ApplyCompaction(const etcdserverpb::CompactionReques
 bool PassesNoSpace(const Command& command, uint32_t cluster_version) {
   if (command.staging() != command::v1::NOT_STAGING)
     return command.staging() == command::v1::ROLLOUT_END;
-  return cluster_version >= kSpaceReserve.cluster_version &&
+  return VersionRules::Of(cluster_version).lets_corrections_pass &&
          (command.with_marks() || !PushReason(command).empty());
 }
 
@@ -285,7 +285,7 @@ absl::StatusOr<ApplyResult> WithRulesRead(absl::StatusOr<ApplyResult> result,
   if (!rules.ok()) return rules.status();
   *context.rules = *std::move(rules);
   context.effects->staging_changed = true;
-  if (context.counts != nullptr && context.auth->state.level() >= kPrefixLimits.cluster_version) {
+  if (context.counts != nullptr && VersionRules::Of(context.auth->state.level()).enforces_limits) {
     if (absl::Status status = context.counts->Reload(writer); !status.ok()) return status;
   }
   return result;
@@ -302,7 +302,8 @@ absl::StatusOr<ApplyResult> ApplyWrite(const Command& command, const CallerPermi
                                        MvccStore::Writer& writer, std::string* more_note) {
   // The notes of other writes are not parsed, because none of them has such a kind.
   if (command.with_marks() || !PushReason(command).empty()) TellIfDecision(command.note(), context);
-  if (context.rules == nullptr || rights.tables().state.level() < kStagedRollouts.cluster_version) {
+  if (context.rules == nullptr ||
+      !VersionRules::Of(rights.tables().state.level()).reserves_staging_keys) {
     return ExecuteWrite(command, context.counts, want_answer, writer);
   }
   const bool has_limits = context.counts != nullptr && !context.counts->empty();
@@ -328,7 +329,7 @@ absl::StatusOr<ApplyResult> ApplyAuth(const Command& command, const ApplyContext
   const uint32_t before = level();
   absl::StatusOr<ApplyResult> result = ApplyAuthChange(command.auth(), context, writer);
   // A member that restarts reads whatever was written just before the level rose.
-  if (level() == before || level() < kStagedRollouts.cluster_version) return result;
+  if (level() == before || !VersionRules::Of(level()).reserves_staging_keys) return result;
   return WithRulesRead(std::move(result), context, writer);
 }
 
@@ -379,12 +380,9 @@ absl::StatusOr<ApplyResult> ApplyUnstamped(const Command& command, const CallerP
       return ApplySessionTime(command.session_time(), context, writer);
     case Command::kAuth:
       return ApplyAuth(command, context, writer);
-    case Command::kUseSegments:
-      writer.UseSegments();
-      context.effects->uses_segments = true;
+    case Command::kUseSegments:  // Every store has segments from the moment that it is opened.
       return ApplyResult{};
     case Command::kUseAttributes:
-      context.effects->uses_attributes |= !writer.expiry().uses_attributes;
       writer.UseAttributes();
       return ApplyResult{};
     case Command::kExpire:
@@ -396,7 +394,6 @@ absl::StatusOr<ApplyResult> ApplyUnstamped(const Command& command, const CallerP
       if (command.raise_revision().revision() > writer.revision()) {
         writer.SkipTo(command.raise_revision().revision());
       }
-      context.effects->raises_revision = true;
       return ApplyResult{};
     case Command::OP_NOT_SET:
       break;

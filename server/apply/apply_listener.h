@@ -38,9 +38,6 @@ struct ApplyEffects {
   bool members_changed = false;  // member attributes, incarnation
   bool alarms_changed = false;
   bool auth_changed = false;
-  bool uses_segments = false;
-  bool uses_attributes = false;
-  bool raises_revision = false;
   bool staging_changed = false;  // rules or rollouts
   uint64_t logged_time_ms = 0;   // what it has moved on to; 0: it has not
   size_t lease_keys = 0;         // deleted with their leases

@@ -1,8 +1,7 @@
 // Enforces the rules of staged prefixes on writes. Changes to a staged prefix are tried on some
 // clients before they are committed. A write to such a prefix is rejected, is stored as a proposal
 // for a staged rollout, or is a push: an emergency write that takes effect at once (Rollout S1, S2
-// and S11). This is part of ApplyCommand, and applies only once the members have enabled the
-// feature kStagedRollouts (feature_table.h).
+// and S11). This is part of ApplyCommand.
 #pragma once
 
 #include <string>

@@ -1,7 +1,6 @@
 // The keys in which members store the state of staged rollouts (Rollout R1). A rule makes a prefix
 // staged, so that changes to it are tried on some mirrors (clients' local copies of the prefix)
-// before they are committed. Once the members have enabled the feature (cluster version 7), clients
-// can read these keys but not write them.
+// before they are committed. Clients can read these keys but not write them.
 //
 //   holdfast/rules/PREFIX       a Rule, as JSON
 //   holdfast/rollouts/PREFIX    the Rollout in progress, or the last one
@@ -31,7 +30,7 @@ using protocol::kWaitingKeys;
 inline constexpr std::string_view kPushPermissionKey = "holdfast/push";
 
 // The limits of a prefix lie among the rules, where no staged prefix can have its key. So they need
-// no further reserved keys, and earlier releases ignore them.
+// no further reserved keys.
 inline constexpr std::string_view kLimitKeys = "holdfast/rules/holdfast/limits/";
 
 inline std::string LimitsKey(std::string_view prefix) {

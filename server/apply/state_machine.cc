@@ -4,6 +4,7 @@
 #include <atomic>
 #include <filesystem>
 #include <map>
+#include <tuple>
 #include <utility>
 
 #include <fmt/format.h>
@@ -16,11 +17,12 @@
 #include "base/prefetch.h"
 #include "base/strings.h"
 #include "server/apply/apply_command.h"
+#include "server/apply/cluster_version.h"
 #include "server/apply/command_keys.h"
 #include "server/apply/db_directory.h"
 #include "server/apply/epochs.h"
-#include "server/apply/feature_table.h"
 #include "server/apply/prefix_counts.h"
+#include "server/apply/pseudo_members.h"
 #include "server/apply/session_table.h"
 #include "server/apply/staging_records.h"
 #include "server/rights/auth_records.h"
@@ -117,7 +119,8 @@ absl::StatusOr<ClusterRecords> ReadRecords(const MvccStore& store) {
           return false;
         }
         records.members[proto.id()] = FromProto(proto);
-        if (proto.id() == records.incarnation) records.since_ms = proto.disk_id();
+        if (proto.id() == records.incarnation)
+          records.since_ms = StoreRecord::Decode(proto).since_ms;
         return true;
       });
   if (!scanned.ok()) return scanned;
@@ -151,7 +154,7 @@ absl::Status TellLevel(const KvStateMachine::Options& options, uint32_t level) {
     return absl::FailedPreconditionError(
         fmt::format("the cluster version is level {}, and this holdfastd supports up to level {}: "
                     "run a newer version",
-                    level, kMaxClusterVersion));
+                    level, kNewestClusterVersion));
   }
   return level > 0 && options.on_level ? options.on_level(level) : absl::OkStatus();
 }
@@ -165,9 +168,8 @@ absl::StatusOr<AuthTables> AdoptAuth(const KvStateMachine::Options& options,
   return tables;
 }
 
-// Below the level, such keys are ordinary ones.
 absl::StatusOr<RuleTable> RulesOf(const MvccStore& store, const AuthTables& tables) {
-  if (tables.state.level() < kStagedRollouts.cluster_version) return RuleTable();
+  if (!VersionRules::Of(tables.state.level()).reserves_staging_keys) return RuleTable();
   const auto view = store.NewView();
   return RuleTable::Read(RangesOf(*view));
 }
@@ -181,7 +183,6 @@ class KvStateMachineImpl : public KvStateMachine {
         directory_(std::move(directory)),
         applied_(store->store->applied().index.value),
         logged_time_ms_(records.logged_time_ms),
-        has_segments_(store->store->has_segments()),
         has_attributes_(store->store->expiry().uses_attributes),
         alarms_(records.alarms),
         tables_(std::move(tables)),
@@ -274,7 +275,6 @@ class KvStateMachineImpl : public KvStateMachine {
   }
 
   uint32_t level() const override { return auth()->state.level(); }
-  bool has_segments() const override { return has_segments_.load(); }
   bool has_attributes() const override { return has_attributes_.load(); }
   uint64_t staging_version() const override { return staging_version_.load(); }
   uint64_t bytes_of_others() const override { return bytes_of_others_.load(); }
@@ -312,8 +312,6 @@ class KvStateMachineImpl : public KvStateMachine {
   void Prefetch(absl::Span<const raft::EntryRef> entries);
   absl::Status ReloadRecords();
   absl::Status PublishAuth(Index since);
-  void NoteSegments();
-  void NoteAttributes();
   void PublishEpoch();
 
   const Options options_;
@@ -322,7 +320,6 @@ class KvStateMachineImpl : public KvStateMachine {
   std::atomic<uint64_t> applied_;
   std::atomic<uint64_t> logged_time_ms_;
   std::atomic<uint64_t> bytes_of_others_ = 0;
-  std::atomic<bool> has_segments_;
   std::atomic<bool> has_attributes_;
   std::atomic<uint64_t> staging_version_ = 0;
   std::atomic<bool> is_counting_ = false;
@@ -363,7 +360,8 @@ absl::Status KvStateMachineImpl::ApplyOneCommit(absl::Span<const raft::EntryRef>
   ApplyEffects effects;
   const bool events = ChooseEventListeners();
   const auto milestones = [this] {
-    return std::pair(tables_.state.token_key_number(), tables_.state.recoveries());
+    return std::tuple(tables_.never_modified(), tables_.state.token_key_number(),
+                      tables_.state.recoveries());
   };
   const auto milestones_before = milestones();
   Index last = applied();
@@ -381,8 +379,7 @@ absl::Status KvStateMachineImpl::ApplyOneCommit(absl::Span<const raft::EntryRef>
   }
   const Term term = entries[i - 1]->term;
   entries.remove_prefix(i);
-  if (effects.uses_segments) NoteSegments();
-  if (effects.uses_attributes) NoteAttributes();
+  has_attributes_ = writer_->expiry().uses_attributes;
   if (effects.auth_changed) {
     if (absl::Status status = PublishAuth(last); !status.ok()) return status;
   }
@@ -394,10 +391,8 @@ absl::Status KvStateMachineImpl::ApplyOneCommit(absl::Span<const raft::EntryRef>
   PublishEpoch();
   // The log's commit hint lags by a heartbeat: killed now and restarted alone, it would be open,
   // or without a key. Each `auth enable` brings a new one. And a recovery is told of only once.
-  // Store V3: an older program is to refuse the store, not to stumble over the log.
-  // After a raise of the revision, an older program can start without having to replay it.
-  if (milestones() != milestones_before || effects.uses_segments || effects.raises_revision ||
-      effects.uses_attributes) {
+  // Whether there are users must be known before the log is replayed (Auth G4).
+  if (milestones() != milestones_before) {
     if (absl::Status status = Flush().status(); !status.ok()) return status;
   }
   if (effects.logged_time_ms != 0) logged_time_ms_ = effects.logged_time_ms;
@@ -479,7 +474,7 @@ void KvStateMachineImpl::UpdateEventSink() {
 
 absl::Status KvStateMachineImpl::LoadCounts() {
   counts_ = PrefixCounts();
-  if (tables_.state.level() >= kPrefixLimits.cluster_version) {
+  if (VersionRules::Of(tables_.state.level()).enforces_limits) {
     if (absl::Status status = counts_.Load(*writer_); !status.ok()) return status;
   }
   UpdateEventSink();
@@ -518,20 +513,6 @@ absl::Status KvStateMachineImpl::ReloadRecords() {
   absl::MutexLock lock(&mutex_);
   records_ = *std::move(records);
   return absl::OkStatus();
-}
-
-void KvStateMachineImpl::NoteSegments() {
-  if (has_segments_.exchange(true)) return;
-  LOG_INFO(
-      "the store has format 3 from now on: a holdfastd older than 0.12.0 can no longer open it or "
-      "be a member");
-}
-
-void KvStateMachineImpl::NoteAttributes() {
-  if (has_attributes_.exchange(true)) return;
-  LOG_INFO(
-      "the store has format 4 from now on, for keys with an expiry or metadata: holdfastd 0.12.0 "
-      "and older can no longer open it or be a member");
 }
 
 void KvStateMachineImpl::PublishEpoch() {
@@ -609,8 +590,7 @@ absl::Status KvStateMachineImpl::InstallCheckpoint(const std::string& dir,
   (*opened)->replaced = false;
   if (absl::Status status = directory_.Use(*path, mark); !status.ok()) return status;
 
-  if ((*opened)->store->has_segments()) NoteSegments();
-  if ((*opened)->store->expiry().uses_attributes) NoteAttributes();
+  has_attributes_ = (*opened)->store->expiry().uses_attributes;
   NewWriter(*(*opened)->store);
   epoch_ = *std::move(epoch);
   rules_ = *std::move(rules);

@@ -25,7 +25,6 @@
 #include "server/apply/alarm_set.h"
 #include "server/apply/apply_listener.h"
 #include "server/apply/apply_result.h"
-#include "server/apply/feature_table.h"
 #include "storage/mvcc/mvcc_store.h"
 
 namespace holdfast::server {
@@ -63,8 +62,8 @@ class KvStateMachine : public raft::StateMachine {
   virtual std::optional<MemberAttributes> member(uint64_t id) const = 0;
   // 0 until the first leader gave the cluster one.
   virtual uint64_t incarnation() const = 0;
-  // Of the data as it has been applied so far (see OwnStore). The time is the `disk_id` in the
-  // attributes whose member id is the incarnation (decision 029).
+  // Of the data as it has been applied so far (see OwnStore). The time is that of its
+  // StoreRecord (pseudo_members.h).
   virtual protocol::StoreId store_id() const { return {.incarnation = incarnation()}; }
   // The store that responses name: store_id(), or the provisional one while that is not known.
   virtual protocol::StoreId served_store() const { return store_id(); }
@@ -76,18 +75,10 @@ class KvStateMachine : public raft::StateMachine {
   virtual uint64_t RecentEpochOf(int64_t /*revision*/) const { return 0; }
   // In force, as of the last Apply.
   virtual AlarmSet alarms() const = 0;
-  virtual uint32_t level() const = 0;  // of users and roles: level.h
-  // Store format 3; true before a checkpoint can have it (Store V3).
-  virtual bool has_segments() const = 0;
-  // Store format 4, likewise.
+  virtual uint32_t level() const = 0;  // The cluster version (cluster_version.h).
+  // Whether the store has format 4, in which keys may have an expiry or metadata.
   virtual bool has_attributes() const { return false; }
-  uint32_t store_format() const { return has_attributes() ? 4 : has_segments() ? 3 : 2; }
-  // What a program has to know to open the store, apart from users and roles; 0: nothing.
-  uint32_t store_level() const {
-    return has_attributes() ? kKeyAttributes.cluster_version
-           : has_segments() ? kSegments.cluster_version
-                            : 0;
-  }
+  uint32_t store_format() const { return has_attributes() ? 4 : 3; }
   // Changes after each commit that has changed a rule or a rollout.
   virtual uint64_t staging_version() const { return 0; }
   // The limits of prefixes as of the last Apply, or null if there are none.

@@ -10,6 +10,7 @@
 #include "base/strings.h"
 #include "protocol/reasons.h"
 #include "server/apply/apply_command.h"
+#include "server/apply/cluster_version.h"
 #include "server/apply/kv_codec.h"
 #include "server/apply/limit_check.h"
 #include "wire/etcd/etcd_errors.h"
@@ -304,9 +305,8 @@ absl::Status TxnExecution::RunPut(const PutRequest& put, etcdserverpb::PutRespon
     if (put.ignore_value()) kept_metadata = std::move((*found)->metadata);
     if (put.ignore_lease()) lease = (*found)->lease;
   }
-  // An older member passes on fields that it does not know, unchecked, and applies the put without.
   storage::Attributes attributes;
-  if (writer_->expiry().uses_attributes) {
+  if (KeepsAttributes(*writer_)) {
     attributes = {std::max<int64_t>(put.holdfast_expires(), 0),
                   put.ignore_value() ? kept_metadata : put.holdfast_metadata()};
   }

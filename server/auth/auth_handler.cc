@@ -6,7 +6,6 @@
 #include <utility>
 
 #include "base/password.h"
-#include "server/apply/feature_table.h"
 #include "server/rights/auth_change.h"
 #include "wire/etcd/etcd_errors.h"
 
@@ -18,10 +17,6 @@ namespace {
 constexpr absl::Duration kAnyAge = absl::Milliseconds(INT64_MAX);
 constexpr absl::Duration kFreshnessProofWait = absl::Milliseconds(500);
 
-const Feature& FeatureOf(const auth::v1::Change& change) {
-  return change.kind() >= auth::v1::Change::ROTATE_KEY ? kTokenMaintenance : kUsers;
-}
-
 }  // namespace
 
 void AuthHandler::FinishCall(const Call& call, const absl::Status& status) const {
@@ -29,10 +24,10 @@ void AuthHandler::FinishCall(const Call& call, const absl::Status& status) const
   call.reactor->Finish(ToGrpc(status));
 }
 
-AuthHandler::Reactor* AuthHandler::Change(CallContext* context, auth::v1::Change change,
+AuthHandler::Reactor* AuthHandler::Change(CallContext* context, const auth::v1::Change& change,
                                           Header* header) {
   const Call call = {context, context->DefaultReactor(), header};
-  Submit(call, std::move(change));
+  Submit(call, change);
   return call.reactor;
 }
 
@@ -56,7 +51,7 @@ AuthHandler::Reactor* AuthHandler::ChangeWithPassword(CallContext* context, auth
                  change = std::move(change)](absl::StatusOr<std::string> new_hash) mutable {
     if (!new_hash.ok()) return FinishCall(call, new_hash.status());
     change.set_password_hash(*std::move(new_hash));
-    Submit(call, std::move(change));
+    Submit(call, change);
   };
   if (password.empty() && may_be_empty) {
     submit(hash.empty() ? hash : base::ImportPasswordHash(hash));
@@ -69,32 +64,9 @@ AuthHandler::Reactor* AuthHandler::ChangeWithPassword(CallContext* context, auth
   return call.reactor;
 }
 
-void AuthHandler::Submit(const Call& call, auth::v1::Change change) {
+void AuthHandler::Submit(const Call& call, const auth::v1::Change& change) {
   const absl::Status admitted = host_.admission->Admit(*call.context, Admission::Call::kAdmin);
   if (!admitted.ok()) return FinishCall(call, admitted);
-  if (host_.features->IsEnabled(FeatureOf(change))) return Propose(call, change);
-  host_.pipeline->LinearizableRead(
-      [this, call, change = std::move(change)](const absl::Status& status) mutable {
-        status.ok() ? RaiseVersionAndPropose(call, std::move(change)) : FinishCall(call, status);
-      });
-}
-
-// Handles a change that may need a higher cluster version. Older binaries stop when they apply such
-// a command, so it is never proposed below that version. A dry run ensures that the version is
-// raised only for a change that has an effect (Auth G1, G3).
-void AuthHandler::RaiseVersionAndPropose(const Call& call, auth::v1::Change change) {
-  AuthTables dry_run = *host_.machine->auth();
-  const Feature& feature = FeatureOf(change);
-  if (dry_run.state.level() >= feature.cluster_version) return Propose(call, change);
-  const auto writes = ChangeAuth(change, 0, &dry_run);
-  if (!writes.ok() || writes->empty()) return FinishCall(call, writes.status());
-  host_.features->Require(feature,
-                          [this, call, change = std::move(change)](const absl::Status& raised) {
-                            raised.ok() ? Propose(call, change) : FinishCall(call, raised);
-                          });
-}
-
-void AuthHandler::Propose(const Call& call, const auth::v1::Change& change) {
   command::v1::Command command;
   command.set_auth(change.SerializeAsString());
   Sign(call.context->caller(), &command);

@@ -35,7 +35,7 @@ class AuthHandler {
 
   // Proposes `change` in the caller's name. Once it is applied, fills `header` and finishes the
   // call.
-  Reactor* Change(CallContext* context, auth::v1::Change change, Header* header);
+  Reactor* Change(CallContext* context, const auth::v1::Change& change, Header* header);
   // Like Change, but first sets the change's password hash. It hashes `password` if there is one,
   // and otherwise uses `hash`, which the client has computed. If both are empty, the change has no
   // hash. That fails with InvalidArgument if there is a minimum password length, unless the change
@@ -61,9 +61,7 @@ class AuthHandler {
     Reactor* reactor;
     Header* header;
   };
-  void Submit(const Call& call, auth::v1::Change change);
-  void RaiseVersionAndPropose(const Call& call, auth::v1::Change change);
-  void Propose(const Call& call, const auth::v1::Change& change);
+  void Submit(const Call& call, const auth::v1::Change& change);
   void RunQuery(const Call& call, const ReadTerms& read_options, const Fill& fill) const;
   void FinishCall(const Call& call, const absl::Status& status) const;
 

@@ -11,7 +11,6 @@
 #include "replication/raft_node.h"
 #include "server/apply/state_machine.h"
 #include "server/auth/audit_log.h"
-#include "server/features/features.h"
 #include "server/request/admission.h"
 #include "server/request/request_pipeline.h"
 #include "server/request/response_helpers.h"
@@ -57,8 +56,7 @@ struct AuthHost : MemberContext {
   // call finishes.
   void AddAgeTrailers(CallContext* context, std::optional<absl::Duration> age) const {
     AddFreshness(context, age, node->status().role == raft::Role::kLeader);
-    // An unknown incarnation is sent as 0, so that an agent can distinguish a member without data
-    // from a member that runs an earlier release.
+    // An unknown incarnation is sent as 0, which tells an agent that this member has no data.
     // A login must not bind a client to a contested store.
     const protocol::StoreId applied = machine->served_store();
     applied.known() && admission->CheckStore().ok()

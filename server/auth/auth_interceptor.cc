@@ -59,8 +59,8 @@ class MethodAuthorizer final : public CallInterceptor {
  private:
   bool HasMode(RpcPermission::CheckMode mode) const { return permission_.mode == mode; }
   bool NeedsReadIndex() const {
-    return host_.is_tentative() ||
-           (HasMode(RpcPermission::CheckMode::kAfterReadIndex) && host_.machine->level() > 0);
+    return host_.is_tentative() || (HasMode(RpcPermission::CheckMode::kAfterReadIndex) &&
+                                    !host_.machine->auth()->never_modified());
   }
 
   void LogMemberListHint() const {

@@ -48,9 +48,6 @@ absl::Status AuthMaintenance::Bootstrap() {
   absl::Status status = blocking_calls_.CatchUp();
   if (!status.ok() || !host_.machine->auth()->never_modified()) return status;
   if (!root_hash_.ok()) return root_hash_.status();
-  const bool had_keys = host_.machine->applied_state().revision > 1;
-  status = blocking_calls_.Require(had_keys ? kAuthBootstrap : kAuthBootstrapWithoutKeys);
-  if (!status.ok()) return status;
   auth::v1::Change change;
   change.set_kind(auth::v1::Change::FOUND);
   change.set_password_hash(*root_hash_);
@@ -64,15 +61,6 @@ absl::Status AuthMaintenance::Bootstrap() {
 }
 
 absl::Status AuthMaintenance::RotateKey(const AuthTables& tables) {
-  // A timer must never raise the cluster version, which would prevent a downgrade (Auth G3).
-  if (tables.state.level() < kTokenMaintenance.cluster_version) {
-    if (reminder_log_limit_.Allow()) {
-      LOG_WARN(
-          "the token signing key does not rotate automatically yet: run `holdfastctl auth "
-          "rotate-key` once");
-    }
-    return absl::OkStatus();
-  }
   auth::v1::Change change;
   change.set_kind(auth::v1::Change::ROTATE_KEY);
   change.set_token_key(Tokens::NewKey());

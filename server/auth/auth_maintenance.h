@@ -5,7 +5,6 @@
 // Not thread-safe.
 #pragma once
 
-#include <chrono>
 #include <cstdint>
 #include <string>
 #include <utility>
@@ -39,7 +38,6 @@ class AuthMaintenance {
   const absl::StatusOr<std::string> root_hash_;
   bool was_disabled_ = false;
   base::LogLimit failure_log_limit_{1};
-  base::LogLimit reminder_log_limit_{1, std::chrono::hours(24)};
 };
 
 // Returns the age of the token signing key by the time in the Raft log, or 0 if there is no key.

@@ -16,11 +16,6 @@ class BlockingCalls {
 
   // Waits until this member has applied every write that was acknowledged before the call.
   absl::Status CatchUp() { return task_.CatchUp(*host_.pipeline); }
-  // Raises the cluster version, which determines the commands that the Raft log may contain, if
-  // `feature` needs a higher one. Returns an error if the members do not agree.
-  absl::Status Require(const Feature& feature) {
-    return task_.Await([&](auto done) { host_.features->Require(feature, done); });
-  }
   // Proposes `change` in the member's own name, and waits for the result.
   absl::Status Propose(const auth::v1::Change& change) {
     return task_.Await([&](auto done) { host_.ProposeAsMember(change, done); });

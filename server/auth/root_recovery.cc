@@ -103,9 +103,8 @@ std::string RootRecovery::CastVote(const auth::v1::Change& vote) {
     return FormatRecoveryResult(protocol::kRecoveryDone,
                                 "root has this request's password already; nothing was changed");
   }
-  // The dry run ensures that a rejected request does not raise the cluster version (Auth G3).
+  // The dry run tells a request that is rejected from one whose proposal fails.
   absl::Status status = ChangeAuth(vote, 0, &dry_run).status();
-  if (status.ok()) status = blocking_calls_.Require(kRootRecovery);
   if (!status.ok()) return FormatRecoveryResult(protocol::kRecoveryRejected, base::Message(status));
 
   status = blocking_calls_.Propose(vote);

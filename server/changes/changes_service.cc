@@ -10,13 +10,11 @@
 #include "base/strings.h"
 #include "base/user_text.h"
 #include "holdfast/changes.pb.h"
-#include "server/apply/feature_table.h"
 #include "server/apply/kv_validate.h"
 #include "server/apply/marker_keys.h"
 #include "server/changes/differences.h"
 #include "server/changes/history_list.h"
 #include "server/changes/revision_lookup.h"
-#include "server/features/features.h"
 #include "server/request/write_metadata.h"
 #include "wire/etcd/call_terms.h"
 #include "wire/etcd/etcd_errors.h"
@@ -74,7 +72,6 @@ struct ChangesService::Call {
   // Later attempts reuse this, so that they follow their view without a delay.
   std::optional<CredentialPrefixes> credentials;
   int attempts = 0;
-  bool has_asked_for_reserve = false;
   int64_t planned_at = 0;  // The revision of the last attempt's view.
 };
 
@@ -237,18 +234,7 @@ void ChangesService::Evaluate(const CallPtr& call) {
     return End(call, TooManyConflicts(*reading.view, plan->txn, call->planned_at));
   }
   call->planned_at = revision;
-  if (member_.admission->is_full() && !member_.features->IsEnabled(kSpaceReserve) &&
-      !std::exchange(call->has_asked_for_reserve, true)) {
-    return member_.features->TryToEnableSpaceReserve([this, call] { AwaitState(call); });
-  }
-  // Older members would check the caller's permissions on the marker keys, and deny the write
-  // (Changes M2).
-  if (member_.features->IsEnabled(kUserMarkerKeys) || reading.rights.CheckRequest(plan->txn).ok()) {
-    return Propose(call, *std::move(plan));
-  }
-  member_.features->Require(kUserMarkerKeys, [this, call](const absl::Status& raised) {
-    raised.ok() ? AwaitState(call) : End(call, raised);
-  });
+  Propose(call, *std::move(plan));
 }
 
 void ChangesService::Propose(const CallPtr& call, ChangePlan plan) {

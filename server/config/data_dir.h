@@ -76,9 +76,9 @@ class DataDir {
     // raft::Membership::Encode of the first membership, which is needed until the log has one of
     // its own. Empty: not known (format 1).
     std::string bootstrap = {};
-    // What a program has to know to run this member (server/apply/feature_table.h).
+    // What a program has to know to run this member (server/apply/cluster_version.h).
     uint32_t level = 0;
-    // What was committed when it joined a cluster whose level was above 0; else 0.
+    // What was committed when it joined a cluster that may have had users; else 0.
     Index joined_at = {};
     protocol::StoreId joined = {};  // The store that it joined; not known for a founding member.
     Predecessor predecessor = {};

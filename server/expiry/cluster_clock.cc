@@ -128,10 +128,12 @@ void ClusterClock::Stop() {
 }
 
 void ClusterClock::Tick() {
-  if (!member_.machine->has_attributes()) return;
   const std::shared_ptr<const raft::Membership> membership = member_.node->status().membership;
   if (membership == nullptr) return;
   std::unique_lock lock(state_->mutex);
+  // A new store gets format 4 with its first quorum. Earlier polls would use up the time that the
+  // first TTL may wait for the clocks.
+  if (state_->membership == nullptr && !member_.machine->has_attributes()) return;
   const bool due = state_->membership == nullptr || *state_->membership != *membership ||
                    state_->UptimeNow() - state_->polled_at >= kPollInterval ||
                    !state_->IsCertain() || state_->HasClockJumped(state_->boot_time_of_result);

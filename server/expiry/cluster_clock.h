@@ -1,6 +1,5 @@
 // Tracks the cluster's time, by which keys expire. It polls the wall clocks of the voting members,
-// and responds to the polls of other members. It polls only once the store has keys with attributes
-// (an expiry or metadata), so other clusters have no such traffic.
+// and responds to the polls of other members.
 //
 // Thread-safe.
 #pragma once

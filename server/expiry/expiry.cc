@@ -7,7 +7,6 @@
 
 #include "absl/functional/function_ref.h"
 #include "protocol/key_attributes.h"
-#include "server/features/features.h"
 #include "server/metrics/metrics.h"
 #include "server/request/write_metadata.h"
 #include "wire/etcd/etcd_errors.h"
@@ -88,9 +87,7 @@ void Expiry::RegisterMetrics(MetricsRegistry* registry) {
   });
   registry->AddGauge(
       "holdfast_clock_offset_seconds",
-      "How far this member's wall clock is ahead of the cluster's time; 0 until a "
-      "key has an expiry.",
-      [this] {
+      "How far this member's wall clock is ahead of the cluster's time.", [this] {
         const std::optional<ClusterTime> now = clock_.Now();
         if (!now.has_value()) return 0.0;
         // The offset is 0 between `earliest` and `latest`, where no majority contradicts this
@@ -109,29 +106,8 @@ void Expiry::RegisterMetrics(MetricsRegistry* registry) {
       [this] { return absl::ToDoubleSeconds(member_.runtime->WallTime() - absl::UnixEpoch()); });
 }
 
-void Expiry::Open(const Caller& caller, const etcdserverpb::PutRequest* put,
-                  const etcdserverpb::TxnRequest* txn, Done done) {
-  if (member_.machine->has_attributes()) return clock_.WhenSettled(std::move(done));
-  // The change of the store's format is irreversible, so a write that will be denied must not cause
-  // it.
-  member_.admission->CatchUp(
-      [=, this, done = std::move(done)](const absl::Status& caught_up) mutable {
-        if (!caught_up.ok()) return std::move(done)(ErrNoLeader());
-        const CallerPermissions permissions = member_.admission->RightsOf(caller, *member_.machine);
-        absl::Status verdict =
-            put != nullptr ? permissions.CheckRequest(*put) : permissions.CheckRequest(*txn);
-        if (!verdict.ok()) return std::move(done)(std::move(verdict));
-        member_.features->Require(
-            kKeyAttributes, [this, done = std::move(done)](const absl::Status& status) mutable {
-              if (status.ok()) return clock_.WhenSettled(std::move(done));
-              std::move(done)(absl::IsFailedPrecondition(status) ? status : ErrNoLeader());
-            });
-      });
-}
-
 bool Expiry::DeleteExpiredKeys() {
-  if (!member_.machine->has_attributes() || member_.node->status().role != raft::Role::kLeader)
-    return false;
+  if (member_.node->status().role != raft::Role::kLeader) return false;
   const std::optional<absl::Time> now = clock_.DeletableUntil();
   if (!now.has_value()) return false;
   const int64_t until = absl::ToUnixSeconds(*now);

@@ -1,13 +1,12 @@
-// The component of a member that makes keys expire (docs/internals/expiry.md). It raises the
-// cluster version, which determines the features that members may use, when a put first uses
-// attributes (an expiry or metadata), and converts TTLs to absolute times. On the leader, it
-// proposes the deletion of expired keys.
+// The component of a member that makes keys expire (docs/internals/expiry.md). It converts TTLs to
+// absolute times. On the leader, it proposes the deletion of expired keys.
 //
 // Thread-safe.
 #pragma once
 
 #include <functional>
 #include <optional>
+#include <utility>
 
 #include "absl/status/status.h"
 #include "absl/time/time.h"
@@ -25,7 +24,7 @@
 namespace holdfast::server {
 
 // Replaces each TTL in `command` with an absolute expiry time. It also removes
-// protocol::kAttributesRequiredLease, the invalid lease that makes older servers reject such a put.
+// protocol::kAttributesRequiredLease, the invalid lease that makes etcd reject such a put.
 //
 // `now` is the cluster's time, computed from the members' wall clocks. The function can fail only
 // if there is a TTL: with ErrNoLeader if `now` is nullopt, and with FailedPrecondition if the
@@ -44,14 +43,8 @@ class Expiry : public Component, public AttributeGate {
   void RegisterMetrics(MetricsRegistry* registry) override;
   void Stop() override;
 
-  // A write with attributes must pass this gate before it is proposed. If IsOpen() is false, call
-  // Open, which enables the feature and waits for the members' clocks. Then call Resolve on the
-  // command. Open needs exactly one of `put` and `txn`, never blocks, and calls `done` once. After
-  // an error, the write must not be proposed. Enabling the feature is irreversible, so Open first
-  // checks that `caller` is permitted to make the write.
-  bool IsOpen() const override { return member_.machine->has_attributes() && clock_.IsSettled(); }
-  void Open(const Caller& caller, const etcdserverpb::PutRequest* put,
-            const etcdserverpb::TxnRequest* txn, Done done) override;
+  bool IsOpen() const override { return clock_.IsSettled(); }
+  void Open(Done done) override { clock_.WhenSettled(std::move(done)); }
   absl::Status Resolve(command::v1::Command* command) const override {
     return ResolveAttributes(clock_.Now(), command);
   }

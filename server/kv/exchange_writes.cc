@@ -16,8 +16,7 @@ namespace {
 WritePacer::Write WriteIn(const v1::ExchangeRequest& request, const Caller& caller) {
   if (caller.kind == Caller::Kind::kDeniedUser) return {};  // It is emptied before it is proposed.
   return {.txn = request.has_txn() ? &request.txn() : nullptr,
-          .deletion = request.has_delete_range() ? &request.delete_range() : nullptr,
-          .is_push = IsPushWithPut(request)};
+          .deletion = request.has_delete_range() ? &request.delete_range() : nullptr};
 }
 
 bool IsAttributed(const v1::ExchangeRequest& request) {
@@ -108,12 +107,9 @@ bool ExchangeStream::ProposeSome(Writes& writes, absl::Duration slice_end) {
 }
 
 void ExchangeStream::OpenGate(Writes& writes) {
-  const v1::ExchangeRequest& first = writes.batch->request(writes.slots[writes.next]);
   // `writes` stays at the front of the queue until ProposeQueued continues.
   auto resume = [self = shared_from_this(), &writes](const absl::Status& status) {
-    if (absl::IsPermissionDenied(status)) {
-      self->AnswerError(writes.batch, writes.slots[writes.next++], status);
-    } else if (!status.ok()) {
+    if (!status.ok()) {
       // Fail the other writes with attributes too, because each would wait as long for the same
       // error.
       const auto rest = writes.slots.begin() + static_cast<ptrdiff_t>(writes.next);
@@ -126,8 +122,7 @@ void ExchangeStream::OpenGate(Writes& writes) {
     }
     self->ProposeQueued();
   };
-  host_->admission->attribute_gate()->Open(writes.caller, first.has_put() ? &first.put() : nullptr,
-                                           first.has_txn() ? &first.txn() : nullptr, resume);
+  host_->admission->attribute_gate()->Open(resume);
 }
 
 bool ExchangeStream::ProposeInTurn(const BatchPtr& batch, const Slots& slots, const Caller& caller,

@@ -373,8 +373,6 @@ UnaryReactor* KvServiceImpl::StartWrite(CallContext* context, const Request* req
     Enqueue(std::move(write));
     return reactor;
   }
-  reads.is_push = !request->holdfast_push().empty() &&
-                  (put != nullptr || (reads.txn != nullptr && Puts(*reads.txn)));
   if (put != nullptr ? protocol::HasAttributes(*put)
                      : reads.txn != nullptr && HasAttributedPut(*reads.txn))
     write.gate = member_.admission->attribute_gate();
@@ -383,10 +381,9 @@ UnaryReactor* KvServiceImpl::StartWrite(CallContext* context, const Request* req
     Pace(std::move(write), reads);
     return reactor;
   }
-  gate->Open(context->caller(), put, reads.txn,
-             [this, reads, write = std::move(write)](const absl::Status& status) mutable {
-               status.ok() ? Pace(std::move(write), reads) : write.reactor->Finish(ToGrpc(status));
-             });
+  gate->Open([this, reads, write = std::move(write)](const absl::Status& status) mutable {
+    status.ok() ? Pace(std::move(write), reads) : write.reactor->Finish(ToGrpc(status));
+  });
   return reactor;
 }
 

@@ -7,9 +7,7 @@
 #include <utility>
 #include <vector>
 
-#include "server/features/features.h"
 #include "server/kv/write_memory.h"
-#include "server/request/admission.h"
 #include "storage/mvcc/mvcc_store.h"
 
 namespace holdfast::server {
@@ -52,12 +50,7 @@ bool WritePacer::MayBeCostly(Write write) {
     ++reads;
     visits_many = visits_many || !end.empty() || revision > 0;
   });
-  return visits_many || reads > kFewReads || write.is_push;
-}
-
-bool WritePacer::AwaitsReserve(Write write) const {
-  return write.is_push && member_.admission->is_full() &&
-         !member_.features->IsEnabled(kSpaceReserve);
+  return visits_many || reads > kFewReads;
 }
 
 bool WritePacer::Exceeds(Write write, size_t work) const {
@@ -97,12 +90,6 @@ absl::Status WritePacer::CheckMemory(Write write) const {
 }
 
 void WritePacer::GrantPermit(Write write, StartWrite start) {
-  if (AwaitsReserve(write)) {
-    const auto enable = [this](auto end) {
-      member_.features->TryToEnableSpaceReserve([end] { end(absl::OkStatus()); });
-    };
-    waits_.Await(enable).IgnoreError();
-  }
   const bool pauses = Exceeds(write, kVeryCostlyWork);
   std::unique_lock large_write(large_write_mutex_, std::defer_lock);
   // A write takes less than eight bytes of memory for each unit of work.

@@ -39,7 +39,6 @@ class WritePacer {
   struct Write {
     const etcdserverpb::TxnRequest* txn = nullptr;
     const etcdserverpb::DeleteRangeRequest* deletion = nullptr;
-    bool is_push = false;  // The first push to a full store waits for the cluster version to rise.
   };
   // The caller must hold the permit until the write has its result. Destroying its last copy tells
   // the pacer that the write has ended. Do not test it: even a valid permit compares equal to null.
@@ -57,9 +56,7 @@ class WritePacer {
   // A quick test that does not read the store. It returns false for nearly all writes.
   static bool MayBeCostly(Write write);
   // Reads the store on the calling thread, up to about kCostlyWork. Only a costly write needs Pace.
-  bool IsCostly(Write write) const {
-    return MayBeCostly(write) && (AwaitsReserve(write) || Exceeds(write, kCostlyWork));
-  }
+  bool IsCostly(Write write) const { return MayBeCostly(write) && Exceeds(write, kCostlyWork); }
   // Calls `start` on another thread when the write may proceed. `write` must stay valid until then.
   // `caller` is any string that identifies the client, such as its address. Returns
   // ErrTooManyRequests if too many writes are waiting, or ErrStopped after Stop, and `start` is
@@ -72,7 +69,6 @@ class WritePacer {
   static constexpr int kCallersAtOnce = 4;
   static constexpr size_t kWaitingMax = 4096;
 
-  bool AwaitsReserve(Write write) const;
   bool Exceeds(Write write, size_t work) const;
   absl::Status CheckMemory(Write write) const;
   void GrantPermit(Write write, StartWrite start);

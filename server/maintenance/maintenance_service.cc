@@ -1,4 +1,5 @@
 #include "server/maintenance/maintenance_service.h"
+#include "server/apply/pseudo_members.h"
 
 #include <fstream>
 #include <memory>
@@ -15,7 +16,6 @@
 #include "base/version.h"
 #include "protocol/backup_rules.h"
 #include "server/apply/apply_command.h"
-#include "server/apply/feature_table.h"
 #include "server/config/data_dir.h"
 #include "server/maintenance/downgrade.h"
 #include "server/maintenance/state_hash.h"
@@ -171,9 +171,7 @@ UnaryReactor* MaintenanceService::Status(CallContext* context, const etcdserverp
   if (claim.has_value()) age = claim->AgeAt(member_.runtime->Sample());
   AddStore(context, member_.machine->store_id());
   context->AddTrailingMetadata("holdfast-release", base::Version());
-  context->AddTrailingMetadata(
-      "holdfast-level",
-      fmt::to_string(std::max(member_.machine->store_level(), member_.machine->level())));
+  context->AddTrailingMetadata("holdfast-level", fmt::to_string(member_.machine->level()));
   context->AddTrailingMetadata("holdfast-store-format",
                                fmt::to_string(member_.machine->store_format()));
   const AttributeGate* const gate = member_.admission->attribute_gate();
@@ -315,9 +313,8 @@ WriteReactor<etcdserverpb::SnapshotResponse>* MaintenanceService::Snapshot(
   }
   return snapshots_.Start(context, [this, auth_only, after = *after] {
     auto [store, view, auth] = member_.machine->Pin();
-    // Decision 029.
-    const MemberAttributes record =
-        member_.machine->member(member_.machine->incarnation()).value_or(MemberAttributes());
+    const StoreRecord record =
+        StoreRecord::Read(*member_.machine, member_.machine->incarnation()).value_or(StoreRecord());
     LOG_INFO("sending a backup of revision {}", view->applied().revision);
     return SnapshotExport::Create(
         std::move(store), std::move(view),
@@ -327,7 +324,7 @@ WriteReactor<etcdserverpb::SnapshotResponse>* MaintenanceService::Snapshot(
          .auth = std::move(auth),
          .auth_only = auth_only,
          .peer_urls = member_.node->status().membership->AllPeerUrls(),
-         .given_up = record.client_urls,
+         .given_up = record.abandoned_urls,
          .times_after = after});
   });
 }

@@ -154,9 +154,7 @@ absl::Status SnapshotExportImpl::AddHeader() {
   if (!epoch.ok()) return epoch.status();
   Frame frame;
   backup::v1::Header& header = *frame.mutable_header();
-  // The store is at least as new as the view.
-  const bool attributes = store_->expiry().uses_attributes;
-  header.set_format(protocol::BackupFormatFor(/*auth=*/false, attributes));
+  header.set_format(protocol::FullBackupFormat(/*has_auth=*/false));
   header.set_cluster_id(origin_.store.cluster_id);
   header.set_incarnation(origin_.store.incarnation);
   header.set_since_ms(origin_.store.since_ms);
@@ -175,7 +173,7 @@ absl::Status SnapshotExportImpl::AddHeader() {
       return status;
   } else if (origin_.auth != nullptr && !origin_.auth->never_modified()) {
     auth_ = std::make_unique<AuthExport>(origin_.auth);
-    header.set_format(protocol::BackupFormatFor(/*auth=*/true, attributes && !origin_.auth_only));
+    header.set_format(protocol::FullBackupFormat(/*has_auth=*/true));
     if (origin_.auth_only) header.set_after_revision(header.revision());
     step_ = Step::kAuth;
   }

@@ -2,7 +2,6 @@
 
 #include <utility>
 
-#include "base/log.h"
 #include "protocol/store_order.h"
 #include "protocol/store_origin.h"
 #include "server/members/own_store.h"
@@ -15,8 +14,7 @@ Members::Members(const MemberContext& member, Options options)
       member_(member),
       changer_(member, {.timeout = RequestTimeout(options_.election_timeout),
                         .leaderless_max = 2 * options_.election_timeout}),
-      peer_service_(member, &changer_, options_.data_dir,
-                    AllowedClusterVersion(options_.use_segments), options_.store),
+      peer_service_(member, &changer_, options_.data_dir, options_.store),
       cluster_({member, &changer_, options_.peer_tls}),
       members_({member, &changer_, options_.peer_tls}),
       revisions_(member),
@@ -44,33 +42,17 @@ void Members::OnServing(const std::vector<Url>& bound,
     birth = NewStoreCommands(store, /*current=*/0, source.given_up);
     if (source.revision_from_clock) birth.emplace(birth.begin())->mutable_raise_revision();
   }
+  MemberContext ungated = member_;
+  ungated.pipeline = options_.ungated_pipeline;
   publisher_ = std::make_unique<Publisher>(
-      member_,
+      ungated,
       MemberAttributes{
           .name = options_.name, .client_urls = ToStrings(advertised), .disk_id = options_.disk_id},
       std::move(birth), options_.data_dir != nullptr ? options_.data_dir->path() : "");
-  if (options_.use_segments && !member_.machine->has_segments()) {
-    // A member that rebuilds itself starts with an empty store, whatever the cluster's format is.
-    if (options_.data_dir != nullptr && !options_.data_dir->created() &&
-        member_.node->status().last != Index(0)) {
-      LOG_WARN(
-          "the store has format 2. It moves to format 3 seconds after the last member is upgraded, "
-          "and then you cannot downgrade to a release before 0.12.0. To keep that option, restart "
-          "this member with --store-format=2 before you upgrade the last one "
-          "(docs/run/upgrade.md)");
-    }
-    format_raiser_ = std::make_unique<FormatRaiser>(member_);
-  } else if (!options_.use_segments && member_.machine->has_segments()) {
-    LOG_WARN(
-        "--store-format 2 has no effect on the store, which has format {} already. It still keeps "
-        "the cluster version from rising further",
-        member_.machine->store_format());
-  }
 }
 
 void Members::Stop() {
   if (publisher_ != nullptr) publisher_->Stop();
-  if (format_raiser_ != nullptr) format_raiser_->Stop();
   changer_.Stop();
 }
 

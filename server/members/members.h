@@ -10,7 +10,6 @@
 
 #include "replication/raft_node.h"
 #include "server/apply/state_machine.h"
-#include "server/features/format_raiser.h"
 #include "server/members/cluster_service.h"
 #include "server/members/member_changer.h"
 #include "server/members/member_service.h"
@@ -40,14 +39,13 @@ class Members : public Component {
     std::vector<Url> listen_client_urls;  // As configured, so port 0 lets the system choose.
     std::vector<Url> advertise_client_urls;
     bool peer_tls = false;  // Whether this member can connect to https:// peer URLs.
-    // If false, the cluster keeps store format 2, with past revisions in RocksDB and not in segment
-    // files. This member then agrees to no cluster version (feature level) above 3 (Store V2).
-    bool use_segments = true;
     // Returns the id of the store that this member belongs to. Here a store is one incarnation of
     // the cluster, which lasts until a restore or a forced recovery replaces it.
     std::function<protocol::StoreId()> store;
     // The store that this cluster replaces, if it was restored from a backup.
     Predecessor predecessor;
+    // The pipeline behind the NewStoreGate, which waits for what this component publishes.
+    RequestPipeline* ungated_pipeline = nullptr;
   };
   Members(const MemberContext& member, Options options);
   ~Members() override { Stop(); }
@@ -55,8 +53,8 @@ class Members : public Component {
   std::vector<RpcService*> client_services() override {
     return {&cluster_, &members_, &revisions_, &stores_};
   }
-  // Starts to publish the attributes, and to upgrade the store format if necessary. `bound` is
-  // `listen_client_urls`, in the same order, with the actual ports. `self` is unused.
+  // Starts to publish the attributes. `bound` is `listen_client_urls`, in the same order, with the
+  // actual ports. `self` is unused.
   void OnServing(const std::vector<Url>& bound, const std::shared_ptr<LocalChannel>& self) override;
   void Stop() override;
 
@@ -70,8 +68,6 @@ class Members : public Component {
   RevisionService revisions_;
   StoreService stores_;
   std::unique_ptr<Publisher> publisher_;  // Created once clients can connect.
-  // Created at the same time, if the store format needs an upgrade.
-  std::unique_ptr<FormatRaiser> format_raiser_;
 };
 
 }  // namespace holdfast::server

@@ -9,7 +9,6 @@
 #include "base/log.h"
 #include "base/strings.h"
 #include "protocol/store_order.h"
-#include "server/features/features.h"
 #include "server/members/first_revision.h"
 
 namespace holdfast::server {
@@ -30,23 +29,16 @@ bool Publisher::IsPublished() const {
 }
 
 absl::Status Publisher::RaiseRevision() {
-  // A restored cluster must be able to start with a member missing.
-  static constexpr Feature kRaiseByMajority = {.cluster_version = kRevisionRaise.cluster_version,
-                                               .record = kRevisionRaise.record,
-                                               .consent = Consent::kMajority,
-                                               .message = "a member cannot raise the revision"};
-  absl::Status status = errand_.Await([this](Features::Done done) {
-    member_.features->Require(kRaiseByMajority, std::move(done));
-  });
+  // An earlier leader may have raised it already.
+  absl::Status status = errand_.CatchUp(*member_.pipeline);
   if (member_.machine->incarnation() != 0 || IsFirstRevisionRaised(*member_.machine))
     return absl::OkStatus();
   const int64_t revision =
       protocol::RevisionOfTime(absl::ToUnixMillis(member_.runtime->WallTime()));
-  if (status.ok() && revision <= member_.machine->applied_state().revision)
-    status = absl::FailedPreconditionError("the revision is ahead of this member's clock");
-  if (absl::IsFailedPrecondition(status)) {
-    LOG_WARN("another restore may have used the same revisions, so restart etcd clients: {}",
-             base::Message(status));
+  if (status.ok() && revision <= member_.machine->applied_state().revision) {
+    LOG_WARN(
+        "another restore may have used the same revisions, so restart etcd clients: the revision "
+        "is ahead of this member's clock");
     return absl::OkStatus();
   }
   if (auto record = FirstRevisionCommand(data_dir_, revision); status.ok() && record.has_value())

@@ -4,7 +4,6 @@
 
 #include <utility>
 
-#include "server/features/features.h"
 #include "wire/etcd/call_terms.h"
 #include "wire/grpc/grpc_status.h"
 
@@ -33,11 +32,7 @@ UnaryReactor* RevisionService::Raise(CallContext* context,
     response->mutable_header()->set_revision(member_.machine->applied_state().revision);
     reactor->Finish(ToGrpc(result.status));
   };
-  member_.features->Require(kRevisionRaise,
-                            [this, command, reactor, answer](const absl::Status& agreed) mutable {
-                              if (!agreed.ok()) return reactor->Finish(ToGrpc(agreed));
-                              member_.pipeline->Propose(std::move(command), answer);
-                            });
+  member_.pipeline->Propose(std::move(command), answer);
   return reactor;
 }
 

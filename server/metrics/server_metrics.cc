@@ -157,7 +157,7 @@ void ServerMetrics::RegisterStore() {
   registry_.AddCounter("holdfast_store_flushes_total",
                        "Store flushes started in order to truncate the Raft log.",
                        &storage_->flushes);
-  registry_.AddGauge("holdfast_store_format", "The format that the store writes: 2, 3 or 4.",
+  registry_.AddGauge("holdfast_store_format", "The format that the store writes.",
                      [machine] { return Number(machine->store_format()); });
   registry_.AddGauge("holdfast_log_bytes", "Bytes of the Raft log on disk.",
                      [log = log_] { return Number(log->disk_bytes()); });

@@ -1,7 +1,6 @@
 // The checks that a put with attributes (an expiry or metadata) must pass before it is proposed.
-// The store must have format 4, the on-disk format that can hold attributes, and a TTL must be
-// converted to an absolute time. The gate is "open" once the store has that format and this member
-// is ready to estimate the cluster's time. server/expiry/ implements this interface.
+// A TTL must be converted to an absolute time. The gate is "open" once this member is ready to
+// estimate the cluster's time. server/expiry/ implements this interface.
 //
 // Thread-safe.
 #pragma once
@@ -14,7 +13,6 @@
 #include "etcd/rpc.pb.h"
 #include "holdfast/command.pb.h"
 #include "server/request/cluster_time.h"
-#include "wire/caller.h"
 
 namespace holdfast::server {
 
@@ -30,14 +28,11 @@ class AttributeGate {
 
   // If this returns true, a write can skip Open and go straight to Resolve.
   virtual bool IsOpen() const = 0;
-  // Opens the gate for a write, which raises the store's format irreversibly if necessary. Exactly
-  // one of `put` and `txn` is set. Never blocks, and calls `done` once. After an error the write is
+  // Waits until the gate is open. Never blocks, and calls `done` once. After an error the write is
   // not proposed, and the error never suggests that it might have taken effect. OK means that the
-  // write may go on to Resolve. The format is raised only if `caller` is permitted to make the
-  // write. `caller` is copied, but the request must stay valid until `done` is called.
+  // write may go on to Resolve.
   using Done = absl::AnyInvocable<void(absl::Status) &&>;
-  virtual void Open(const Caller& caller, const etcdserverpb::PutRequest* put,
-                    const etcdserverpb::TxnRequest* txn, Done done) = 0;
+  virtual void Open(Done done) = 0;
   // Converts the command's puts to the form that is stored in the Raft log, with an expiry time in
   // place of each TTL. It fails only if there is a TTL and the members' clocks are unknown or
   // disagree. REQUIRES: the gate has been opened.

@@ -6,6 +6,7 @@
 
 #include "base/user_text.h"
 #include "holdfast/command.pb.h"
+#include "server/apply/cluster_version.h"
 #include "server/metrics/metrics.h"
 #include "server/rollouts/timing.h"
 
@@ -82,7 +83,7 @@ RolloutCache::State RolloutCache::Recent() const {
 }
 
 absl::StatusOr<RolloutCache::State> RolloutCache::Current() {
-  if (member_.machine->level() < kStagedRollouts.cluster_version) return Recent();
+  if (!VersionRules::Of(member_.machine->level()).reserves_staging_keys) return Recent();
   const std::lock_guard reading(read_mutex_);
   // The version is read first, so that the data read after it is at least as new.
   const uint64_t version = member_.machine->staging_version();

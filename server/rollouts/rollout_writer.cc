@@ -6,7 +6,6 @@
 #include "absl/strings/ascii.h"
 #include "base/log.h"
 #include "base/user_text.h"
-#include "server/features/features.h"
 #include "server/request/write_metadata.h"
 
 namespace holdfast::server {
@@ -31,10 +30,6 @@ void LogRollout(const v1::Rollout& rollout) {
 absl::Status ErrPlanConflict() {
   return absl::AbortedError(
       "holdfast: the rollout or its keys keep changing; nothing was written: try again");
-}
-
-absl::Status RolloutWriter::Require(const Feature& feature) {
-  return waits_.Await([&](auto done) { member_.features->Require(feature, done); });
 }
 
 absl::Status RolloutWriter::CatchUp() { return waits_.CatchUp(*member_.pipeline); }

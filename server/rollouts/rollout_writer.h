@@ -11,7 +11,6 @@
 
 #include "absl/functional/function_ref.h"
 #include "absl/status/statusor.h"
-#include "server/apply/feature_table.h"
 #include "server/apply/state_machine.h"
 #include "server/request/admission.h"
 #include "server/request/background_task.h"
@@ -34,10 +33,6 @@ class RolloutWriter {
 
   // Makes all current and future waits return ErrStopped.
   void Stop() { waits_.Stop(); }
-  // A blocking version of Features::Require, which raises the cluster version for a feature.
-  // Returns FailedPrecondition if a member does not support the feature or does not confirm that it
-  // does.
-  absl::Status Require(const Feature& feature);
 
   // Waits until this member has applied every write that was acknowledged before the call.
   absl::Status CatchUp();

@@ -12,7 +12,6 @@
 #include "base/user_text.h"
 #include "holdfast/auth.pb.h"
 #include "server/apply/apply_staging.h"
-#include "server/features/features.h"
 #include "server/request/write_metadata.h"
 #include "server/rollouts/limit_plans.h"
 #include "server/rollouts/limited_prefixes.h"
@@ -89,7 +88,7 @@ v1::Rollout RolloutsService::WithoutInternalFields(v1::Rollout rollout) {
   rollout.clear_failures();
   rollout.clear_is_suspected();
   rollout.clear_awaited_jobs();
-  rollout.clear_saved_reports();
+  rollout.DiscardUnknownFields();  // Other releases store fields that callers must not see.
   rollout.clear_chosen_services();
   rollout.clear_released();
   rollout.clear_working_services();
@@ -214,7 +213,6 @@ absl::Status RolloutsService::SetRule(CallContext& context, const v1::SetRuleReq
   absl::Status status = parts_.writer->CatchUp();
   if (status.ok()) status = MaySetRule(PermissionsOf(context), RuleKey(rule->prefix()));
   if (status.ok()) status = CheckNoCredentials(rule->prefix());
-  if (status.ok()) status = RaiseClusterVersion(kStagedRollouts);
   if (!status.ok()) return status;
   const absl::StatusOr<RolloutCache::State> state = parts_.cache->Current();
   absl::StatusOr<RolloutPlan> plan = state.ok() ? PlanSetRule(**state, *rule) : state.status();
@@ -233,9 +231,7 @@ absl::Status RolloutsService::SetLimits(CallContext& context, const v1::SetLimit
   const LimitRules::Shared rules = parts_.machine->limits();
   const LimitRules none;
   absl::StatusOr<RolloutPlan> plan = PlanSetLimits(rules != nullptr ? *rules : none, request);
-  const Feature& feature = request.limits().max_bytes_per_second() > 0 ? kByteRates : kPrefixLimits;
-  status = plan.ok() ? RaiseClusterVersion(feature) : plan.status();
-  return status.ok() ? Write(context, *std::move(plan), response->mutable_header()) : status;
+  return plan.ok() ? Write(context, *std::move(plan), response->mutable_header()) : plan.status();
 }
 
 absl::Status RolloutsService::CheckNoCredentials(const std::string& prefix) const {
@@ -246,14 +242,6 @@ absl::Status RolloutsService::CheckNoCredentials(const std::string& prefix) cons
       "holdfast: {} cannot be staged, because {} mirrors keys of it as credentials, with a "
       "fail-closed policy or as accounts, and a revocation must take effect at once",
       base::EscapeForMessage(prefix), base::EscapeForMessage(found.begin()->second)));
-}
-
-absl::Status RolloutsService::RaiseClusterVersion(const Feature& feature) const {
-  absl::Status foreign = CheckNoForeignKeys(*parts_.machine->store()->NewView());
-  // The cluster version is checked after the keys, because another member may have raised it and
-  // written them in the meantime.
-  if (!foreign.ok() && !parts_.features->IsEnabled(kStagedRollouts)) return foreign;
-  return parts_.writer->Require(feature);
 }
 
 absl::Status RolloutsService::RemoveRule(CallContext& context, const v1::RemoveRuleRequest& request,

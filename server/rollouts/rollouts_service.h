@@ -113,7 +113,6 @@ class RolloutsService : public RpcService {
   absl::StatusOr<RolloutCache::State> NewestState() const;
   CallerPermissions PermissionsOf(const CallContext& context) const;
   absl::Status CheckNoCredentials(const std::string& prefix) const;
-  absl::Status RaiseClusterVersion(const Feature& feature) const;
   // Starts the waiting proposal of the key's prefix, unless a rollout is in progress. It is defined
   // in proposals.cc, like Propose and Preview.
   void StartIfIdle(const std::string& key) const;

@@ -20,7 +20,6 @@ namespace holdfast::server {
 
 class Admission;
 class ClientAccess;
-class Features;
 class KvStateMachine;
 class Peers;
 class RequestPipeline;
@@ -38,7 +37,6 @@ struct MemberContext {
   RequestPipeline* pipeline = nullptr;  // Runs proposals and linearizable reads through Raft.
   Admission* admission = nullptr;       // Checks the member's state and the caller's permissions.
   Peers* peers = nullptr;               // Sends requests to the other members.
-  Features* features = nullptr;         // Enables a feature once all members support it.
   // Stops the process, because the store cannot be read or written. It returns only in tests.
   std::function<void(const absl::Status&)> on_fatal = [](const absl::Status&) {};
   ClientAccess* access = nullptr;  // Remembers rejected clients. It may be null.

@@ -8,7 +8,7 @@
 #include "base/check.h"
 #include "base/strings.h"
 #include "base/user_text.h"
-#include "server/apply/feature_table.h"
+#include "server/apply/cluster_version.h"
 
 namespace holdfast::server {
 namespace {
@@ -64,7 +64,7 @@ absl::StatusOr<Identity> IdentityOf(const Config& config, const DataDir::Owner& 
     return absl::FailedPreconditionError(
         fmt::format("{} has cluster version level {}, and this holdfastd supports levels up to {}: "
                     "start the release that wrote it",
-                    config.data_dir, found.level, kMaxClusterVersion));
+                    config.data_dir, found.level, kNewestClusterVersion));
   }
   Identity identity;
   identity.cluster_id = found.cluster_id;

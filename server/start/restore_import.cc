@@ -26,8 +26,8 @@
 #include "base/user_text.h"
 #include "protocol/store_order.h"
 #include "server/apply/apply_command.h"
+#include "server/apply/cluster_version.h"
 #include "server/apply/db_directory.h"
-#include "server/apply/feature_table.h"
 #include "server/apply/lease_record.h"
 #include "server/apply/staging_records.h"
 #include "server/members/first_revision.h"
@@ -183,14 +183,6 @@ class Importer {
 
   absl::Status Run(uint64_t cluster_id);
   absl::Status Finish(const storage::AppliedState& state) { return store_->Finish(state); }
-  // After Run: the cluster version that the keys need, apart from users and roles.
-  uint32_t level() const {
-    return has_byte_rates_   ? kByteRates.cluster_version
-           : has_limits_     ? kPrefixLimits.cluster_version
-           : has_rules_      ? kStagedRollouts.cluster_version
-           : has_attributes_ ? kKeyAttributes.cluster_version
-                             : 0;
-  }
 
  private:
   absl::Status OpenStore();
@@ -201,20 +193,20 @@ class Importer {
   absl::Status TakeEvents(const backup::v1::Revisions& revisions);
   absl::Status WriteLeases();
   absl::Status WriteAuth();
-  void NoteFeatures(const storage::KeyValueView& kv) {
+  void NoteContents(const storage::KeyValueView& kv) {
     if (kv.key.starts_with(kLimitKeys)) {
       v1::PrefixLimits limits;
-      has_limits_ = true;
-      has_byte_rates_ |= ParseStagingRecord(kv.value, &limits) && limits.has_max_bytes_per_second();
+      contents_.has_limits = true;
+      contents_.has_byte_rates |=
+          ParseStagingRecord(kv.value, &limits) && limits.has_max_bytes_per_second();
     }
-    has_rules_ |= has_limits_ || DecodeRule(kv.key, kv.value).has_value();
-    has_attributes_ |= kv.expires != 0 || !kv.metadata.empty();
+    contents_.has_rules |= contents_.has_limits || DecodeRule(kv.key, kv.value).has_value();
   }
   absl::Status Put(const mvccpb::KeyValue& kv) {
     const storage::KeyValueView record = {
         kv.key(),     kv.value(), kv.create_revision(),  kv.mod_revision(),
         kv.version(), kv.lease(), kv.holdfast_expires(), kv.holdfast_metadata()};
-    NoteFeatures(record);
+    NoteContents(record);
     return store_->Put(record);
   }
 
@@ -227,10 +219,7 @@ class Importer {
   backup::v1::Header header_;          // of the file before
   std::map<int64_t, int64_t> leases_;  // id -> TTL in seconds
   AuthImport auth_;
-  bool has_limits_ = false;
-  bool has_byte_rates_ = false;
-  bool has_rules_ = false;  // A staged prefix stays staged after a restore.
-  bool has_attributes_ = false;
+  RestoredContents contents_;
 };
 
 absl::Status Importer::Run(uint64_t cluster_id) {
@@ -240,12 +229,9 @@ absl::Status Importer::Run(uint64_t cluster_id) {
     storage::KeyValueView rule = {};
     rule.key = key;
     rule.value = value;
-    NoteFeatures(rule);
+    NoteContents(rule);
   }
-  if (plan_.merged_from.had_attributes) {
-    has_attributes_ = true;
-    store_->UseAttributes();
-  }
+  if (plan_.merged_from.had_attributes) store_->UseAttributes();
   std::string id;
   base::AppendBigEndian64(id, cluster_id);
   if (absl::Status status = store_->PutMeta(kMetaClusterId, id); !status.ok()) return status;
@@ -267,7 +253,7 @@ absl::Status Importer::OpenStore() {
   auto store = freed_.records == 0
                    ? MvccImport::Open(options_)
                    : MvccImport::Resume(options_, [&](const storage::KeyValueView& kv) {
-                       NoteFeatures(kv);
+                       NoteContents(kv);
                        ++found;
                      });
   if (!store.ok()) return store.status();
@@ -389,8 +375,10 @@ absl::Status Importer::WriteLeases() {
 absl::Status Importer::WriteAuth() {
   if (plan_.without_users) auth_.DropUsers();
   absl::StatusOr<AuthTables> tables = std::move(auth_).Finish(plan_.root_password_hash);
-  if (!tables.ok() || (tables->never_modified() && !has_rules_)) return tables.status();
-  tables->state.set_level(has_rules_ ? level() : kTokenMaintenance.cluster_version);
+  if (!tables.ok()) return tables.status();
+  contents_.has_users = !tables->never_modified();
+  if (contents_.ClusterVersion() == 0) return absl::OkStatus();
+  tables->state.set_level(contents_.ClusterVersion());
   LOG_INFO("restoring {} user(s) and {} role(s); auth is {}", tables->users().size(),
            tables->roles().size(), tables->enabled() ? "on" : "off");
   return WriteAuthTables(*tables, [this](const std::string& key, const std::string& value) {
@@ -400,19 +388,9 @@ absl::Status Importer::WriteAuth() {
 
 absl::Status ImportData(const RestorePlan& plan, const std::string& data_dir,
                         const ImportedFrames& freed, const Identity& identity,
-                        const storage::MvccStore::Options& options, const RestoreStep& step,
-                        uint32_t agreed_level) {
+                        const storage::MvccStore::Options& options, const RestoreStep& step) {
   Importer importer(plan, RestoreDir(data_dir), freed, options, step);
   if (absl::Status status = importer.Run(identity.cluster_id); !status.ok()) return status;
-  if (importer.level() > agreed_level) {
-    return absl::FailedPreconditionError(fmt::format(
-        "the backup has {}, which --store-format=2 does not allow: start the member '{}' without "
-        "that flag, or restore an earlier backup",
-        importer.level() >= kPrefixLimits.cluster_version     ? "limits on prefixes"
-        : importer.level() == kStagedRollouts.cluster_version ? "rules for staged prefixes"
-                                                              : "keys with an expiry or metadata",
-        base::EscapeForMessage(plan.name)));
-  }
   const int64_t revision = plan.revision + plan.bump_revision;
   return importer.Finish({.index = kFirstIndex,
                           .term = kFirstTerm,
@@ -515,7 +493,7 @@ bool IsLogOfRestore(const storage::RecoveredLog& log) {
 
 absl::Status ImportRestore(const RestorePlan& plan, const std::string& data_dir, const DataDir& dir,
                            const Identity& identity, storage::MvccStore::Options store,
-                           const RestoreStep& step, uint32_t agreed_level) {
+                           const RestoreStep& step) {
   const auto at = [&step](const char* name) {
     if (step) step(name);
   };
@@ -532,7 +510,7 @@ absl::Status ImportRestore(const RestorePlan& plan, const std::string& data_dir,
   if (!directory.ok()) return ImportError(dir.db_dir(), RestoreDir(data_dir), directory.status());
   store.dir = directory->current();
   at("opened");
-  if (absl::Status status = ImportData(plan, data_dir, *freed, identity, store, step, agreed_level);
+  if (absl::Status status = ImportData(plan, data_dir, *freed, identity, store, step);
       !status.ok()) {
     return status;
   }

@@ -44,7 +44,6 @@
 
 #include "absl/status/status.h"
 #include "absl/status/statusor.h"
-#include "server/apply/feature_table.h"
 #include "server/config/config.h"
 #include "server/config/data_dir.h"
 #include "server/start/identity.h"
@@ -111,10 +110,8 @@ using RestoreStep = std::function<void(const char* step)>;
 
 // Carries the plan out. `dir` is open, of `identity`. DataLoss: a file is not what the plan says
 // (no storage::Damage: it is not the member's own data); the text says to restore again.
-// FailedPrecondition: the backup needs a level above `agreed_level` (Store V2); the plan is kept.
 absl::Status ImportRestore(const RestorePlan& plan, const std::string& data_dir, const DataDir& dir,
                            const Identity& identity, storage::MvccStore::Options store,
-                           const RestoreStep& step = {},
-                           uint32_t agreed_level = kMaxClusterVersion);
+                           const RestoreStep& step = {});
 
 }  // namespace holdfast::server

@@ -61,7 +61,7 @@ Problems FindUnguardedAccounts(const MemberContext& member,
     const std::string shown = base::EscapeForMessage(prefix);
     AddProblem({"unguarded-accounts", shown,
                 fmt::format("one mistaken write can delete all accounts under {}", shown),
-                "While all members are up, set the guard against a mass deletion",
+                "Set the guard against a mass deletion",
                 base::ShellLine("holdfastctl rule limit", shown == prefix ? prefix : "PREFIX",
                                 fmt::format("--max-delete {}%", protocol::kAccountsDeletePercent))},
                &problems);

@@ -64,23 +64,6 @@ TEST_F(AuthMaintenanceTest, TheLeaderRotatesOnceInThirtyDays) {
   EXPECT_EQ(Get(ann), "OK");
 }
 
-TEST_F(AuthMaintenanceTest, ClusterVersionOneIsRaisedOnlyOnRequest) {
-  Apply({"kind: RAISE_LEVEL level: 1"});
-  EnableAuthWithUsers();
-  AdvanceLoggedTime(AuthMaintenance::kKeyLifetimeMs);
-  auth_->RunBackgroundTasks();
-  root_ = Login("root", "pw-root");
-  EXPECT_EQ(Call(root_, "Access.EndTokens", "user: 'nobody'"), "9 etcdserver: user name not found");
-  AllowVersionRaise(false);
-  EXPECT_THAT(Call(root_, "Access.RotateKey"),
-              ::testing::StartsWith("9 holdfast: before the first use of"));
-  EXPECT_EQ(machine_->level(), kUsers.cluster_version);
-  EXPECT_EQ(key_number(), 1u);
-  AllowVersionRaise(true);
-  EXPECT_EQ(Call(root_, "Access.RotateKey"), "OK");
-  EXPECT_EQ(machine_->level(), kUserMarkerKeys.cluster_version);
-}
-
 TEST_F(AuthMaintenanceTest, EndTokensClosesStreamsAndKeepsPasswords) {
   EnableAuthWithUsers();
   EXPECT_EQ(Call(root_, "Access.EndTokens"), "3 holdfast: specify either one user or all users");

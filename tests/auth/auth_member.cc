@@ -92,8 +92,6 @@ AuthMember::AuthMember()
   pipeline_->SetNode(&node_);
   member_ = {base::Runtime::System(), {11, FakeNode::kSelf}, &node_, machine_.get(),
              pipeline_.get(),         &admission_,           &peers_};
-  AllowVersionRaise(true);
-  member_.features = &*features_;
   auth_ = std::make_unique<Auth>(AuthHost{member_, [this] { return is_replaying_log_; }},
                                  Auth::Options{.data_dir = dir_.path(),
                                                .identities = {.token_ttl = absl::Minutes(1)},

@@ -92,11 +92,6 @@ class AuthMember : public ::testing::Test {
   void Apply(const std::vector<std::string>& commands, KvStateMachine* to = nullptr);
   // Applies the commands when the member next requests a read index or makes a proposal.
   void ApplyOnCatchUp(const std::vector<std::string>& commands);
-  // Sets whether this member allows the cluster version to be raised. That version decides which
-  // features the members may use.
-  void AllowVersionRaise(bool allowed) {
-    features_.emplace(member_, allowed ? kMaxClusterVersion : 0);
-  }
   // Leaves the member without a leader, with data of the given age.
   void LoseQuorum(absl::Duration age);
   // Does all pending work of the watch hub, which has no threads in this fixture.
@@ -109,7 +104,6 @@ class AuthMember : public ::testing::Test {
   Admission admission_;
   const std::unique_ptr<Messenger> messenger_ = Messenger::Start({}).value();
   Peers peers_{{11, LaggingNode::kSelf}, &node_, messenger_.get()};
-  std::optional<Features> features_;
   MemberContext member_;
   bool is_replaying_log_ = false;  // Tells auth_ that the member is replaying its Raft log.
   std::unique_ptr<Auth> auth_;

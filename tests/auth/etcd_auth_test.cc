@@ -234,16 +234,6 @@ TEST_F(EtcdAuth, ALocalCallHasThePermissionsOfItsCaller) {
   channel->Stop();
 }
 
-TEST_F(EtcdAuth, NothingIsProposedUntilAllSupportTheClusterVersion) {
-  const Index before = machine_->applied();
-  CallAsRoot("AuthDisable");
-  EXPECT_EQ(Call({}, "Auth.UserDelete", "name: 'x'"), "9 etcdserver: user name not found");
-  AllowVersionRaise(false);
-  EXPECT_THAT(Call({}, "Auth.RoleAdd", "name: 'r'"),
-              ::testing::StartsWith("9 holdfast: before the first use of"));
-  EXPECT_EQ(machine_->applied(), before);
-}
-
 TEST_F(EtcdAuth, AMemberThatReplaysItsLogServesNoReads) {
   is_replaying_log_ = true;
   EXPECT_THAT(Call({}, "KV.Range", kStaleGet), StartsWith("14 holdfast: RIGHTS_TOO_OLD"));

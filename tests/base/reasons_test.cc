@@ -21,7 +21,7 @@ TEST(Reasons, EachReleasedMessageHasExactlyItsOwn) {
       {kResponseTooOld, "holdfast: answer would be 900 ms old, older than"},
       {kPermissionsTooOld, "holdfast: RIGHTS_TOO_OLD: this member's are older"},
       {kLoginTooNew, "holdfast: this login is newer than this member's data"},
-      {kOldStoreFormat, "holdfast: nothing was changed: upgrade b and remove --store-format=2"},
+      {kMemberRemoved, "this member was removed from the cluster, says member 2"},
       {kNotSent, "holdfast: not sent: no member is reachable"},
       {kMassDeletion, "it deletes 9 of 10 keys (limit 50 %)"},
       {kSuddenGrowth, "it grows the data from 10 to 9000 bytes (limit 2 times)"},

@@ -273,7 +273,7 @@ CommandResult RunHoldfastctl(std::vector<std::string> arguments) {
   std::ostringstream errors;
   const int code =
       ctl::RunCommandLine(static_cast<int>(argv.size()), argv.data(),
-                          {input, output, errors, /*terminal=*/false, ctl::Io::Sink::kPipe});
+                          {input, output, errors, /*terminal=*/false, /*out_is_terminal=*/false});
   return {code, output.str(), errors.str()};
 }
 

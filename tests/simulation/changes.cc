@@ -19,7 +19,6 @@ constexpr uint64_t kAppKeys = 3;
 // may be restarting.
 constexpr absl::Duration kApprovalTime = absl::Seconds(8);
 
-const State kRuleRejected("a member with --store-format=2 prevents a rule");
 const State kDeletionRolledBack("the deletion of all configuration is rolled back");
 const State kGrowthApproved("an approval lifts the growth guard");
 const State kRolledBack("a rollback succeeds");
@@ -189,12 +188,8 @@ void SetUpConfiguration(World& world) {
                                          "--step-time=" + absl::FormatDuration(kStepTime),
                                          "--watch-time=25s",
                                          "--give-up-after=30s"};
-  if (!world.settings.keeps_format) {
-    world.Require("the rule", [&] { return world.Run(rule).ok(); });
-    world.is_staged = true;
-  } else if (Judge<"G12/feature-is-used">().Expect(!world.Run(rule).ok(), "a rule was set")) {
-    kRuleRejected.Reach();
-  }
+  world.Require("the rule", [&] { return world.Run(rule).ok(); });
+  world.is_staged = true;
 }
 
 void ChangeWell(World& world, Dice dice) {

@@ -159,7 +159,6 @@ std::vector<std::string> Cluster::FlagsOf(const Member& member) const {
   for (const char* limit : {"--cache-bytes=1M", "--mirror-loads=4", "--mirror-rate-bytes=1M",
                             "--snapshot-rate-bytes=1M", "--watch-progress-notify-interval=1s"})
     add_if(settings_.small_limits, limit);
-  add_if(settings_.keeps_format && &member == &machines_.front(), "--store-format=2");
   add_if(settings_.small_log, "--snapshot-count=100");
   add_if(settings_.small_log, "--log-bytes=1M");
   add_if(settings_.small_quota, fmt::format("--quota-backend-bytes={}", kSmallQuotaBytes));

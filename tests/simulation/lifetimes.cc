@@ -24,7 +24,6 @@ const State kLeaseExpires("a lease expires");
 const State kLeaseOutlivesFault("a lease is renewed through a fault");
 const State kKeyExpires("a key expires");
 const State kKeyExpiresWithWrongClock("a key expires while a member's clock is wrong");
-const State kExpiryRejected("a member with --store-format=2 prevents an expiry");
 
 void HoldLease(World& world, const std::vector<Endpoint>& endpoints, Dice& dice) {
   const absl::Duration ttl = absl::Seconds(dice.Pick({3, 5, 10}));
@@ -183,11 +182,7 @@ void StartExpiringWriter(World& world, Dice dice) {
       // Some keys are written again before they expire.
       put.set_key(kExpiring + (own.OneIn(2) ? put.value() : fmt::format("k{}", own.Below(2))));
       put.set_holdfast_ttl(static_cast<int64_t>(1 + own.Below(20)));
-      const ObservedWrite::Outcome outcome = PutAndRecord(world, own.Pick(endpoints), put).outcome;
-      if (!world.settings.keeps_format) continue;
-      if (outcome == ObservedWrite::Outcome::kRejected) kExpiryRejected.Reach();
-      Judge<"G12/feature-is-used">().Expect(outcome != ObservedWrite::Outcome::kDone,
-                                            "{} was written with an expiry", put.key());
+      PutAndRecord(world, own.Pick(endpoints), put);
     }
   });
 }

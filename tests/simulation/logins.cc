@@ -123,8 +123,6 @@ void DisableAccount(World& world, Dice /*dice*/) {
   if (result.ok()) world.logins.disabled_at = Now();
   Judge<"G19/revocation-is-refused">()
       .Unless(!world.IsHealthy(began, Now()), kDuringFault)
-      .Unless(world.settings.keeps_format && world.MayLackSpace(Now() - kHealingTime, Now()),
-              "G12 forbids the cluster version that the reserve needs")
       .When(world.MayLackSpace(Now() - kHealingTime, Now()), "store-is-full")
       .Expect(result.ok(), "{}", result.errors);
 }

@@ -232,9 +232,8 @@ void OverwriteLimitedPrefix(World& world, Dice dice) {
     Sleep(absl::Milliseconds(50));
   }
   const absl::Status status = client.Range(read).status;
-  Judge<"G19/limited-writer-erases-history">()
-      .Unless(world.settings.keeps_format, "G12 forbids the cluster version that limits need")
-      .Expect(limit.ok() && status.ok(), "{}{}", limit.errors, status.ToString());
+  Judge<"G19/limited-writer-erases-history">().Expect(limit.ok() && status.ok(), "{}{}",
+                                                      limit.errors, status.ToString());
 }
 
 void RewriteOnSmallDisk(World& world, Dice dice) {

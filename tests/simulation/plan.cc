@@ -83,7 +83,6 @@ class Planner {
     s.delays_threads = dice_.OneIn(2);
     s.auth = Wants(Theme::kAccess, s.theme == Theme::kRecovery ? 3 : 8);
     s.limits_guest = s.auth && dice_.OneIn(3);
-    s.keeps_format = is_mixture && !changes_members && dice_.OneIn(10);
     s.small_log = dice_.OneIn(2);
     s.small_quota = s.theme == Theme::kSpace && dice_.OneIn(2);
     s.compacts_by_time = dice_.OneIn(s.theme == Theme::kSpace ? 2 : 8);
@@ -330,7 +329,6 @@ const std::map<std::string_view, bool Settings::*>& SettingFlags() {
       {"distant", &Settings::distant},
       {"fleet", &Settings::fleet},
       {"has_spare_host", &Settings::has_spare_host},
-      {"keeps_format", &Settings::keeps_format},
       {"large_prefixes", &Settings::large_prefixes},
       {"limits_guest", &Settings::limits_guest},
       {"small_limits", &Settings::small_limits},

@@ -64,9 +64,6 @@ struct Settings {
   // Whether the permissions of the user `guest` have an age limit, so that a member with older data
   // rejects the user.
   bool limits_guest = false;
-  // Whether the first member has --store-format=2, which keeps the cluster from moving to a newer
-  // store format.
-  bool keeps_format = false;
   bool small_log = false;         // Sets --snapshot-count=100 and --log-bytes=1M.
   bool small_quota = false;       // Sets a quota of 10 MiB.
   bool compacts_by_time = false;  // Sets --auto-compaction-retention=20s.

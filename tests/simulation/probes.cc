@@ -1,6 +1,5 @@
-// Steps and checks that act like a monitoring system. They check the members' readiness (G15),
-// their store format (G12), and at the end whether all members have the same data (G2). They also
-// read the services' disk caches.
+// Steps and checks that act like a monitoring system. They check the members' readiness (G15), and
+// at the end whether all members have the same data (G2). They also read the services' disk caches.
 #include <set>
 
 #include <nlohmann/json.hpp>
@@ -30,13 +29,6 @@ void ProbeReadiness(World& world, const Member* member) {
   Judge<"G13/member-is-not-ready">()
       .Unless(!world.IsHealthy(began, Now()), kDuringFault)
       .Expect(status == 200, "/readyz of {} returned {}", member->name(), status);
-}
-
-void CheckFormat(const Member* member) {
-  const HttpResult metrics = CallHttp(member->Address(), "GET /metrics");
-  Judge<"G12/format-has-risen">().Expect(
-      metrics.body.find("\nholdfast_store_format 2\n") != std::string::npos,
-      "the store of {} no longer has format 2", member->name());
 }
 
 }  // namespace
@@ -112,7 +104,6 @@ void CompareMembers(World& world) {
   Judge<"G2/hashes-differ">().Expect(hashes.size() == 1, "at revision {}", timeline.last());
   Sleep(absl::Seconds(1));
   world.history_is_complete = true;
-  if (world.settings.keeps_format) std::ranges::for_each(world.cluster.Members(), CheckFormat);
 }
 
 }  // namespace holdfast::simulation

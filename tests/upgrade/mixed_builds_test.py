@@ -12,7 +12,7 @@ import unittest
 from pathlib import Path
 
 from harness.members import KEY, Member
-from harness.programs import KEEP_FORMAT, NEW
+from harness.programs import NEW
 from harness.waiting import PATIENCE, eventually
 from peers.under_load import ClusterUnderLoad, encoded, main
 
@@ -52,7 +52,7 @@ class MixedBuilds(ClusterUnderLoad):
     def assert_bulk_is(self, expected: list[dict], member: Member) -> None:
         self.assertTrue(member.call("kv/range", **BULK)["kvs"] == expected, member.name)
 
-    def move_data_directories(self) -> None:
+    def test_data_directories_move(self) -> None:
         self.writers.start(self.found(NEW, OTHER, NEW))
         ids = [member.id() for member in self.members]
         for end in (Member.stop, Member.kill, Member.stop):
@@ -68,13 +68,6 @@ class MixedBuilds(ClusterUnderLoad):
                 self.assert_bulk_is(expected, member)
         self.assertEqual([member.id() for member in self.members], ids)
         self.verify_history()
-
-    def test_data_directories_move(self) -> None:
-        self.move_data_directories()
-
-    def test_data_directories_of_store_format_2_move(self) -> None:
-        self.flags.append(KEEP_FORMAT)
-        self.move_data_directories()
 
     def catch_up_and_kill(self, leading: Path) -> None:
         leader, _, behind = self.start_with_stable_leader(leading, leading, opposite(leading))

@@ -2,7 +2,6 @@
 """Tests keys with an expiry and metadata on real members, by the rules of docs/internals/expiry.md.
 
 expiry_test.py BUILD_DIR SOURCE_DIR [TEST...]     (built: holdfastd, holdfastctl, holdfast-agent)
-With HOLDFAST_OLD_RELEASES, it also tries a cluster that has a member of release 0.12.0.
 """
 
 import fcntl
@@ -12,9 +11,7 @@ import sys
 import time
 
 from agent.agents import BUILD, ENVIRONMENT, SOURCE, holdfastctl, main, run
-from agent.calls import Refusal
 from harness.members import ENTRIES_KEPT
-from harness.programs import NEW, RELEASE_0_12, needs_old_releases, old_program
 from harness.waiting import eventually
 from workers_kv.kv import MIB, KvTest
 
@@ -28,9 +25,6 @@ class ExpiryTest(KvTest):
     def attributes(self, client=None) -> dict:
         records = (client or self.store).get("/config/").body.kvs
         return {kv.key.decode(): (kv.holdfast_expires, kv.holdfast_metadata) for kv in records}
-
-    def store_format(self) -> str:
-        return self.store.ask("Status").trailers["holdfast-store-format"]
 
 
 class Clocks(ExpiryTest):
@@ -149,15 +143,11 @@ class Tools(ExpiryTest):
         super().setUp()
         self.start_store()
 
-    def test_the_format_changes_only_on_first_use(self):
-        self.ctl("put", "/config/k", "v")
-        eventually(lambda: self.store_format() == "3")
+    def test_a_bad_expiry_or_metadata_writes_nothing(self):
         for bad in ["--ttl", "0"], ["--ttl", ""], ["--expires", "3600"], ["--expires", "2020-01-01T00:00:00Z"],\
                 ["--metadata", "m" * 1025]:
             self.assertNotEqual(run("holdfastctl", "--endpoints", self.member.client, "put", "k", "v", *bad).returncode, 0)
-        self.assertEqual((self.store_format(), self.store.get("k").value), ("3", None))
-        self.ctl("put", "/config/k", "v", "--ttl", "1h")
-        self.assertEqual(self.store_format(), "4")
+        self.assertIsNone(self.store.get("k").value)
 
     def test_backups_keep_attributes(self):
         self.ctl("put", "/config/plain", "v")
@@ -263,21 +253,6 @@ class Members(ExpiryTest):
         self.member.clock.set_ahead(7200)
         eventually(lambda: late.metrics()["holdfast_expiring_keys"] == 0)
         self.assertIsNone(self.client(late.client).local("/config/k").value)
-
-    @needs_old_releases
-    def test_nothing_is_written_until_every_member_is_upgraded(self):
-        without_expiry = old_program(RELEASE_0_12)
-        new, _, old = self.found(NEW, NEW, without_expiry)
-        for member in new, old:
-            done = run("holdfastctl", "--endpoints", member.client, "put", "/config/k", "v", "--ttl", "1h")
-            self.assertRegex(done.stderr, "FAILED_PRECONDITION.*upgrade")
-        with self.assertRaisesRegex(Refusal, "FAILED_PRECONDITION"):
-            self.client(new.client).put("/config/k", "v", holdfast_ttl=60)
-        self.assertEqual(self.attributes(self.client(old.client)), {})
-        old.stop()
-        old.start()
-        self.settle()
-        self.client(new.client).put("/config/k", "v", holdfast_ttl=60)
 
 
 if __name__ == "__main__":

@@ -6,7 +6,7 @@
 #include <gmock/gmock.h>
 #include <gtest/gtest.h>
 
-#include "server/apply/feature_table.h"
+#include "server/apply/cluster_version.h"
 #include "server/apply/marker_keys.h"
 #include "server/changes/differences.h"
 #include "server/changes/history_list.h"
@@ -86,7 +86,7 @@ TEST_F(ChangePlans, RequestsThatMakeNoSenseAreRejected) {
 }
 
 TEST_F(ChangePlans, AChangeAfterThePreviewIsReportedWithItsAuthor) {
-  EnableAuth(kUserMarkerKeys.cluster_version);
+  EnableAuth(kNewestClusterVersion);
   user = "root";
   Put("a/k", "good");
   Put("a/k", "bad");
@@ -286,7 +286,7 @@ TEST_F(ChangePlans, ACompleteRollbackReplacesAnUnfinishedOne) {
 }
 
 TEST_F(ChangePlans, AUserOfOnePrefixChangesAndLearnsNothingElsewhere) {
-  EnableAuth(kUserMarkerKeys.cluster_version);
+  EnableAuth(kNewestClusterVersion);
   user = "root";
   Run("txn { success { request_put { key: 'a/k' } } success { request_put { key: 'b/secret' } } }");
   Put("b/secret", "later");
@@ -308,7 +308,7 @@ TEST_F(ChangePlans, AUserOfOnePrefixChangesAndLearnsNothingElsewhere) {
 }
 
 TEST_F(ChangePlans, PermissionsAreCheckedAtApply) {
-  EnableAuth(kUserMarkerKeys.cluster_version);
+  EnableAuth(kNewestClusterVersion);
   user = "a";
   Put("a/k", "1");
   const ChangePlan plan = Planned("undo: 2");
@@ -317,10 +317,10 @@ TEST_F(ChangePlans, PermissionsAreCheckedAtApply) {
 }
 
 TEST_F(ChangePlans, MarkersNeedPermissionInOldClusterVersionsAndPlainWrites) {
-  EnableAuth(kUserMarkerKeys.cluster_version - 1);
+  EnableAuth(2);
   user = "a";
   EXPECT_TRUE(absl::IsPermissionDenied(Accept("a/")));
-  RunAuth(fmt::format("kind: RAISE_LEVEL level: {}", kUserMarkerKeys.cluster_version));
+  RunAuth("kind: RAISE_LEVEL level: 3");
   EXPECT_TRUE(Accept("a/").ok());
   const auto own = Parse<command::v1::Command>("put { key: 'holdfast/accepted/b/' }");
   EXPECT_TRUE(absl::IsPermissionDenied(Apply(own).status));

@@ -1,19 +1,17 @@
 #!/usr/bin/env python3
-"""Tests revision metadata and the Changes service over HTTP, on real members and older releases.
+"""Tests revision metadata and the Changes service over HTTP, on real members.
 
 process_test.py BUILD_DIR [TEST...]     (built: holdfastd, holdfastctl)
-The cases with older releases need HOLDFAST_OLD_RELEASES (see tests/harness/programs.py).
 """
 
 import base64
-import itertools
 import json
 import subprocess
 import sys
 import unittest
 
 from harness.members import KEY, ROOT, Cluster, Member, Refusal
-from harness.programs import NEW, RELEASE_0_12, RELEASE_0_5, needs_old_releases, old_program
+from harness.programs import NEW
 from harness.waiting import PATIENCE, eventually
 
 
@@ -110,44 +108,7 @@ class ThisRelease(ChangeCluster):
                 change(a, call, one, serializable=True)
 
 
-@needs_old_releases
-class WithTheFirstRelease(ChangeCluster):
-    def test_a_rollback_works_during_an_upgrade_and_allows_a_downgrade(self):
-        old = old_program(RELEASE_0_5)
-        a, b, c = self.found(NEW, old, old)
-        b.put("bad")
-        self.assertNotIn("note", newest(a))
-        change(a, "restore", undo=3, why="half way")
-        self.assertEqual({member.get() for member in self.members}, {"secret"})
-        for program in (old, NEW):
-            a.stop()
-            a.start(program)
-            self.settle()
-            self.assertEqual(a.get(), "secret")
-            self.assertEqual(len({member.call("maintenance/hashkv", revision=4)["hash"] for member in (a, c)}), 1)
-        self.assertEqual(newest(a)["note"]["why"], "half way")
-
-
-@needs_old_releases
-class WithUsersOfAnOlderRelease(ChangeCluster):
-    def test_root_and_others_undo_through_either_release_during_an_upgrade(self):
-        a, b, c = self.found(*[old_program(RELEASE_0_12)] * 3)
-        one = self.enable_auth(a)
-        for member in (a, b, c):
-            member.stop()
-            member.start()
-            self.settle()
-            for through, token in itertools.product((a, c), (self.token, one)):
-                a.put("bad", one)
-                bad = newest(through, one, prefix=KEY)["revision"]
-                change(through, "restore", token, undo=bad)
-                self.assertEqual({other.get(one) for other in self.members}, {"secret"})
-            self.assertEqual(a.identity()["level"], 3)
-
-
-class AtClusterVersionTwo(ChangeCluster):
-    """A restored cluster with users has cluster version 2, like one from 0.9.0 or 0.10.0."""
-
+class AfterARestore(ChangeCluster):
     def ctl(self, *words):
         done = subprocess.run([NEW.with_name("holdfastctl"), f"--timeout={PATIENCE}s", *words],
                               env={}, stdin=subprocess.DEVNULL, capture_output=True, text=True,
@@ -174,32 +135,13 @@ class AtClusterVersionTwo(ChangeCluster):
         a.put("secret", self.token)
         return a.call("auth/authenticate", name="one", password="of one prefix")["token"]
 
-    def test_only_a_non_root_undo_raises_the_cluster_version_once_all_confirm(self):
+    def test_the_first_undo_without_root_needs_no_absent_member(self):
         one = self.restore_with_users()
         a, b, c = self.members
-
-        def put_bad():
-            a.put("bad", one)
-            return newest(a, one, prefix=KEY)["revision"]
-
-        change(a, "restore", self.token, undo=put_bad())
-        self.assertEqual(a.identity()["level"], 2)
-
         c.stop()
         a.await_ready()
-        bad = put_bad()
-        with self.assertRaisesRegex(Refusal, r"rollbacks without root.*start or remove c \("):
-            change(a, "restore", one, undo=bad)
-        self.assertEqual(a.get(one), "bad")
-        change(a, "restore", self.token, undo=bad)
+        change(a, "restore", one, undo=a.put("bad", one))
         self.assertEqual({member.get(one) for member in (a, b)}, {"secret"})
-        self.assertEqual(a.identity()["level"], 2)
-
-        c.start()
-        self.settle()
-        change(a, "restore", one, undo=put_bad())
-        self.assertEqual({member.get(one) for member in self.members}, {"secret"})
-        self.assertEqual({member.identity()["level"] for member in self.members}, {3})
 
 
 if __name__ == "__main__":

@@ -12,6 +12,7 @@
 
 #include "kv_test_util.h"
 #include "server/apply/db_directory.h"
+#include "server/rights/auth_tables.h"
 #include "tests/scratch_dir.h"
 #include "tests/storage/mvcc/copy_directory.h"
 
@@ -235,25 +236,22 @@ TEST(KvStateMachine, InstallsOneAfterTheOther) {
   EXPECT_THAT(Names(dir / "sm"), ElementsAre("current", "db-3"));
 }
 
-TEST(KvStateMachine, Format3IsOnTheDiskAtOnceAndTravelsWithACheckpoint) {
+// Auth G4: a member must know that it has users before it has replayed its log.
+TEST(KvStateMachine, TheFirstRoleIsOnTheDiskAtOnce) {
   ScratchDir dir;
   const auto machine = Open(dir / "sm");
-  EXPECT_FALSE(machine->has_segments());
-  ASSERT_TRUE(machine->Apply({Entry(1, "use_segments {}")}).ok());
-  EXPECT_TRUE(machine->has_segments());
+  Command command;
+  command.set_auth(Parse<auth::v1::Change>("kind: ADD_ROLE role: 'first'").SerializeAsString());
+  const auto entry = std::make_shared<storage::Entry>(
+      storage::Entry{.term = Term(2), .index = Index(1), .payload = command.SerializeAsString()});
+  ASSERT_TRUE(machine->Apply({entry}).ok());
   storage::CopyDirectoryInUse(dir / "sm", dir / "killed");
-  EXPECT_TRUE(Open(dir / "killed")->has_segments());
-
-  const auto checkpoint = machine->TakeCheckpoint().value();
-  const auto other = Open(dir / "other");
-  ASSERT_TRUE(other->InstallCheckpoint(checkpoint.dir, {Index(1), Term(2), ""}).ok());
-  EXPECT_TRUE(other->has_segments());
+  EXPECT_FALSE(Open(dir / "killed")->auth()->never_modified());
 }
 
 TEST(KvStateMachine, ACheckpointThatFailsLeavesNothing) {
   ScratchDir dir;
   const auto machine = Open(dir / "sm");
-  ASSERT_TRUE(machine->Apply({Entry(1, "use_segments {}")}).ok());
   Put(*machine, "a");
   fs::resize_file(dir / "sm/db-1/0000000000000000.history", 60);
   EXPECT_TRUE(absl::IsDataLoss(machine->TakeCheckpoint().status()));

@@ -11,7 +11,6 @@ import shutil
 
 from agent.agents import await_result, main, prefix, refusal_of
 from agent.calls import base64_of, connect, fetch
-from harness.programs import NEW, RELEASE_0_14, needs_old_releases, old_program
 from harness.waiting import PATIENCE, eventually
 from server.rollouts.staged import Staged, holdfast
 
@@ -103,16 +102,6 @@ class Sizes(Limited):
             self.assertEqual(self.limits()[0]["keys"], 0)
         self.limit("--max-rate=1", of="/kv/data/")
         self.assertEqual(put(3), 200)
-
-    @needs_old_releases
-    def test_an_older_member_prevents_limits_and_nothing_changes(self):
-        old, new, _ = self.found(old_program(RELEASE_0_14), NEW, NEW)
-        before = new.revision(), new.identity()
-        for member, reason in (old, "0.15.0 on every member"), (new, "upgrade a"):
-            self.endpoints = member.client
-            self.assertIn(reason, self.limit("--max-keys=1", code=REFUSED))
-        self.assertEqual((new.revision(), new.identity()), before)
-        old.put("still a member")
 
 
 class Guards(Limited):

@@ -8,7 +8,7 @@
 
 #include <fmt/format.h>
 
-#include "server/apply/feature_table.h"
+#include "server/apply/cluster_version.h"
 #include "server/apply/revision_metadata.h"
 #include "server/rollouts/past_rollouts.h"
 #include "server/rollouts/plans.h"
@@ -29,7 +29,7 @@ class StagedStore : public ::testing::Test, protected ChangeWorld {
     Run(fmt::format("cluster_birth {{ incarnation: {} }}", kIncarnation));
     Put("a/k", "old");
     Put("a/gone", "old");
-    RunAuth(fmt::format("kind: RAISE_LEVEL level: {}", kStagedRollouts.cluster_version));
+    RunAuth(fmt::format("kind: RAISE_LEVEL level: {}", kNewestClusterVersion));
     SetRule("");
   }
 
@@ -346,7 +346,7 @@ TEST_F(StagedStore, ARollbackIsNeverStaged) {
 }
 
 TEST_F(StagedStore, ProposingNeedsTheKeysAndPushingAPermissionOfItsOwn) {
-  EnableAuth(kUserMarkerKeys.cluster_version);
+  EnableAuth(kVersionWithoutReservedKeys);
   user = "b";
   EXPECT_THAT(Propose(PutOf("a/k", "new")), HasSubstr("permission denied"));
   user = "a";

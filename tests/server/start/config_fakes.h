@@ -130,7 +130,6 @@ class FakeMachine : public KvStateMachine {
   std::shared_ptr<const AuthTables> auth() const override { return std::make_shared<AuthTables>(); }
   Pinned Pin() const override { return {store_, store_->NewView(), auth()}; }
   uint32_t level() const override { return 0; }
-  bool has_segments() const override { return false; }
   uint64_t logged_time_ms() const override { return 0; }
 
   void set_member(uint64_t id, MemberAttributes attributes) {

@@ -74,12 +74,9 @@ class ServicesTest : public testing::Test {
   Admission admission_{base::Runtime::System(), &node_};
   TestPort port_;
   Peers peers_{kIds, &node_, port_.messenger()};
-  Features features_{{&clock_, kIds, &node_, &machine_, &pipeline_, &admission_, &peers_},
-                     kMaxClusterVersion};
   const MemberContext member_ = {
-      &clock_,   kIds,       &node_,
-      &machine_, &pipeline_, &admission_,
-      &peers_,   &features_, [this](const absl::Status& status) { fatal_ = status; }};
+      &clock_,    kIds,        &node_,  &machine_,
+      &pipeline_, &admission_, &peers_, [this](const absl::Status& status) { fatal_ = status; }};
   MemberChanger changer_;
   ClusterService cluster_service_;
   Auth auth_services_;
