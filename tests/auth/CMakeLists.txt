@@ -10,3 +10,4 @@ foreach(test audit_test judge_test process_test root_test)
   holdfast_python_test(auth_${test} process REAL_TIME ${test}.py ${CMAKE_BINARY_DIR}
     ${PROJECT_SOURCE_DIR})
 endforeach()
+holdfast_python_test(auth_joining_test process REAL_TIME joining_test.py ${CMAKE_BINARY_DIR})

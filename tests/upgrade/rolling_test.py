@@ -1,67 +1,115 @@
 #!/usr/bin/env python3
-"""Tests members of this release together with older ones, under load (docs/run/upgrade.md).
+"""Tests members of this release together with the last one, under load (docs/run/upgrade.md).
 
-rolling_test.py BUILD_DIR [TEST...]     (built: holdfastd)
-HOLDFAST_OLD_RELEASES names the directory of the older servers (see tests/harness/programs.py).
-To rehearse an upgrade, HOLDFAST_OLD_SERVER names one holdfastd, which the class Rolling then uses.
+rolling_test.py BUILD_DIR [TEST...]     (built: holdfastd, holdfastctl)
+To rehearse an upgrade, let HOLDFAST_LAST_RELEASE name the holdfastd that you use today.
 """
 
-import os
-import unittest
+import functools
 from pathlib import Path
 
-from harness.programs import (BEFORE_0_13, KEEP_FORMAT, NEW, OLD_RELEASES, RELEASE_0_12,
-                              RELEASE_0_5, needs_old_releases, old_program, version_of)
-from peers.under_load import LARGE, ClusterUnderLoad, main
+from harness.members import ROOT, Member
+from harness.programs import NEW, last_release
+from harness.waiting import eventually
+from peers.under_load import LARGE, ClusterUnderLoad, encoded, main
+from tls.peers_test import Peers
 
-OLD_SERVER = os.environ.get("HOLDFAST_OLD_SERVER")
-
-
-class RollingCluster(ClusterUnderLoad):
-    def upgrade_from(self, old: Path) -> None:
-        self.old = old
-        self.new_flags = (KEEP_FORMAT,) if version_of(old) < (0, 12) else ()
-
-    def one_member_at_a_time_and_back(self) -> None:
-        self.writers.start(self.start_with_stable_leader(self.old, self.old, self.old))
-        lease = self.grant(self.members[0])
-        for program in (NEW, self.old):
-            for member in self.rng.sample(self.members, 3):
-                member.stop()
-                self.writers.await_progress([other for other in self.members if other is not member])
-                member.start(program)
-                self.settle()
-                self.await_peer_connections()
-                self.writers.await_progress(self.members, puts=10)
-                for through in self.members:
-                    self.keep_alive(lease, through)
-                self.assert_equal_hashes()
-        self.verify_history()
+NEWEST_VERSION = 10
 
 
-@needs_old_releases
-class FromLaterReleases(RollingCluster):
-    def test_from_0_12_and_back(self) -> None:
-        self.upgrade_from(old_program(RELEASE_0_12))
-        self.one_member_at_a_time_and_back()
-
-    def test_from_before_0_13_and_back(self) -> None:
-        self.upgrade_from(old_program(BEFORE_0_13))
-        self.one_member_at_a_time_and_back()
+def stored_version(member: Member) -> int:
+    return member.identity().get("level", 0)
 
 
-@unittest.skipUnless(OLD_RELEASES or OLD_SERVER,
-                     "HOLDFAST_OLD_RELEASES is not set, and HOLDFAST_OLD_SERVER names no holdfastd")
-class Rolling(RollingCluster):
-    """Release 0.5.0 differs most, because it speaks gRPC to its peers."""
+class Rolling(Peers):
+    """Clients and peers use TLS. A cluster of version 0 gets auth once one member is upgraded."""
 
     def setUp(self) -> None:
         super().setUp()
-        self.upgrade_from(Path(OLD_SERVER).resolve() if OLD_SERVER else old_program(RELEASE_0_5))
+        self.old_flags = []
 
-    def test_one_member_at_a_time_and_back(self) -> None:
-        self.one_member_at_a_time_and_back()
+    def new_member(self, name: str) -> Member:
+        member = super().new_member(name)
+        member.scheme = "https"
+        member.flags += [f"--cert-file={self.folder}/{name}.crt",
+                         f"--key-file={self.folder}/{name}.key"]
+        member.call = functools.partial(self.call_as_root, member)
+        return member
 
+    def call_as_root(self, member: Member, path: str, _token: str = "", **fields) -> dict:
+        return Member.call(member, path, self.token, **fields)
+
+    def enable_auth(self, through: Member) -> None:
+        through.call("auth/user/add", **ROOT)
+        through.call("auth/user/grant", user="root", role="root")
+        through.call("auth/enable")
+        self.token = through.login()
+
+    def start_at(self, version: int) -> None:
+        for member in self.new_cluster("abc"):
+            member.start(last_release(), *self.old_flags)
+        self.settle()
+        if version >= 3:
+            self.enable_auth(self.members[0])
+        if version == 10:
+            self.members[0].call("holdfast/rollout/set-limits", limits={
+                "prefix": encoded(b"load/"), "max_bytes_per_second": 1 << 30})
+        self.settle()
+        self.assertEqual({stored_version(member) for member in self.members}, {version})
+        self.writers.start(self.members)
+        self.writers.await_progress(self.members)
+        self.lease = self.grant(self.members[0])
+
+    def switch(self, member: Member, program: Path) -> None:
+        member.stop()
+        self.writers.await_progress([other for other in self.members if other is not member])
+        member.start(program, *(() if program == NEW else self.old_flags))
+        self.settle()
+        if not self.token:
+            self.enable_auth(member)
+        self.await_peer_connections()
+        self.writers.await_progress(self.members, puts=10)
+        for through in self.members:
+            self.keep_alive(self.lease, through)
+        self.assert_equal_hashes()
+
+    def upgrade(self, version: int) -> None:
+        self.start_at(version)
+        for member in self.rng.sample(self.members, 3):
+            self.switch(member, NEW)
+        eventually(lambda: all(stored_version(member) == NEWEST_VERSION for member in self.members))
+        self.assertEqual({member.metrics()["holdfast_store_format"] for member in self.members}, {4})
+        self.verify_history()
+
+    def abandon(self, version: int) -> None:
+        self.start_at(version)
+        upgraded = self.rng.sample(self.members, 2)
+        for program in (NEW, last_release()):
+            for member in upgraded:
+                self.switch(member, program)
+        self.verify_history()
+
+    def test_from_version_0(self) -> None:
+        self.upgrade(0)
+
+    def test_from_version_3(self) -> None:
+        self.upgrade(3)
+
+    def test_from_version_10(self) -> None:
+        self.upgrade(10)
+
+    def test_abandoned_from_version_0_and_store_format_2(self) -> None:
+        self.old_flags = ["--store-format=2"]
+        self.abandon(0)
+
+    def test_abandoned_from_version_3(self) -> None:
+        self.abandon(3)
+
+    def test_abandoned_from_version_10(self) -> None:
+        self.abandon(10)
+
+
+class Mixed(ClusterUnderLoad):
     def every_call(self, leading: Path, other: Path) -> None:
         leader, alike, unlike = self.start_with_stable_leader(leading, leading, other)
         term = leader.status()["raftTerm"]
@@ -85,10 +133,10 @@ class Rolling(RollingCluster):
         self.verify_history()
 
     def test_every_call_under_an_old_leader(self) -> None:
-        self.every_call(self.old, NEW)
+        self.every_call(last_release(), NEW)
 
     def test_every_call_under_a_new_leader(self) -> None:
-        self.every_call(NEW, self.old)
+        self.every_call(NEW, last_release())
 
 
 if __name__ == "__main__":

@@ -10,5 +10,6 @@ holdfast_python_test(rollouts_ci_test process REAL_TIME ci_test.py ${CMAKE_BINAR
   ${PROJECT_SOURCE_DIR})
 holdfast_python_test(rollouts_upgrade_test process REAL_TIME upgrade_test.py ${CMAKE_BINARY_DIR}
   ${PROJECT_SOURCE_DIR})
+holdfast_tests_need_last_release(rollouts_upgrade_test)
 holdfast_python_test(prefix_limits_test process REAL_TIME limits_test.py ${CMAKE_BINARY_DIR}
   ${PROJECT_SOURCE_DIR})

@@ -1,21 +1,20 @@
 #!/usr/bin/env python3
-"""Tests that a rollout which members of an earlier release have begun ends rightly after an upgrade.
+"""Tests that a rollout which members of the last release have begun ends rightly after an upgrade.
 
 upgrade_test.py BUILD_DIR SOURCE_DIR [TEST...]     (built: holdfastd, holdfastctl, holdfast_c)
 """
 
 from agent.agents import await_result, main
-from harness.programs import NEW, RELEASE_0_14, needs_old_releases, old_program
+from harness.programs import NEW, last_release
 from harness.waiting import eventually
 from server.rollouts.staged import Staged
 
 
-@needs_old_releases
 class Upgrade(Staged):
     def setUp(self):
         super().setUp()
         self.new_cluster("abc")
-        self.member = self.start_members(*[old_program(RELEASE_0_14)] * 3)[0]
+        self.member = self.start_members(*[last_release()] * 3)[0]
         self.store = self.client(self.member.client)
         self.store.put("/config/a", "old")
         # The approval keeps the trial open for as long as the upgrade takes.
