@@ -3,8 +3,8 @@
 // for exactly the announced one as if it named the raised one.
 //
 // The restored members know the announced number from the file DIR/first_revision. The first leader
-// replicates both numbers in a record of member attributes, which every release can apply (decision
-// 029). A member replaces the number before it proposes a command, never while it applies one.
+// replicates both numbers in a FirstRevisionRecord (server/apply/pseudo_members.h). A member
+// replaces the number before it proposes a command, never while it applies one.
 #pragma once
 
 #include <cstdint>

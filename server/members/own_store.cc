@@ -9,6 +9,7 @@
 #include "absl/time/time.h"
 #include "protocol/store_order.h"
 #include "protocol/store_origin.h"
+#include "server/apply/pseudo_members.h"
 #include "server/members/store_record.h"
 
 namespace holdfast::server {
@@ -49,15 +50,16 @@ absl::StatusOr<protocol::StoreId> StoreAt(Index limit, const storage::LogStore& 
       if (entry->type != storage::EntryType::kNormal || !command.ParseFromString(entry->payload)) {
         continue;
       }
-      times[command.member_attributes().id()] = command.member_attributes().disk_id();
-      if (store.known() && command.member_attributes().id() == store.incarnation)
-        store.since_ms = std::max(store.since_ms, times[store.incarnation]);  // `store keep`.
+      const StoreRecord record = StoreRecord::Decode(command.member_attributes());
+      times[record.incarnation] = record.since_ms;
+      if (store.known() && record.incarnation == store.incarnation)
+        store.since_ms = std::max(store.since_ms, record.since_ms);  // `store keep`.
       // The same condition as in ApplyClusterBirth.
       const command::v1::ClusterBirth& birth = command.cluster_birth();
       if (birth.incarnation() == 0 || birth.replaces() != store.incarnation) continue;
-      const std::optional<MemberAttributes> applied = machine.member(birth.incarnation());
+      const std::optional<StoreRecord> applied = StoreRecord::Read(machine, birth.incarnation());
       store.incarnation = birth.incarnation();
-      store.since_ms = applied.has_value() ? applied->disk_id : times[store.incarnation];
+      store.since_ms = applied.has_value() ? applied->since_ms : times[store.incarnation];
     }
   }
 }
@@ -107,16 +109,13 @@ std::vector<command::v1::Command> NewStoreCommands(const protocol::StoreId& stor
                                                    const std::vector<std::string>& abandoned_urls) {
   std::vector<command::v1::Command> commands;
   if (store.since_ms != 0) {
-    command::v1::MemberAttributes& record = *commands.emplace_back().mutable_member_attributes();
-    record.set_id(store.incarnation);
-    record.set_name(kUnusedStoreName);
-    record.set_disk_id(store.since_ms);
+    StoreRecord record = {
+        .incarnation = store.incarnation, .since_ms = store.since_ms, .begins_unused = true};
+    std::vector<std::string>& urls = record.abandoned_urls;
     for (const std::string& url : abandoned_urls) {
-      const auto& urls = record.client_urls();
-      if (std::cmp_less(urls.size(), kAbandonedUrlsMax) && std::ranges::count(urls, url) == 0) {
-        record.add_client_urls(url);
-      }
+      if (urls.size() < kAbandonedUrlsMax && !std::ranges::contains(urls, url)) urls.push_back(url);
     }
+    commands.push_back(record.ToCommand());
   }
   command::v1::ClusterBirth& birth = *commands.emplace_back().mutable_cluster_birth();
   birth.set_incarnation(store.incarnation);
@@ -129,11 +128,11 @@ std::vector<std::string> AbandonedPeerUrls(const KvStateMachine& machine,
   const auto is_recent = [now](absl::Time time) { return now - time < kAbandonedUrlsKeptFor; };
   const protocol::StoreId store = machine.store_id();
   std::vector<std::string> urls;
-  if (const std::optional<MemberAttributes> record = machine.member(store.incarnation);
+  if (const std::optional<StoreRecord> record = StoreRecord::Read(machine, store.incarnation);
       record.has_value() &&
       (!IsInUse(machine, store) ||
        is_recent(absl::FromUnixMillis(static_cast<int64_t>(store.since_ms))))) {
-    urls = record->client_urls;
+    urls = record->abandoned_urls;
   }
   // Each line is "INCARNATION MEMBER UNIX-TIME URL".
   std::ifstream file(std::filesystem::path(data_dir) / kGivenUpFile);

@@ -7,47 +7,35 @@
 #include <string>
 
 #include "protocol/store_order.h"
+#include "server/apply/pseudo_members.h"
 
 namespace holdfast::server {
-namespace {
-
-uint64_t UsedRecordId(const protocol::StoreId& store) { return ~store.incarnation; }
-uint64_t ContestedRecordId(const protocol::StoreId& store) { return ~store.incarnation ^ 1; }
-
-command::v1::Command RecordCommand(uint64_t id, const std::string& name) {
-  command::v1::Command command;
-  command.mutable_member_attributes()->set_id(id);
-  command.mutable_member_attributes()->set_name(name);
-  return command;
-}
-
-}  // namespace
 
 bool IsInUse(const KvStateMachine& machine, const protocol::StoreId& store) {
   if (!store.known() || machine.incarnation() != store.incarnation) return false;
-  const std::optional<MemberAttributes> record = machine.member(store.incarnation);
-  return !record.has_value() || record->name != kUnusedStoreName ||
-         machine.member(UsedRecordId(store)).has_value();
+  const std::optional<StoreRecord> record = StoreRecord::Read(machine, store.incarnation);
+  return !record.has_value() || !record->begins_unused ||
+         StoreUsedRecord::Read(machine, store.incarnation).has_value();
 }
 
 absl::Status CheckNotContested(const KvStateMachine& machine) {
   const protocol::StoreId store = machine.store_id();
-  const std::optional<MemberAttributes> record = machine.member(ContestedRecordId(store));
+  const auto record = StoreContestedRecord::Read(machine, store.incarnation);
   if (!record.has_value() || IsInUse(machine, store)) return absl::OkStatus();
   return absl::UnavailableError(
       fmt::format("{0}: this new store serves no data, because it has met its source running with "
                   "a quorum. To keep the source, run `holdfastctl store keep {2} --over {1}`. To "
                   "replace it, run `holdfastctl store keep {1}`",
-                  protocol::kStoreContestedText, store.ToText(), record->name));
+                  protocol::kStoreContestedText, store.ToText(), record->source.ToText()));
 }
 
 command::v1::Command MarkUsedCommand(const protocol::StoreId& store) {
-  return RecordCommand(UsedRecordId(store), "used");
+  return StoreUsedRecord{store.incarnation}.ToCommand();
 }
 
 command::v1::Command MarkContestedCommand(const protocol::StoreId& store,
                                           const protocol::StoreId& source) {
-  return RecordCommand(ContestedRecordId(store), source.ToText());
+  return StoreContestedRecord{store.incarnation, source}.ToCommand();
 }
 
 absl::StatusOr<command::v1::Command> KeepStoreCommand(
@@ -68,12 +56,11 @@ absl::StatusOr<command::v1::Command> KeepStoreCommand(
   constexpr uint64_t kStartOf2200Ms = 7'258'118'400'000;
   if (kept.since_ms > kStartOf2200Ms)
     return absl::InvalidArgumentError("holdfast: the time in a store id is out of range");
-  command::v1::Command command = RecordCommand(kept.incarnation, "");
-  command.mutable_member_attributes()->set_disk_id(kept.since_ms);
-  const MemberAttributes before = machine.member(kept.incarnation).value_or(MemberAttributes());
-  for (const std::string& url : before.client_urls)
-    command.mutable_member_attributes()->add_client_urls(url);
-  return command;
+  const StoreRecord before = StoreRecord::Read(machine, kept.incarnation).value_or(StoreRecord());
+  return StoreRecord{.incarnation = kept.incarnation,
+                     .since_ms = kept.since_ms,
+                     .abandoned_urls = before.abandoned_urls}
+      .ToCommand();
 }
 
 }  // namespace holdfast::server

@@ -1,8 +1,8 @@
 // The replicated state of a store that is meant to replace another: whether it is in use yet, and
 // its place in the order of stores (docs/internals/recovery.md, "Unused stores").
 //
-// The state is kept in records of member attributes, which every release applies (decision 029).
-// Each change has a record of its own, so a delayed proposal cannot take another change back.
+// The state is kept in the records of server/apply/pseudo_members.h. Each change has a record of
+// its own, so a delayed proposal cannot take another change back.
 #pragma once
 
 #include <cstdint>
@@ -16,9 +16,6 @@
 #include "server/apply/state_machine.h"
 
 namespace holdfast::server {
-
-// The name in the record of a new store. A store without it counts as used.
-inline constexpr char kUnusedStoreName[] = "unused";
 
 // Returns whether `machine` shows that `store` may stop the members of older stores. That is not
 // the case until a replay of the log has reached the store.

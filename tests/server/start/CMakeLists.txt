@@ -14,6 +14,6 @@ holdfast_test(server_member_process_test process PROGRAM server_start_tests
   LIBS holdfast_local_cluster absl::strings absl::time)
 add_dependencies(server_start_tests holdfastd holdfastctl)
 holdfast_test(server_repair_test server PROGRAM server_start_tests
-  DETERMINISTIC own_store_test.cc repair_step_test.cc LIBS holdfast_server)
+  DETERMINISTIC own_store_test.cc pseudo_members_test.cc repair_step_test.cc LIBS holdfast_server)
 holdfast_python_test(server_current_etcd_test process REAL_TIME current_etcd_test.py
   ${CMAKE_BINARY_DIR} ${PROJECT_SOURCE_DIR})
