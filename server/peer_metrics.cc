@@ -74,7 +74,7 @@ void AddPeerMetrics(const Config& config, const Replica* replica, Messenger* mes
       "holdfast_peer_links", "Other members that this one is connected to, by protocol.",
       MetricKind::kGauge, [messenger] {
         std::vector<MetricSample> samples;
-        for (const char* protocol : {"frames", "tls", "grpc"}) {
+        for (const char* protocol : {"frames", "tls"}) {
           samples.push_back(
               {{{"protocol", protocol}}, static_cast<double>(messenger->CountMembers(protocol))});
         }

@@ -210,7 +210,7 @@ TEST_P(TwoMessengers, OneConnectionCarriesTheCallsOfManyThreadsBothWays) {
   }
   threads.clear();
   EXPECT_EQ(two_->CountMembers(GetParam()), 1);
-  EXPECT_EQ(two_->CountMembers("grpc"), 0);
+  EXPECT_EQ(two_->CountMembers(GetParam() == "tls" ? "frames" : "tls"), 0);
   EXPECT_FALSE(two_->Call({"", NodeId(3)}, kLargeMethod, kNoDeadline)->sent());
 }
 

@@ -98,16 +98,12 @@ class PeerConnectionFixture : public TlsFixture {
     return TlsContext::Open(options).value();
   }
 
-  // Starts both ends with `protocol`, which is "frames" (the members' own protocol in plaintext),
-  // "tls" (the same over TLS) or "grpc" (the fallback for an older release). The protocol handshake
-  // is still in flight when this returns.
+  // Starts both ends with `protocol`, which is "frames" (the members' own protocol in plaintext)
+  // or "tls" (the same over TLS). The protocol handshake is still in flight when this returns.
   void Connect(PeerConnectionPair& pair, std::string_view protocol) const {
     if (protocol == "tls") pair.HandshakeTls(initiator_tls_, acceptor_tls_);
     pair.initiator.Begin();
     pair.acceptor.Begin();
-    // Corrupts the offered protocol, so that the acceptor responds as an older release does.
-    if (protocol == "grpc")
-      pair.initiator.ForwardTo(pair.acceptor, SIZE_MAX, kHandshakeOffer.size() * 8 - 1);
   }
 
   const test::Credentials caller_ = ca_.Server("caller");

@@ -2,6 +2,7 @@
 #include "absl/strings/escaping.h"
 #include "tests/link/peer_connection_fixture.h"
 #include "tests/wire/frames.h"
+#include "wire/link/connector.h"
 
 namespace holdfast::server {
 namespace {
@@ -134,29 +135,27 @@ TEST(PeerConnectionBytes, CallsAreAcceptedUpToTheLimitEvenIfTheirNumbersWrap) {
   EXPECT_EQ(end.TakeSent(), EncodePeerFrame(kEnd, 0, Number(0)));
 }
 
-TEST(PeerConnectionBytes, EveryWayToEndAGrpcCallGivesAStatus) {
-  const auto response = [](const char* name, const char* value) {
-    return frames::Fields(1, {{":status", "200"}, {name, value}}, true);
-  };
-  const std::vector<std::pair<std::string, std::string>> cases = {
-      {response("grpc-status", "0"), "OK"},
-      {response("grpc-status", "12"), "UNIMPLEMENTED: "},
-      {response("grpc-status", "x"), "UNKNOWN: "},
-      {response("server", "x"), "UNAVAILABLE: the response has no gRPC status"},
-      {frames::Cancel(1), "CANCELLED: the call was aborted"},
-      {frames::Frame(NGHTTP2_GOAWAY, 0, 0, Number(0) + Number(0)),
-       "UNAVAILABLE: the peer accepts no more calls"}};
-  for (const auto& [bytes, outcome] : cases) {
-    OutgoingEnd end(frames::Frame(NGHTTP2_SETTINGS, 0, 0));
-    end.Receive(bytes);
-    EXPECT_EQ(Outcome(end.call), outcome);
-  }
+// Peers N1.
+TEST(PeerConnectionBytes, AGrpcServerGetsNoCallAndCountsAsRunning) {
+  OutgoingEnd end(frames::Frame(NGHTTP2_SETTINGS, 0, 0));
+  EXPECT_THAT(Outcome(end.call), HasSubstr(kOldPeerAdvice));
+  EXPECT_TRUE(IsTlsMismatch(end.call->Wait()));
+  EXPECT_FALSE(end.call->sent());
+}
+
+// Peers N1.
+TEST(PeerConnectionBytes, AGrpcClientIsRefused) {
+  SteppedPeerConnection end(/*outgoing=*/false);
+  end.Begin();
+  end.Receive(frames::ClientPreface());
+  EXPECT_TRUE(end.closed());
+  EXPECT_THAT(Outcome(end.connection->Open(kSmallMethod, kNoDeadline)), HasSubstr(kOldPeerAdvice));
 }
 
 class PeerConnectionTls : public PeerConnectionFixture, public PeerConnectionPair {};
 
 // Peers N1.
-TEST_F(PeerConnectionTls, NeitherEndFallsBackToGrpc) {
+TEST_F(PeerConnectionTls, NeitherEndAcceptsHttp2) {
   for (const bool outgoing : {false, true}) {
     PeerConnectionPair pair;
     pair.HandshakeTls(initiator_tls_, acceptor_tls_);
@@ -232,7 +231,6 @@ TEST_P(PeerConnectionRules, CallsWaitForAHandshakeThatArrivesByteByByte) {
   EXPECT_FALSE(dropped->sent());
   EXPECT_TRUE(call->sent());
   EXPECT_EQ(call->protocol(), GetParam());
-  EXPECT_EQ(acceptor.connection->info().can_call, GetParam() != "grpc");
   ASSERT_EQ(acceptor.incoming_calls.size(), 1);
   EXPECT_EQ(acceptor.incoming_calls[0]->timeout(), kNoDeadline);
   EXPECT_EQ(acceptor.incoming_calls[0]->Read(), "question");
@@ -379,8 +377,7 @@ TEST_P(PeerConnectionRules, TheUnidentifiedBudgetExemptsSmallConnectionsAndMembe
   EXPECT_EQ(all, PeerLimits::kUnidentifiedBytes);
 }
 
-INSTANTIATE_TEST_SUITE_P(, PeerConnectionRules, testing::Values("frames", "grpc", "tls"),
-                         NameOfProtocol);
+INSTANTIATE_TEST_SUITE_P(, PeerConnectionRules, testing::Values("frames", "tls"), NameOfProtocol);
 
 }  // namespace
 }  // namespace holdfast::server

@@ -28,8 +28,7 @@ std::string_view Noise() {
 
 class Schedule {
  public:
-  Schedule(uint64_t seed, PeerConnectionPair* pair, bool grpc)
-      : random_(seed), pair_(*pair), grpc_(grpc) {}
+  Schedule(uint64_t seed, PeerConnectionPair* pair) : random_(seed), pair_(*pair) {}
 
   void Run() {
     constexpr size_t kSteps = 600;
@@ -78,7 +77,7 @@ class Schedule {
     } else if (what < 59) {
       RunUntilIdle();
     } else if (what < 62 || calls_.empty()) {
-      Open(grpc_ ? 0 : end);
+      Open(end);
     } else {
       SimulatedCall& simulated = std::next(calls_.begin(), Below(calls_.size()))->second;
       Act(simulated, end == 0 ? simulated.caller : simulated.callee);
@@ -123,15 +122,13 @@ class Schedule {
   void InjectFault() {
     const size_t end = Below(2);
     faulty_ = true;
-    // Bytes are not corrupted under gRPC, which has no checksums.
-    const size_t what = Below(grpc_ ? 4 : 7);
+    const size_t what = Below(7);
     if (what == 0) End(end).test_socket = Socket();
     if (what == 1) End(end).connection->Close("closed");
     if (what == 2) drops_output_[end] = true;
     if (what == 3) drops_output_ = {true, true};
     if (what < 4) return;
-    // Corrupts a byte only after the handshake. A corrupt protocol offer would not be a fault,
-    // because it may just select gRPC.
+    // Corrupts a byte only after the handshake.
     faulty_ = !pair_.acceptor.connection->info().protocol.empty() &&
               End(end).ForwardTo(End(1 - end), 1, Below(8));
   }
@@ -172,10 +169,6 @@ class Schedule {
       Finish(simulated, simulated.callee);
     }
     RunUntilIdle();
-    // A gRPC client without an open call is not pinged, so only the idle timeout closes its
-    // connection.
-    if (faulty_ && grpc_ && pair_.acceptor.connection->info().idle)
-      pair_.acceptor.Run(PeerLimits::kIncomingIdleTimeout);
     for (const size_t end : {0, 1}) EXPECT_EQ(End(end).closed(), faulty_);
   }
 
@@ -206,7 +199,6 @@ class Schedule {
 
   std::mt19937_64 random_;
   PeerConnectionPair& pair_;
-  const bool grpc_;
   std::map<absl::Duration, SimulatedCall> calls_;
   bool faulty_ = false;
   std::array<bool, 2> drops_output_ = {};
@@ -225,13 +217,13 @@ TEST_P(PeerConnectionSimulation, EveryCallEndsOnceAndDeliversWhatWasWritten) {
       PeerConnectionPair pair;
       connections = {pair.initiator.connection, pair.acceptor.connection};
       Connect(pair, GetParam());
-      Schedule(seed, &pair, GetParam() == "grpc").Run();
+      Schedule(seed, &pair).Run();
     }
     EXPECT_TRUE(connections[0].expired() && connections[1].expired());
   }
 }
 
-INSTANTIATE_TEST_SUITE_P(, PeerConnectionSimulation, testing::Values("frames", "grpc", "tls"),
+INSTANTIATE_TEST_SUITE_P(, PeerConnectionSimulation, testing::Values("frames", "tls"),
                          NameOfProtocol);
 
 }  // namespace

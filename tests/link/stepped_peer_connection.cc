@@ -20,8 +20,7 @@ constexpr int kTurnsMax = 10'000;
 
 SteppedPeerConnection::SteppedPeerConnection(bool outgoing)
     : loop(EventLoop::Stepped([this] { connection->Sweep(); })),
-      connection(
-          std::make_shared<PeerConnection>(loop, &common, "other", outgoing ? "other:1" : "")) {
+      connection(std::make_shared<PeerConnection>(loop, &common, "other", outgoing)) {
   std::array<int, 2> ends{};
   CHECK(socketpair(AF_UNIX, SOCK_STREAM | SOCK_NONBLOCK, 0, ends.data()) == 0);
   own_socket = Socket(ends[0]);

@@ -93,9 +93,6 @@ class BadNetwork(BehindProxies):
 
         self.break_busy_connections(5, draw)
         self.break_new_connections(6, draw)
-        # No checksum covers the initiator's first bytes. If a bit of its setting is flipped, they
-        # look like those of an older member, and that one connection continues as gRPC.
-        self.network.reset()
         self.verify_history()
 
     def test_bytes_come_late_and_in_pieces(self) -> None:

@@ -13,7 +13,7 @@ from collections import Counter
 from concurrent.futures import ThreadPoolExecutor
 
 from harness.members import ENTRIES_KEPT, Cluster, Member, Refusal
-from harness.programs import NEW, version_of
+from harness.programs import NEW
 from harness.seed import SEED
 from harness.waiting import PATIENCE, eventually
 
@@ -113,19 +113,15 @@ class ClusterUnderLoad(Cluster):
         return self.members[:]
 
     def await_peer_connections(self) -> None:
-        """Waits until each pair of members is connected, by frames or, before release 0.8.0, by gRPC."""
-        def protocol(other: Member) -> str:
-            has_frames = other.program == NEW or version_of(other.program) >= (0, 8)
-            return "frames" if has_frames else "grpc"
-
+        """Waits until each pair of members is connected."""
+        expected = {"frames": len(self.members) - 1}
         for member in self.members:
             if member.program == NEW:
-                expected = Counter(protocol(other) for other in self.members if other is not member)
                 # The failure below has a more useful message.
                 with contextlib.suppress(AssertionError):
                     eventually(lambda: member.links() == expected)
                     continue
-                self.fail(f"{member.name} has the links {member.links()}, not {dict(expected)}")
+                self.fail(f"{member.name} has the links {member.links()}, not {expected}")
 
     def grant(self, through: Member) -> str:
         return through.call("lease/grant", TTL=LEASE_TTL)["ID"]

@@ -24,8 +24,9 @@
 
 namespace holdfast::server {
 
-// Returns an Unavailable error for the case that something listens at the URL, but TLS fails or
-// only one side uses it. Such an error does not show that the member at that URL is down.
+// Returns an Unavailable error for the case that something listens at the URL, but TLS fails,
+// only one side uses it, or the other side speaks gRPC. Such an error does not show that the member
+// at that URL is down.
 absl::Status TlsMismatchError(std::string_view why);
 bool IsTlsMismatch(const absl::Status& status);
 

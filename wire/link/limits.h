@@ -37,7 +37,7 @@ struct PeerLimits {
   static constexpr std::chrono::seconds kDnsTimeout{3};
   static constexpr std::chrono::seconds kConnectTimeout{1};  // For each address of a host.
   static constexpr std::chrono::seconds kTlsHandshakeTimeout{2};
-  // How long a connected socket may take to agree on Holdfast's own protocol or gRPC.
+  // How long a connected socket may take for the handshake of Peers N1.
   static constexpr std::chrono::seconds kProtocolHandshakeTimeout{2};
   // The timeout for the first message of a call that the other end opens.
   static constexpr std::chrono::seconds kFirstMessageTimeout{30};

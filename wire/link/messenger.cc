@@ -35,8 +35,8 @@ void Messenger::Serve(const PeerMethod& method, std::function<void(const PeerCal
 }
 
 void Messenger::Accept(Socket socket) {
-  auto connection = std::make_shared<PeerConnection>(loop_, &common_,
-                                                     RemoteAddress::Of(socket.fd()).ToString(), "");
+  auto connection = std::make_shared<PeerConnection>(
+      loop_, &common_, RemoteAddress::Of(socket.fd()).ToString(), /*outgoing=*/false);
   const std::lock_guard lock(mutex_);
   if (stopping_) return;
   connections_.push_back({connection});
@@ -47,7 +47,7 @@ void Messenger::Accept(Socket socket) {
 std::shared_ptr<PeerConnection> Messenger::NewConnectionTo(std::string_view url) {
   const absl::StatusOr<Url> parsed = ParseUrl(url);
   auto connection = std::make_shared<PeerConnection>(loop_, &common_, std::string(url),
-                                                     parsed.value_or(Url()).Address());
+                                                     /*outgoing=*/true);
   if (stopping_ || !parsed.ok()) {
     connection->Close(stopping_ ? kMessengerStops : base::Message(parsed.status()));
     return connection;
@@ -69,7 +69,7 @@ PeerCallRef Messenger::Call(const Destination& to, const PeerMethod& method,
   std::shared_ptr<PeerConnection> to_url;
   for (const Entry& entry : connections_) {
     const PeerConnection::Info info = entry.connection->info();
-    if (info.closed || !info.can_call) continue;
+    if (info.closed) continue;
     if (to.member && info.member == to.member) return entry.connection->Open(method, timeout);
     if (entry.connection->outgoing() && entry.connection->remote() == to.url)
       to_url = entry.connection;

@@ -79,8 +79,7 @@ class Messenger final : public IdleConnections {
   void Stop();
 
   // Returns the number of connections that are identified as a member's and use `protocol`. That is
-  // "frames" for Holdfast's own protocol, "tls" for the same over TLS, or "grpc" for a member of an
-  // older release.
+  // "frames" for Holdfast's own protocol, or "tls" for the same over TLS.
   size_t CountMembers(std::string_view protocol) const;
 
   // These let the acceptor free a file descriptor, and cover only accepted connections. Any

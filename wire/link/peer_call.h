@@ -71,20 +71,19 @@ class PeerCall {
   virtual void IdentifyMember(NodeId member) = 0;
 
   // Opens another call on the same connection, without a deadline.
-  // REQUIRES: protocol() is not "grpc".
   virtual std::shared_ptr<PeerCall> OpenOnSameConnection(const PeerMethod& method) = 0;
   // Returns the member that a call on this connection has declared with IdentifyMember, or 0.
   virtual NodeId identified_member() const = 0;
   // Returns the shortest round trip of the connection's recent pings. Returns nullopt until the
-  // first reply to a ping, and always for "grpc".
+  // first reply to a ping.
   virtual std::optional<absl::Duration> round_trip() const = 0;
 
   // Returns the caller's timeout, which only the caller's end enforces.
   virtual absl::Duration timeout() const = 0;
   // Returns the URL that was connected to, or the address that an accepted connection came from.
   virtual const std::string& remote() const = 0;
-  // Returns "frames" for Holdfast's own protocol, "tls" for the same over TLS, and "grpc" for a
-  // member of an older release. Returns an empty string until the connection is established.
+  // Returns "frames" for Holdfast's own protocol, and "tls" for the same over TLS. Returns an empty
+  // string until the connection is established.
   virtual std::string_view protocol() const = 0;
 };
 using PeerCallRef = std::shared_ptr<PeerCall>;

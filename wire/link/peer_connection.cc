@@ -9,6 +9,8 @@
 #include <algorithm>
 #include <array>
 
+#include "base/log.h"
+#include "base/log_limit.h"
 #include "base/strings.h"
 #include "wire/link/call.h"
 #include "wire/link/connector.h"
@@ -24,7 +26,6 @@ constexpr int kPeerReadsPerEvent = 8;
 // like network distance.
 constexpr size_t kRoundTripsKept = 3;
 
-constexpr std::string_view kGrpcProtocol = "grpc";
 // Byte offsets in an HTTP/2 frame.
 constexpr size_t kTypeAt = 3;
 constexpr size_t kGoAwayTextAt = 17;
@@ -32,11 +33,8 @@ constexpr size_t kGoAwayTextAt = 17;
 }  // namespace
 
 PeerConnection::PeerConnection(std::shared_ptr<EventLoop> loop, Common* common, std::string remote,
-                               std::string authority)
-    : loop_(std::move(loop)),
-      common_(common),
-      remote_(std::move(remote)),
-      authority_(std::move(authority)) {}
+                               bool outgoing)
+    : loop_(std::move(loop)), common_(common), remote_(std::move(remote)), outgoing_(outgoing) {}
 
 PeerCallRef PeerConnection::Open(const PeerMethod& method, absl::Duration timeout) {
   const auto call = std::make_shared<Call>(shared_from_this(), method, timeout);
@@ -53,10 +51,8 @@ PeerCallRef PeerConnection::Open(const PeerMethod& method, absl::Duration timeou
 
 PeerConnection::Info PeerConnection::info() const {
   const Lock lock(mutex_);
-  return {!failure_.ok(), can_call(), !recently_opened_ && !busy(), member(), protocol_};
+  return {!failure_.ok(), !recently_opened_ && !busy(), member(), protocol_};
 }
-
-bool PeerConnection::can_call() const { return outgoing() || protocol_ != kGrpcProtocol; }
 
 size_t PeerConnection::unsent() const { return codec_ == nullptr ? 0 : codec_->unsent(); }
 
@@ -95,14 +91,13 @@ void PeerConnection::Begin(Socket socket) {
   Process(lock);
 }
 
-// Selects the protocol from the first bytes of the other end (Peers N1).
-void PeerConnection::SelectProtocol() {
+// Examines the first bytes of the other end (Peers N1).
+void PeerConnection::CheckHandshake() {
   const std::string_view first = first_bytes_;
   const std::string_view expected = outgoing() ? kHandshakeAccept : kHandshakeOffer;
   if (first.starts_with(expected)) {
     if (!outgoing()) batch_ = kHandshakeAccept;
-    return Establish(NewFrameProtocol(outgoing(), this), socket_.tls() ? "tls" : "frames",
-                     first.substr(expected.size()));
+    return Establish(first.substr(expected.size()));
   }
   if (expected.starts_with(first) || first.size() <= kTypeAt) return;
   if (outgoing() && first[kTypeAt] != NGHTTP2_SETTINGS) {
@@ -113,13 +108,27 @@ void PeerConnection::SelectProtocol() {
         /*tls_mismatch=*/text > 0);
   }
   if (socket_.tls()) return Fail("the other end is not a member's peer port: it speaks HTTP/2");
-  Establish(NewGrpcProtocol(authority_, this), kGrpcProtocol, first);
+  RefuseHttp2();
 }
 
-void PeerConnection::Establish(std::unique_ptr<PeerProtocol> codec, std::string_view protocol,
-                               std::string_view rest) {
-  codec_ = std::move(codec);
-  protocol_ = protocol;
+// Releases up to 0.7 speak only gRPC between members, and only in plaintext. Such a member is
+// running although it cannot be asked, as after a TLS mismatch.
+void PeerConnection::RefuseHttp2() {
+  const std::string why = fmt::format(
+      "the other end speaks gRPC, which peer ports do not. If it is a member of a release before "
+      "1.0.0, {}. Otherwise, check the port",
+      kOldPeerAdvice);
+  static base::LogLimit limit(/*lines=*/1);
+  if (const auto left_out = outgoing() ? std::nullopt : limit.Allow()) {
+    LOG_WARN("peer connection from {} refused: {}{}", remote_, why,
+             base::SuppressedSuffix(*left_out));
+  }
+  Fail(why, /*tls_mismatch=*/true);
+}
+
+void PeerConnection::Establish(std::string_view rest) {
+  codec_ = std::make_unique<PeerProtocol>(outgoing(), static_cast<Sink*>(this));
+  protocol_ = socket_.tls() ? "tls" : "frames";
   for (const CallRef& call : std::vector(calls_)) call->Begin();
   Feed(rest);
   std::string().swap(first_bytes_);
@@ -168,7 +177,7 @@ void PeerConnection::Feed(std::string_view bytes) {
   received_since_ping_ = true;
   if (codec_ == nullptr) {
     first_bytes_.append(bytes);
-    return SelectProtocol();
+    return CheckHandshake();
   }
   if (const absl::Status fed = codec_->Feed(bytes); !fed.ok()) Fail(base::Message(fed));
   changed_.SignalAll();
@@ -242,8 +251,7 @@ void PeerConnection::Flush() {
   if (backlog_ || !failure_.ok() || socket_.fd() < 0 || IsProcessing()) return;
   bool more = !batch_.empty();
   if (!more && codec_ != nullptr) {
-    const absl::Status produced = codec_->Produce(&batch_, unsent_limit_);
-    if (!produced.ok()) return Fail(base::Message(produced));
+    codec_->Produce(&batch_, unsent_limit_);
     more = batch_.size() >= unsent_limit_;
   }
   if (batch_.empty()) return;
@@ -334,8 +342,6 @@ void PeerConnection::KeepAlive(SteadyTime now) {
   }
   if (now - pinged_ < common_->keepalive) return;
   pinged_ = now;
-  // A gRPC client reads from its connection only while it has a call.
-  if (!can_call() && !busy()) return;
   if (!received_since_ping_) Receive();  // This process may be the one that was paused.
   if (!std::exchange(received_since_ping_, false))
     return Fail("connection lost: no answer to a ping");

@@ -52,10 +52,9 @@ class PeerConnection final : public std::enable_shared_from_this<PeerConnection>
   };
 
   // `remote` is the URL that is being connected to, or the address that an accepted connection came
-  // from. `authority` is the HOST:PORT that is being connected to, or empty for an accepted
-  // connection.
+  // from.
   PeerConnection(std::shared_ptr<EventLoop> loop, Common* common, std::string remote,
-                 std::string authority);
+                 bool outgoing);
 
   // Opens a call. The call waits until the connection is established, and is sent with its first
   // message. It ends with DeadlineExceeded after `timeout`. The result is never null: on a closed
@@ -75,14 +74,13 @@ class PeerConnection final : public std::enable_shared_from_this<PeerConnection>
 
   // The remaining public methods are thread-safe.
   const std::string& remote() const { return remote_; }
-  bool outgoing() const { return !authority_.empty(); }
+  bool outgoing() const { return outgoing_; }
   struct Info {
     bool closed;
-    bool can_call;  // Whether this end can open calls.
     bool idle;      // It has no call, and has had enough time to open its first.
     NodeId member;  // The member at the other end, or 0 if no call has identified it.
-    // "frames" for Holdfast's own protocol, "tls" for the same over TLS, or "grpc" for a member of
-    // an older release. It is empty until the connection is established.
+    // "frames" for Holdfast's own protocol, or "tls" for the same over TLS. It is empty until
+    // the connection is established.
     std::string_view protocol;
   };
   Info info() const;
@@ -101,9 +99,9 @@ class PeerConnection final : public std::enable_shared_from_this<PeerConnection>
 
   void Receive();
   void Feed(std::string_view bytes);
-  void SelectProtocol();
-  void Establish(std::unique_ptr<PeerProtocol> codec, std::string_view protocol,
-                 std::string_view rest);
+  void CheckHandshake();
+  void Establish(std::string_view rest);
+  void RefuseHttp2();
   void Flush();
   void Fail(std::string_view why, bool tls_mismatch = false);
   void FailWithSocket();
@@ -118,7 +116,6 @@ class PeerConnection final : public std::enable_shared_from_this<PeerConnection>
   bool IsProcessing() const { return processing_thread_ == std::this_thread::get_id(); }
   CallRef Find(uint32_t number) const;
   NodeId member() const;
-  bool can_call() const;
   size_t unsent() const;
   // A response may still be unsent after its call has ended.
   bool busy() const { return !calls_.empty() || unsent() > 0; }
@@ -126,13 +123,13 @@ class PeerConnection final : public std::enable_shared_from_this<PeerConnection>
   const std::shared_ptr<EventLoop> loop_;
   Common* const common_;
   const std::string remote_;
-  const std::string authority_;
+  const bool outgoing_;
 
   mutable std::mutex mutex_;
   base::SteadyCondVar changed_;  // Wakes the threads that block in a call's methods.
   Socket socket_;
-  std::string first_bytes_;              // Buffers input until the protocol is known.
-  std::unique_ptr<PeerProtocol> codec_;  // Null until the protocol is known.
+  std::string first_bytes_;              // Buffers input until the handshake is complete.
+  std::unique_ptr<PeerProtocol> codec_;  // Null until then.
   std::string_view protocol_;
   absl::Status failure_;
 

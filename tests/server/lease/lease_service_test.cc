@@ -11,7 +11,6 @@
 #include <gtest/gtest.h>
 
 #include "etcd/rpc.grpc.pb.h"
-#include "holdfast/raft.grpc.pb.h"
 #include "server/apply/deletion_memory.h"
 #include "server/lease/lease_router.h"
 #include "server/lease/lessor.h"
@@ -63,7 +62,6 @@ class LeaseServiceTest : public ::testing::Test {
     peer_service_ = std::make_unique<PeerLeaseService>(member, lessor_.get());
     server_ = std::make_unique<TestServer>(std::vector<RpcService*>{service_->service()});
     stub_ = etcdserverpb::Lease::NewStub(server_->Connect());
-    peer_stub_ = raft::v1::PeerLeases::NewStub(peers_.OldChannel());
   }
   ~LeaseServiceTest() override {
     service_->Stop();
@@ -116,7 +114,6 @@ class LeaseServiceTest : public ::testing::Test {
   TestPort peers_;
   std::unique_ptr<TestServer> server_;
   std::unique_ptr<etcdserverpb::Lease::Stub> stub_;
-  std::unique_ptr<raft::v1::PeerLeases::Stub> peer_stub_;
   etcdserverpb::LeaseGrantResponse granted_;
 };
 
@@ -276,45 +273,37 @@ TEST_F(LeaseServiceTest, ARenewalWaitsForItsRound) {
 
 TEST_F(LeaseServiceTest, AnotherMemberIsToldWhatItsClientsAskFor) {
   ASSERT_TRUE(Grant(7, 60).ok());
-  Context context;
   raft::v1::RenewLeasesRequest renew;
   renew.set_cluster_id(11);
   renew.set_to(FakeNode::kSelf.value);
   renew.add_ids(7);
   renew.add_ids(8);
-  raft::v1::RenewLeasesReply renewed;
-  ASSERT_TRUE(peer_stub_->Renew(&context, renew, &renewed).ok());
+  raft::v1::RenewLeasesReply renewed = AskAt(peers_.url(), kAskRenew, renew).value();
   EXPECT_EQ(renewed.code(), 0u);
   EXPECT_THAT(renewed.ttl_s(), ElementsAre(60, 0));
 
-  Context times_context;
   raft::v1::LeaseTimesRequest ask;
   ask.set_cluster_id(11);
   ask.set_to(FakeNode::kSelf.value);
   ask.add_ids(8);
   ask.add_ids(7);
-  raft::v1::LeaseTimesReply told;
-  ASSERT_TRUE(peer_stub_->Times(&times_context, ask, &told).ok());
+  const raft::v1::LeaseTimesReply told = AskAt(peers_.url(), kAskTimes, ask).value();
   ASSERT_EQ(told.times_size(), 2);
   EXPECT_EQ(told.times(0).left_ms(), -1);
   EXPECT_EQ(told.times(1).granted_s(), 60);
 
-  Context wrong_context;
   renew.set_to(99);
-  renewed.Clear();
-  ASSERT_TRUE(peer_stub_->Renew(&wrong_context, renew, &renewed).ok());
+  renewed = AskAt(peers_.url(), kAskRenew, renew).value();
   EXPECT_NE(renewed.code(), 0u);
   EXPECT_THAT(renewed.ttl_s(), IsEmpty());
 
-  Context follower_context;
   renew.set_to(FakeNode::kSelf.value);
   node_->set_leader(NodeId(2), Term(4));
-  ASSERT_TRUE(peer_stub_->Renew(&follower_context, renew, &renewed).ok());
+  renewed = AskAt(peers_.url(), kAskRenew, renew).value();
   EXPECT_EQ(renewed.code(), static_cast<uint32_t>(absl::StatusCode::kFailedPrecondition));
 
-  Context large_context;
   for (size_t i = 0; i < Lessor::kAskIdsMax; ++i) renew.add_ids(1);
-  ASSERT_TRUE(peer_stub_->Renew(&large_context, renew, &renewed).ok());
+  renewed = AskAt(peers_.url(), kAskRenew, renew).value();
   EXPECT_EQ(renewed.code(), static_cast<uint32_t>(absl::StatusCode::kInvalidArgument));
 }
 

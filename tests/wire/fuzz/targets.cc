@@ -61,7 +61,7 @@ void FuzzClientConnection(Protocol protocol, std::string_view input) {
   }
 }
 
-// The first bytes select the peer protocol, as in production. The event 'f' is followed by a
+// The first bytes must be the handshake, as in production. The event 'f' is followed by a
 // frame's type, call number and body. This function adds the frame's checksums, which a fuzzer
 // would never find.
 void FuzzPeerConnection(std::string_view input) {
