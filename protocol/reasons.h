@@ -20,13 +20,16 @@ enum class Reason {
   kResponseTooOld,
   kPermissionsTooOld,
   kLoginTooNew,
-  kOldStoreFormat,  // A member keeps the old format, or its release has no other.
-  kNotSent,         // An agent has reached no member.
-  // A mirror reports these two about its guards.
+  kNotSent,  // An agent has reached no member.
+  // A mirror reports these two about its guards, and a member of 1.0.0 acts on them.
   kMassDeletion,
   kSuddenGrowth,
   kCheckFailsAnyway,  // A check program has also rejected the data without the change.
   kMemberPaused,
+  // One member refuses another. The second follows the first if a restore or a forced recovery has
+  // replaced the refused member's whole store.
+  kMemberRemoved,
+  kRemovedWithItsStore,
 };
 
 constexpr std::string_view PhraseOf(Reason reason) {
@@ -49,8 +52,6 @@ constexpr std::string_view PhraseOf(Reason reason) {
       return "holdfast: RIGHTS_TOO_OLD";
     case Reason::kLoginTooNew:
       return "holdfast: this login is newer ";
-    case Reason::kOldStoreFormat:
-      return " --store-format=2";
     case Reason::kNotSent:
       return "holdfast: not sent: ";
     case Reason::kMassDeletion:
@@ -61,6 +62,10 @@ constexpr std::string_view PhraseOf(Reason reason) {
       return "the committed data fails the check too; ";
     case Reason::kMemberPaused:
       return "holdfast: this member has paused";
+    case Reason::kMemberRemoved:
+      return "this member was removed from the cluster";
+    case Reason::kRemovedWithItsStore:
+      return " by --force-new-cluster";
   }
   return {};
 }

@@ -11,7 +11,7 @@
 
 #include "base/log.h"
 #include "base/strings.h"
-#include "server/apply/feature_table.h"
+#include "server/apply/cluster_version.h"
 #include "server/members/member_rules.h"
 #include "server/peers/peers.h"
 #include "wire/etcd/etcd_errors.h"
@@ -155,7 +155,7 @@ Led MemberChanger::ForwardTo(const std::string& url, NodeId leader, const Member
   };
   // The link to a dead machine stands for some seconds, and a change sent there would be unknown.
   raft::v1::MembersRequest probe;
-  probe.set_level(kMaxClusterVersion);
+  probe.set_level(kNewestClusterVersion);
   const absl::Status alive =
       kAskMembers
           .Ask(member_.peers->messenger(), {url, leader}, probe, std::min(timeout, kSignOfLifeMax))
@@ -168,7 +168,7 @@ Led MemberChanger::ForwardTo(const std::string& url, NodeId leader, const Member
   request.set_id(change.id.value);
   request.mutable_peer_urls()->Assign(change.peer_urls.begin(), change.peer_urls.end());
   request.set_replaces(change.replaces.value);
-  request.set_level(kMaxClusterVersion);
+  request.set_level(kNewestClusterVersion);
   const PeerCallRef call =
       kAskChange.Ask(member_.peers->messenger(), {url, leader}, request, timeout);
   const auto reply = kAskChange.Await(call);

@@ -11,7 +11,7 @@
 #include "base/log.h"
 #include "base/log_limit.h"
 #include "base/strings.h"
-#include "server/apply/feature_table.h"
+#include "server/apply/cluster_version.h"
 #include "server/members/store_record.h"
 #include "server/peers/peers.h"
 #include "server/request/background_task.h"
@@ -19,13 +19,9 @@
 namespace holdfast::server {
 
 PeerMemberService::PeerMemberService(const MemberContext& member, MemberChanger* changer,
-                                     const DataDir* data_dir, uint32_t agreed_level,
+                                     const DataDir* data_dir,
                                      std::function<protocol::StoreId()> store)
-    : member_(member),
-      changer_(changer),
-      data_dir_(data_dir),
-      agreed_level_(agreed_level),
-      store_(std::move(store)) {
+    : member_(member), changer_(changer), data_dir_(data_dir), store_(std::move(store)) {
   kAskMembers.ServeOnThread(member.peers->messenger(),
                             std::bind_front(&PeerMemberService::Members, this));
   kAskChange.ServeOnThread(member.peers->messenger(),
@@ -41,8 +37,7 @@ bool PeerMemberService::ReadRound() const {
 }
 
 absl::Status PeerMemberService::CheckAsker(const PeerCall& call, uint32_t level) const {
-  absl::Status status = CheckSupportsClusterVersion(
-      NodeId(), level, std::max(member_.machine->store_level(), data_level()));
+  absl::Status status = CheckSupportsClusterVersion(call.identified_member(), level, data_level());
   static base::LogLimit limit(/*lines=*/1);  // it asks again and again
   if (const auto left_out = status.ok() ? std::nullopt : limit.Allow()) {
     LOG_WARN("peer call from {} refused: {}{}", call.remote(), base::Message(status),
@@ -65,12 +60,14 @@ absl::StatusOr<raft::v1::MembersReply> PeerMemberService::Members(
   reply.set_is_unused(!IsInUse(*member_.machine, store));
   reply.set_has_entries(status.last != Index());
   reply.set_membership(status.membership->Encode());
-  reply.set_level(agreed_level_);
-  reply.set_keeps_format(agreed_level_ < kMaxClusterVersion);
+  reply.set_level(kNewestClusterVersion);
   reply.set_data_level(data_level());
   // The status may be a turn old, and this member may have only just joined itself.
   const Index joined_at = data_dir_ != nullptr ? data_dir_->joined_at() : Index();
   reply.set_commit(std::max({status.commit, member_.machine->applied(), joined_at}).value);
+  // In this order, so that the users are at least as new as the index.
+  reply.set_has_never_had_users(member_.machine->applied() >= joined_at &&
+                                member_.machine->auth()->never_modified());
   std::set<NodeId> asked = {NodeId(request.about())};
   for (const NodeId id : status.membership->All()) asked.insert(id);
   for (const NodeId id : asked) {

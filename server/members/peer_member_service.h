@@ -1,5 +1,6 @@
 // What the other members ask this one about the membership (PeerMembers in holdfast/raft.proto).
-// A program below the level of the data is refused, so it can neither join nor repair itself.
+// A program that is older than 1.0.0 or below the level of the data is refused, so it can neither
+// join nor repair itself.
 //
 // Threads: one for each call, blocked meanwhile: these calls are rare. The changer's Stop ends
 // those that wait for a change; a question waits kReadWaitMax at most.
@@ -10,7 +11,6 @@
 #include "absl/time/time.h"
 #include "holdfast/raft.pb.h"
 #include "replication/raft_node.h"
-#include "server/apply/feature_table.h"
 #include "server/apply/state_machine.h"
 #include "server/config/data_dir.h"
 #include "server/members/member_changer.h"
@@ -25,10 +25,9 @@ class PeerMemberService {
   static constexpr absl::Duration kReadWaitMax = absl::Seconds(1);
 
   // This, and what it is given, live until the messenger is stopped. Without a `data_dir` the level
-  // is 0. `agreed_level`: the highest that this member lets the cluster rise to.
+  // is 0.
   PeerMemberService(
       const MemberContext& member, MemberChanger* changer, const DataDir* data_dir = nullptr,
-      uint32_t agreed_level = kMaxClusterVersion,
       std::function<protocol::StoreId()> store = [] { return protocol::StoreId(); });
 
  private:
@@ -43,7 +42,6 @@ class PeerMemberService {
   const MemberContext member_;
   MemberChanger* const changer_;
   const DataDir* const data_dir_;
-  const uint32_t agreed_level_;
   const std::function<protocol::StoreId()> store_;
 };
 

@@ -13,6 +13,7 @@
 #include "base/strings.h"
 #include "protocol/store_family.h"
 #include "protocol/store_order.h"
+#include "server/apply/cluster_version.h"
 #include "server/config/data_dir.h"
 #include "server/members/own_store.h"
 #include "server/members/store_record.h"
@@ -55,8 +56,7 @@ bool IsNewerOnlyByFastClock(const StoreId& other, const StoreId& own, absl::Time
          !protocol::IsGenerationsAhead(other, own);
 }
 
-// Earlier releases ignore `newer`, and stop if the other fields match their own store and member
-// id.
+// Without `newer`, the member stops if the other fields match its own store and member id.
 raft::v1::ReplacedRequest NoticeFor(NodeId to, const StoreId& older, const StoreId& newer) {
   raft::v1::ReplacedRequest request;
   request.set_cluster_id(older.cluster_id);
@@ -149,8 +149,7 @@ void StoreReplacement::NotifyAbandonedMembers() {
     if (abandoned_urls.empty()) return;
     std::set<std::string> urls(abandoned_urls.begin(), abandoned_urls.end());
     for (const std::string& url : unrelated_urls) urls.erase(url);
-    // Current members are skipped. One of an earlier release that has joined at such a URL reports
-    // a past store for a while.
+    // A current member may have joined at such a URL.
     for (const std::string& url : member_.node->status().membership->AllPeerUrls()) urls.erase(url);
     NotifyOnce(urls, &unrelated_urls);
   } while (notify_task_.Pause(kNotifyEvery));
@@ -160,7 +159,7 @@ void StoreReplacement::NotifyOnce(const std::set<std::string>& urls,
                                   std::set<std::string>* unrelated_urls) {
   const StoreId own = options_.store();
   raft::v1::MembersRequest request;
-  request.set_level(kMaxClusterVersion);
+  request.set_level(kNewestClusterVersion);
   std::map<std::string, PeerCallRef> calls;
   for (const std::string& url : urls) {
     calls[url] = kAskMembers.Ask(member_.peers->messenger(), {url}, request, kNotifyTimeout);
@@ -178,8 +177,6 @@ void StoreReplacement::NotifyOnce(const std::set<std::string>& urls,
       if (reply->linearizable()) options_.on_running_source(theirs);
       continue;
     }
-    // Release 0.12.0 does not have this call. Such a member finds out when it connects to the newer
-    // store.
     const auto notice = NoticeFor(NodeId(reply->member_id()), theirs, own);
     kNotifyReplaced.Ask(member_.peers->messenger(), {url}, notice, kNotifyTimeout)
         ->Wait()

@@ -39,7 +39,7 @@ absl::Status RemoveReplacedMarker(const std::string& data_dir);
 // Returns FailedPrecondition, with instructions for the operator, if the marker file exists.
 absl::Status CheckNotReplaced(const std::string& data_dir);
 
-// Returns the store of the member that sent `reply`, as far as that member's release reports it.
+// Returns the store of the member that sent `reply`, as far as that member reports it.
 protocol::StoreId StoreIn(const raft::v1::MembersReply& reply);
 
 class StoreReplacement : public Component {
@@ -63,7 +63,7 @@ class StoreReplacement : public Component {
   ~StoreReplacement() override { StoreReplacement::Stop(); }
 
   // Shuts this member down because `newer` has replaced its store. `newer.known()` is false if the
-  // notice came from an earlier release. Does not block, and only the first call has an effect.
+  // notice does not name that store. Does not block, and only the first call has an effect.
   void ShutDownAsReplaced(const protocol::StoreId& newer);
   void Stop() override;
 

@@ -3,7 +3,10 @@
 #include <fmt/format.h>
 #include <google/protobuf/unknown_field_set.h>
 
+#include <algorithm>
+
 #include "protocol/store_family.h"
+#include "server/apply/cluster_version.h"
 
 namespace holdfast::server {
 
@@ -31,13 +34,18 @@ absl::Status CheckSendersStore(const google::protobuf::Message& request, uint64_
 
 absl::Status CheckSupportsClusterVersion(NodeId member, uint32_t supported_version,
                                          uint32_t data_version) {
-  if (supported_version >= data_version) return absl::OkStatus();
-  // Release 0.5.0 shows only 200 bytes of this message.
+  if (supported_version >= std::max(kOldestPeerVersion, data_version)) return absl::OkStatus();
+  const std::string who =
+      member ? fmt::format("member {:x}", member.value) : "the requesting member";
+  // A member that is joining shows only 200 bytes of these messages.
+  if (supported_version < kOldestPeerVersion) {
+    return absl::FailedPreconditionError(
+        fmt::format("{} runs a release before 1.0.0: {}", who, kOldPeerAdvice));
+  }
   return absl::FailedPreconditionError(
       fmt::format("the holdfastd of {} is too old for this cluster (it supports level {}, the data "
                   "has level {}): upgrade it",
-                  member ? fmt::format("member {:x}", member.value) : "the requesting member",
-                  supported_version, data_version));
+                  who, supported_version, data_version));
 }
 
 bool ReadMessage(PeerCall* call, google::protobuf::MessageLite* message) {

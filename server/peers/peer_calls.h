@@ -17,7 +17,6 @@
 namespace holdfast::server {
 
 // The protocol version in the handshake (Hello). Members with different versions reject each other.
-// Version 1 was that of release 0.1, which had no membership changes.
 inline constexpr uint32_t kPeerProtocol = 2;
 // How far a message may exceed the transport's max_frame_bytes option, to allow for a Hello or a
 // snapshot chunk's header.
@@ -39,12 +38,12 @@ inline constexpr std::string_view kCheckupPath = "/holdfast.raft.v1.PeerOverview
 // The unary call that tells a member of a token whose holder has logged out.
 inline constexpr std::string_view kEndTokenPath = "/holdfast.raft.v1.PeerAuth/EndToken";
 
-// Returns FailedPrecondition if the binary of `member` is too old for the cluster version of the
-// data (Auth G2), that is, if `supported_version`, the highest that the binary supports, is below
+// Returns FailedPrecondition if the binary of `member` is too old (Peers N12, Auth G2), that is, if
+// `supported_version`, the highest cluster version that it supports, is below kOldestPeerVersion or
 // `data_version`. The message suits the logs of both ends. `member` is 0 if the peer has not
 // identified itself.
 absl::Status CheckSupportsClusterVersion(NodeId member, uint32_t supported_version,
-                                         uint32_t data_version);
+                                         uint32_t data_version = 0);
 
 // Blocks until the next message of `call` arrives, and parses it into `message`. Returns false if
 // there will be no more. A message that cannot be parsed cancels the call.

@@ -16,7 +16,7 @@ absl::StatusOr<PeerPort> PeerPort::Open(std::vector<Url> urls, Messenger* messen
     if (!sockets.ok()) return sockets.status();
     ports.push_back({.sockets = *std::move(sockets), .tls = url.tls ? tls : nullptr});
   }
-  // Members of every release begin with the HTTP/2 preface (Peers N1).
+  // A member's handshake begins with the HTTP/2 preface (Peers N1).
   accepting.on_http2 = [messenger](Socket socket) { messenger->Accept(std::move(socket)); };
   accepting.on_http1 = [](Socket /*closed*/) {};
   accepting.http2_connections = messenger;

@@ -107,7 +107,7 @@ absl::Status SnapshotReceiver::CheckSender(const SnapshotMeta& meta) const {
                                  meta.from(), meta.to(), options_.self.value)));
   }
   absl::Status levels =
-      CheckSupportsClusterVersion(NodeId(meta.from()), meta.level(), options_.NeededLevel());
+      CheckSupportsClusterVersion(NodeId(meta.from()), meta.level(), options_.data_level());
   levels.Update(
       CheckSupportsClusterVersion(options_.self, options_.program_level, meta.data_level()));
   return levels;

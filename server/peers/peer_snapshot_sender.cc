@@ -237,7 +237,7 @@ absl::Status SnapshotSender::Push(Job* job, PeerCall* call, uint64_t* installed)
     return absl::OkStatus();
   // Asked of this very call: the program that greeted on the stream may have been replaced since.
   if (absl::Status old =
-          CheckSupportsClusterVersion(job->snapshot.to, answer.level(), options_.NeededLevel());
+          CheckSupportsClusterVersion(job->snapshot.to, answer.level(), options_.data_level());
       !old.ok()) {
     return old;
   }

@@ -48,7 +48,7 @@ void PeerStream::Start() {
 absl::Status PeerStream::CheckLevel() const {
   const uint32_t level = peer_level_.load();
   if (level >= options_.program_level) return absl::OkStatus();  // we hold no data above our own
-  return CheckSupportsClusterVersion(peer_, level, options_.NeededLevel());
+  return CheckSupportsClusterVersion(peer_, level, options_.data_level());
 }
 
 void PeerStream::Send(const std::vector<const raft::Message*>& messages) {
@@ -97,8 +97,6 @@ void PeerStream::SendOn(PeerCall& call, const std::vector<const raft::Message*>&
     call.Write(std::exchange(frame, {}));
   };
   for (const raft::Message* message : messages) {
-    // An earlier release would close the stream at a message that it does not know.
-    if (message->type == raft::MessageType::kReport && !peer_routes_) continue;
     const size_t bytes = MaxEncodedBytes(*message);
     if (bytes > options_.max_frame_bytes) {
       if (!warnings_.Allow()) continue;
@@ -178,11 +176,16 @@ absl::Status PeerStream::TakeHello(const PeerFrame& frame) {
         "member {:x} speaks peer protocol {}, member {:x} speaks {}: upgrade the older one",
         hello.from(), hello.protocol(), self_.value, kPeerProtocol));
   }
+  // Nothing else in the hello of such a release is acted on, because it may mean something else.
+  if (absl::Status old = CheckSupportsClusterVersion(NodeId(hello.from()), hello.level());
+      !old.ok()) {
+    if (!dialed_) peer_ = NodeId(hello.from());  // Warnings are limited for each member.
+    return old;
+  }
   // A member of an older store stops as soon as it reads this store's id.
-  peer_reads_refusals_ =
-      hello.has_history() &&
-      (options_.is_in_use() ||
-       protocol::Compare(StoreIn(hello), options_.store()) != protocol::Lineage::kOlder);
+  greets_in_refusal_ =
+      options_.is_in_use() ||
+      protocol::Compare(StoreIn(hello), options_.store()) != protocol::Lineage::kOlder;
   contradicts_ = hello.cluster_id() == options_.cluster_id &&
                  (hello.contradicts() || options_.contradicts(hello.history()));
   if (absl::Status status = owner_->Screen(hello, dialed_, contradicts_); !status.ok())
@@ -205,9 +208,7 @@ absl::Status PeerStream::TakeHello(const PeerFrame& frame) {
   peer_identity_.set_disk_id(hello.disk_id());
   peer_identity_.set_incarnation(hello.incarnation());
   peer_identity_.set_level(hello.level());
-  peer_routes_ = hello.routes();
   peer_site_ = base::Printable(hello.site(), kSiteBytesShown);
-  peer_knows_entries_ = hello.entries_call();
   peer_level_.store(hello.level());
   return absl::OkStatus();
 }
@@ -219,7 +220,7 @@ absl::Status PeerStream::CheckMessages(const PeerFrame& frame) const {
     const bool from_peer = message.from == peer_ && message.to != peer_;
     const bool to_self = message.to == self_ && message.from != self_;
     // A relayed message has one end on this stream, so it takes one extra hop at most.
-    if (peer_routes_ ? !from_peer && !to_self : !from_peer || !to_self) {
+    if (!from_peer && !to_self) {
       return absl::InvalidArgumentError(base::ToAbsl(
           fmt::format("a message from {:x} to {:x} on the stream of members {:x} and {:x}",
                       message.from.value, message.to.value, peer_.value, self_.value)));
@@ -232,7 +233,7 @@ void PeerStream::Open() {
   call_->IdentifyMember(peer_);
   if (!dialed_) call_->Write(EncodeHello(OwnHello()));
   opened_ = true;
-  if (!dialed_ || !peer_knows_entries_ || call_->protocol() == "grpc") return;
+  if (!dialed_) return;
   const PeerCallRef entries =
       call_->OpenOnSameConnection({kEntriesPath, options_.max_frame_bytes + kFrameSlackBytes});
   entries->Write("");  // The other end closes a call that has no first message.
@@ -248,7 +249,7 @@ void PeerStream::Refuse(const absl::Status& why) {
   if (dialed_ || opened_) return Close(why);
   closed_ = true;
   // The peer has to know whose refusal this is before it acts on it.
-  if (peer_reads_refusals_) {
+  if (greets_in_refusal_) {
     raft::v1::Hello hello = OwnHello();
     hello.set_contradicts(contradicts_);
     hello.set_refuses(true);

@@ -1,5 +1,5 @@
 // The call that carries Raft's messages to one peer and back: its greeting, and what it refuses.
-// Log entries take a second call on the same link if both members know it (Peers N7).
+// Log entries take a second call on the same link (Peers N7).
 //
 // Life, as the owner sees it:
 //   Start -> OnGreeted -> Open -> OnMessages* -> OnStreamDone
@@ -32,15 +32,15 @@ class PeerStream : public std::enable_shared_from_this<PeerStream> {
  public:
   class Owner {
    public:
-    // Sees every hello of this protocol before anything else of it is checked, also one that comes
-    // with a refusal. An error refuses the peer. `contradicts`: the two have different histories.
+    // Sees every hello of a supported release before anything else of it is checked, also one that
+    // comes with a refusal. An error refuses the peer. `contradicts`: their histories differ.
     virtual absl::Status Screen(const raft::v1::Hello& hello, bool dialed, bool contradicts) = 0;
     // Adds what the Raft node says of this member.
     virtual void Introduce(raft::v1::Hello* hello) = 0;
     // The peer said who it is, and may talk to us. The owner calls Open or Refuse before it
     // returns.
     virtual void OnGreeted(PeerStream* stream) = 0;
-    // In the order sent. If the peer routes, either end of a message may be a third member.
+    // In the order sent. Either end of a message may be a third member.
     virtual void OnMessages(const PeerStream& stream, std::vector<raft::Message> messages) = 0;
     virtual void OnNeighbors(const PeerStream& stream, const raft::v1::Neighbors& neighbors) = 0;
     virtual void OnStreamDone(PeerStream* stream, const absl::Status& why) = 0;
@@ -62,7 +62,6 @@ class PeerStream : public std::enable_shared_from_this<PeerStream> {
   // As it said of itself, from OnGreeted on; 0: it has none.
   uint64_t peer_disk() const { return peer_identity_.disk_id(); }
   const raft::v1::Neighbors::Member& peer_identity() const { return peer_identity_; }
-  bool peer_routes() const { return peer_routes_; }
   const std::string& peer_site() const { return peer_site_; }
   std::optional<absl::Duration> round_trip() const { return call_->round_trip(); }
   SteadyTime created() const { return created_; }
@@ -101,10 +100,8 @@ class PeerStream : public std::enable_shared_from_this<PeerStream> {
   const SteadyTime created_ = SteadyNow(options_.runtime);
   NodeId peer_;                                // written once, before OnGreeted
   raft::v1::Neighbors::Member peer_identity_;  // likewise
-  bool peer_routes_ = false;                   // likewise
   std::string peer_site_;                      // likewise
-  bool peer_knows_entries_ = false;            // likewise
-  bool peer_reads_refusals_ = false;           // likewise
+  bool greets_in_refusal_ = false;             // likewise
   bool contradicts_ = false;                   // likewise
   mutable std::mutex entries_mutex_;
   PeerCallRef entries_;               // null: everything takes call_

@@ -33,6 +33,7 @@
 #include "base/log.h"
 #include "base/strings.h"
 #include "base/timer.h"
+#include "protocol/reasons.h"
 #include "server/peers/address_file.h"
 #include "server/peers/known_peers.h"
 #include "server/peers/peer_calls.h"
@@ -443,8 +444,9 @@ absl::Status PeerTransportImpl::CheckNotRemoved(NodeId id, const raft::NodeStatu
   if (status.membership != nullptr && status.membership->Removed(id)) {
     const Index seen = removal_seen_.try_emplace(id, status.last).first->second;
     if (status.commit >= seen) {
-      return absl::PermissionDeniedError(
-          base::ToAbsl(fmt::format("{}, says member {:x}", kRemovedText, options_.self.value)));
+      return absl::PermissionDeniedError(base::ToAbsl(
+          fmt::format("{}, says member {:x}", PhraseOf(protocol::Reason::kMemberRemoved),
+                      options_.self.value)));
     }
     return absl::OkStatus();  // the change may still need it, and may be undone
   }
@@ -599,7 +601,8 @@ void PeerTransportImpl::ScreenRelayed(const raft::NodeStatus& status) {
     const NodeId id(member.id());
     const uint64_t disk = options_.published_disk ? options_.published_disk(id) : 0;
     if (const auto it = peers_.find(id); it != peers_.end() && it->second.contradicts) return false;
-    return CheckNotRemoved(id, status).ok() && member.level() >= options_.NeededLevel() &&
+    return CheckNotRemoved(id, status).ok() &&
+           CheckSupportsClusterVersion(id, member.level(), options_.data_level()).ok() &&
            (disk == 0 || member.disk_id() == disk) &&
            (ours == 0 || member.incarnation() == 0 || member.incarnation() == ours);
   });
@@ -609,9 +612,9 @@ void PeerTransportImpl::OnStreamDone(PeerStream* stream, const absl::Status& why
   LogEnd(*stream, why);
   routes_.OnClosed(*stream);
   const bool removed = stream->refused_by_peer() && absl::IsPermissionDenied(why) &&
-                       base::Message(why).starts_with(kRemovedText);
+                       HasReason(base::Message(why), protocol::Reason::kMemberRemoved);
   const bool replaced =
-      removed && base::Message(why).substr(kRemovedText.size()).starts_with(kReplacedText);
+      removed && HasReason(base::Message(why), protocol::Reason::kRemovedWithItsStore);
   if (replaced) {
     options_.on_replaced(protocol::StoreId());
   } else if (removed && !told_removed_.exchange(true) && options_.on_removed) {

@@ -6,12 +6,11 @@
 // are members that were removed (they are told, and stop: on_removed), members of another store
 // or history (peer_stream.h), and whoever comes under a member's id without that member's data
 // (disk_id): it may have voted and acknowledged, and has forgotten it. A member whose program is
-// below the level of the data is neither told nor believed anything, from the moment the level
-// rises (Auth G2). Limits: `max_queued_bytes` for each call to a peer; beyond it messages are
-// dropped, and Raft repeats them.
+// older than 1.0.0 or below the level of the data is neither told nor believed anything, from the
+// moment the level rises (Auth G2). Limits: `max_queued_bytes` for each call to a peer; beyond it
+// messages are dropped, and Raft repeats them.
 #pragma once
 
-#include <algorithm>
 #include <cstdint>
 #include <functional>
 #include <memory>
@@ -48,13 +47,11 @@ class PeerTransport : public raft::Transport {
     std::function<void()> on_lost_history = [] {};
     // What this member knows, 0 if it does not; any thread, cheap. Null: never known.
     std::function<uint64_t(NodeId)> published_disk = nullptr;
-    // The highest level that this program knows (server/apply/feature_table.h).
+    // The highest level that this program knows (server/apply/cluster_version.h).
     uint32_t program_level = 0;
-    // What a peer's program has to know: for users and roles, and for the store's files. Each rises
-    // before any checkpoint can hold data of the new level. Any thread, cheap.
+    // What a peer's program has to know, besides kOldestPeerVersion. It rises before any checkpoint
+    // can hold data of the new level. Any thread, cheap.
     std::function<uint32_t()> data_level = [] { return uint32_t{0}; };
-    std::function<uint32_t()> store_level = [] { return uint32_t{0}; };
-    uint32_t NeededLevel() const { return std::max(data_level(), store_level()); }
     // Before a snapshot of this level is received; may block. An error refuses the snapshot.
     std::function<absl::Status(uint32_t)> on_level = [](uint32_t) { return absl::OkStatus(); };
     // Where the disk ids of peers are kept (peer_disks.h); empty: nowhere.
@@ -62,8 +59,8 @@ class PeerTransport : public raft::Transport {
     // Another member says that this one was removed, and the removal is committed. Called once, on
     // the messenger's loop; must not block.
     std::function<void()> on_removed = nullptr;
-    // Called in its place if this member's store was replaced, perhaps more than once. An earlier
-    // release does not say by which store.
+    // Called in its place if this member's store was replaced, perhaps more than once. `newer` is
+    // unknown if the peer's refusal came without its handshake.
     std::function<void(const protocol::StoreId& newer)> on_replaced = [](const auto&) {};
     // Where the other members' URLs are kept (known_peers.h); empty: nowhere.
     std::string data_dir = {};

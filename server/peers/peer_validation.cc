@@ -1,10 +1,12 @@
 #include "server/peers/peer_validation.h"
-#include "protocol/store_order.h"
 
 #include <fmt/format.h>
 
 #include <algorithm>
 #include <set>
+
+#include "protocol/reasons.h"
+#include "protocol/store_order.h"
 
 namespace holdfast::server {
 namespace {
@@ -75,10 +77,10 @@ PeerValidation ValidatePeer(const PeerValidation::Self& self, const raft::v1::He
                             self.self.value, peer.value)),
             hello.led_voters_size() > 0 ? Consequence::kContested : Consequence::kNone};
   }
-  // A current member that runs an earlier release reports a past store while it replays its log.
-  if (lineage == protocol::Lineage::kOlder && !outgoing && (!is_member || !hello.store().empty())) {
-    return {absl::PermissionDeniedError(fmt::format("{}{} or a restore, says member {:x}",
-                                                    kRemovedText, kReplacedText, self.self.value))};
+  if (lineage == protocol::Lineage::kOlder && !outgoing) {
+    return {absl::PermissionDeniedError(fmt::format(
+        "{}{} or a restore, says member {:x}", PhraseOf(protocol::Reason::kMemberRemoved),
+        PhraseOf(protocol::Reason::kRemovedWithItsStore), self.self.value))};
   }
   if (!same_cluster) {
     return {absl::FailedPreconditionError(

@@ -7,7 +7,6 @@
 #pragma once
 
 #include <cstdint>
-#include <string_view>
 
 #include "absl/status/status.h"
 #include "base/ids.h"
@@ -16,13 +15,6 @@
 #include "replication/membership.h"
 
 namespace holdfast::server {
-
-// The start of the error that a removed member receives. That member recognizes the error by this
-// text.
-inline constexpr std::string_view kRemovedText = "this member was removed from the cluster";
-// Follows kRemovedText if the member's whole store was replaced, even if a restore replaced it.
-// Releases up to 0.13.0 depend on these exact texts.
-inline constexpr std::string_view kReplacedText = " by --force-new-cluster";
 
 // The result of ValidatePeer.
 struct PeerValidation {

@@ -9,7 +9,7 @@ namespace holdfast::server {
 void Routes::OnOpened(const std::shared_ptr<PeerStream>& stream) {
   const std::lock_guard lock(mutex_);
   neighbors_.erase(stream->peer());
-  if (stream->peer_routes()) neighbors_[stream->peer()].stream = stream;
+  neighbors_[stream->peer()].stream = stream;
   Advertise();
 }
 

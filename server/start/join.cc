@@ -10,7 +10,7 @@
 
 #include "base/log.h"
 #include "base/strings.h"
-#include "server/apply/feature_table.h"
+#include "server/apply/cluster_version.h"
 #include "server/members/store_replacement.h"
 #include "server/peers/peer_calls.h"
 #include "storage/damage.h"
@@ -126,12 +126,15 @@ absl::StatusOr<ClusterView> Decode(const raft::v1::MembersReply& reply) {
   ClusterView view;
   view.cluster_id = reply.cluster_id();
   view.teller = NodeId(reply.member_id());
+  // The level that comes with `keeps_format` says nothing about the release. The handshake will.
+  if (!reply.keeps_format())
+    view.release_check = CheckSupportsClusterVersion(view.teller, reply.level());
   view.store = StoreIn(reply);
   if (!reply.store().empty()) view.joined = view.store;
   view.linearizable = reply.linearizable();
   view.has_store = reply.has_entries() || reply.commit() > 0 || view.store.known();
   view.level = reply.data_level();
-  if (view.level > 0) view.joined_at = Index(reply.commit());
+  if (view.level > 0 && !reply.has_never_had_users()) view.joined_at = Index(reply.commit());
   absl::StatusOr<raft::Membership> membership = raft::Membership::Decode(reply.membership());
   if (!membership.ok()) return membership.status();
   view.membership = *std::move(membership);
@@ -180,7 +183,7 @@ std::vector<UrlAnswer> AskUrls(Messenger* messenger, const std::vector<std::stri
                                NodeId about, absl::Duration timeout) {
   raft::v1::MembersRequest request;
   request.set_about(about.value);
-  request.set_level(kMaxClusterVersion);
+  request.set_level(kNewestClusterVersion);
   std::vector<PeerCallRef> calls;
   for (const std::string& url : urls)
     calls.push_back(kAskMembers.Ask(messenger, {url}, request, timeout));
@@ -201,6 +204,7 @@ std::vector<UrlAnswer> AskOthers(Messenger* messenger, const Config& config, Nod
 }
 
 absl::StatusOr<Identity> IdentityIn(const ClusterView& view, const Config& config) {
+  if (!view.release_check.ok()) return view.release_check;
   const raft::Membership& membership = view.membership;
   const Urls ours = Sorted(config.initial_advertise_peer_urls);
   const std::optional<NodeId> self = Ourselves(membership, ours);

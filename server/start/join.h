@@ -34,14 +34,16 @@ class Messenger;
 struct ClusterView {
   uint64_t cluster_id = 0;
   NodeId teller;
-  protocol::StoreId store;  // An earlier release may name a store that it is only replaying.
+  // An error if that member's release is too old to join. The other fields still show that it runs.
+  absl::Status release_check = {};
+  protocol::StoreId store;
   raft::Membership membership;
   std::map<NodeId, MemberAttributes> published;
   bool linearizable = false;  // else that member's own view, which may be old
   bool has_store = false;     // The cluster has had a leader, so that member may have data.
   // What one that joins now has in its DataDir::Owner.
   uint32_t level = 0;
-  Index joined_at = {};
+  Index joined_at = {};  // 0 if the cluster has never had users (Auth G4).
   protocol::StoreId joined = {};
 
   // Returns whether the member may have stored votes or entries under this id. A new member can be

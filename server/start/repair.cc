@@ -17,7 +17,7 @@
 #include "absl/strings/escaping.h"
 #include "base/log.h"
 #include "base/strings.h"
-#include "server/apply/feature_table.h"
+#include "server/apply/cluster_version.h"
 #include "server/config/data_dir.h"
 #include "server/members/member_changer.h"
 #include "server/peers/peer_calls.h"
@@ -165,7 +165,7 @@ absl::Status AskFor(Messenger* messenger, const std::string& url, uint64_t clust
   request.set_id(change.id.value);
   request.mutable_peer_urls()->Assign(change.peer_urls.begin(), change.peer_urls.end());
   request.set_replaces(change.replaces.value);
-  request.set_level(kMaxClusterVersion);
+  request.set_level(kNewestClusterVersion);
   const auto answer = kAskChange.Await(kAskChange.Ask(messenger, {url}, request, timeout));
   if (!answer.ok()) {
     return absl::UnavailableError(base::Printable(base::Message(answer.status()), 200));
@@ -269,6 +269,7 @@ absl::Status Repair::AskOnce() {
     return absl::UnavailableError(
         fmt::format("no quorum of the other members responds: tried {}", fmt::join(said, ", ")));
   }
+  if (!newest->release_check.ok()) return newest->release_check;
   AddUrls(newest->membership);
   absl::StatusOr<RepairStep> step = NextStep(plan_, *newest, own_urls_);
   if (!step.ok()) return step.status();

@@ -43,7 +43,7 @@ uint64_t BytesOf(const std::vector<SnapshotChunk>& chunks, size_t n) {
 class SnapshotResume : public testing::Test {
  protected:
   // Sends the first `n` chunks and ends the call.
-  grpc::Status SendPart(const SnapshotMeta& meta, size_t n) {
+  absl::Status SendPart(const SnapshotMeta& meta, size_t n) {
     const std::vector<SnapshotChunk> chunks = Chunks(meta, SomeFiles(), 1000);
     HandSender sender(two_);
     sender.Write(MetaChunk(meta));
@@ -55,7 +55,7 @@ class SnapshotResume : public testing::Test {
     HandSender sender(two_);
     sender.Write(MetaChunk(meta));
     const uint64_t have = sender.Have();
-    sender.Finish();
+    sender.Finish().IgnoreError();
     return have;
   }
   std::vector<std::string> Everything() const {
@@ -76,7 +76,7 @@ TEST_F(SnapshotResume, GoesOnFromEveryChunkWhateverEndedTheCall) {
       const SnapshotMeta meta = SomeMeta(100 * (restart + 1) + cut);
       const std::vector<SnapshotChunk> chunks = Chunks(meta, SomeFiles(), 1000);
       if (cut < n) {
-        EXPECT_EQ(SendPart(meta, cut).error_code(), grpc::ABORTED);
+        EXPECT_EQ(SendPart(meta, cut).code(), absl::StatusCode::kAborted);
         if (restart == 1) {
           two_.Stop();
           two_.Start();
@@ -104,14 +104,14 @@ TEST_F(SnapshotResume, ADamagedChunkIsRefusedAndWhatCameBeforeStays) {
   HandSender sender(two_);
   sender.Write(MetaChunk(meta));
   for (const SnapshotChunk& chunk : chunks) sender.Write(chunk);
-  const grpc::Status status = sender.Finish();
-  EXPECT_EQ(status.error_code(), grpc::DATA_LOSS);
-  EXPECT_NE(status.error_message().find("wrong checksum in a at 1000"), std::string::npos);
+  const absl::Status status = sender.Finish();
+  EXPECT_EQ(status.code(), absl::StatusCode::kDataLoss);
+  EXPECT_TRUE(Says(status, "wrong checksum in a at 1000")) << status;
   EXPECT_EQ(Have(meta), 1000u);
 }
 
 TEST_F(SnapshotResume, AnotherSnapshotDropsThePart) {
-  ASSERT_EQ(SendPart(SomeMeta(1), 3).error_code(), grpc::ABORTED);
+  ASSERT_EQ(SendPart(SomeMeta(1), 3).code(), absl::StatusCode::kAborted);
   EXPECT_EQ(Everything().size(), 2u);  // the part and its record
   // A new leader, or a new checkpoint of the same one.
   SnapshotMeta other = SomeMeta(2, 8);
@@ -128,8 +128,8 @@ TEST_F(SnapshotResume, AnOldLeadersPartIsNotKeptBesideANewLeaders) {
   ASSERT_TRUE(old.Write(Chunks(SomeMeta(1), SomeFiles(), 1000)[0]));
   SnapshotMeta newer = SomeMeta(2, 8);
   newer.set_from(3);
-  ASSERT_EQ(SendPart(newer, 2).error_code(), grpc::ABORTED);
-  EXPECT_EQ(old.Finish().error_code(), grpc::ABORTED);
+  ASSERT_EQ(SendPart(newer, 2).code(), absl::StatusCode::kAborted);
+  EXPECT_EQ(old.Finish().code(), absl::StatusCode::kAborted);
   EXPECT_EQ(Everything().size(), 2u);
   EXPECT_EQ(Have(newer), 2000u);
 }
@@ -137,7 +137,7 @@ TEST_F(SnapshotResume, AnOldLeadersPartIsNotKeptBesideANewLeaders) {
 TEST_F(SnapshotResume, APartWhoseBytesChangedMeanwhileStartsAgain) {
   const SnapshotMeta meta = SomeMeta(1);
   for (const char* damage : {"data", "record", "missing"}) {
-    ASSERT_EQ(SendPart(meta, 3).error_code(), grpc::ABORTED);
+    ASSERT_EQ(SendPart(meta, 3).code(), absl::StatusCode::kAborted);
     two_.Stop();
     ASSERT_EQ(two_.SnapshotDirs().size(), 1u);
     const std::string dir = two_.options().snapshot_dir + "/" + two_.SnapshotDirs()[0];
@@ -162,7 +162,7 @@ TEST_F(SnapshotResume, WhatArrivedWholeIsNotSentAgainWhileTheNodeInstallsIt) {
   const std::vector<SnapshotChunk> chunks = Chunks(meta, SomeFiles(), 1000);
   for (const SnapshotChunk& chunk : chunks) ASSERT_TRUE(first.Write(chunk));
   // The call must see its end before it breaks.
-  std::thread finishing([&first] { first.Finish(); });
+  std::thread finishing([&first] { first.Finish().IgnoreError(); });
   ASSERT_TRUE(two_.node().WaitSnapshot());
   HandSender second(two_);  // replaces the first
   ASSERT_TRUE(second.Write(MetaChunk(meta)));
@@ -176,58 +176,60 @@ TEST_F(SnapshotResume, WhatArrivedWholeIsNotSentAgainWhileTheNodeInstallsIt) {
 // --- a real sender ---
 
 // Ends the first calls as told, and notes with what each began.
-class Unreliable : public raft::v1::Peer::Service {
+class Unreliable {
  public:
   struct Call {
     uint64_t have;     // what it answers
     size_t chunks;     // taken before the call ends
-    grpc::Status end;  // OK: takes everything and sends the receipt
+    absl::Status end;  // OK: takes everything and sends the receipt
   };
   explicit Unreliable(std::vector<Call> calls) : calls_(std::move(calls)) {}
 
-  grpc::Status InstallSnapshot(
-      grpc::ServerContext*,
-      grpc::ServerReaderWriter<SnapshotAnswer, SnapshotChunk>* stream) override {
-    const size_t number = next_++;
-    if (number >= calls_.size()) return {grpc::INTERNAL, "a call too many"};
-    const Call& call = calls_[number];
-    SnapshotChunk chunk;
-    stream->Read(&chunk);
-    ids.push_back(chunk.meta().snapshot_id());
-    SnapshotAnswer answer;
-    answer.set_have_bytes(call.have);
-    stream->Write(answer);
-    for (size_t i = 0; (call.end.ok() || i < call.chunks) && stream->Read(&chunk); ++i) {
-      if (i == 0) first.emplace_back(chunk.file(), chunk.offset());
-    }
-    if (call.end.ok()) {
-      answer.set_installed_index(500);
-      stream->Write(answer);
-    }
-    return call.end;
-  }
+  std::string url() const { return port_.url(); }
+
   // Of each call, valid when the sender is done.
   std::vector<std::pair<uint32_t, uint64_t>> first;
   std::vector<uint64_t> ids;
 
  private:
+  absl::Status Receive(PeerCall* stream) {
+    const size_t number = next_++;
+    if (number >= calls_.size()) return absl::InternalError("a call too many");
+    const Call& call = calls_[number];
+    SnapshotChunk chunk;
+    ReadMessage(stream, &chunk);
+    ids.push_back(chunk.meta().snapshot_id());
+    SnapshotAnswer answer;
+    answer.set_level(kNewestClusterVersion);
+    answer.set_have_bytes(call.have);
+    stream->Write(answer.SerializeAsString());
+    for (size_t i = 0; (call.end.ok() || i < call.chunks) && ReadMessage(stream, &chunk); ++i) {
+      if (i == 0) first.emplace_back(chunk.file(), chunk.offset());
+    }
+    if (call.end.ok()) {
+      answer.set_installed_index(500);
+      stream->Write(answer.SerializeAsString());
+    }
+    return call.end;
+  }
+
   const std::vector<Call> calls_;
   std::atomic<size_t> next_{0};
+  const FakePeer port_{kSnapshotPath, std::bind_front(&Unreliable::Receive, this)};
 };
 
 void SmallChunks(PeerTransport::Options* options) { options->snapshot_chunk_bytes = 1000; }
 
 TEST(SnapshotSenderRetries, FromWhereTheReceiverIsWithTheSameCheckpoint) {
-  Unreliable receiver({{0, 2, {grpc::UNAVAILABLE, "connection reset"}},
-                       {1000, 1, {grpc::DATA_LOSS, "wrong checksum"}},
-                       {2500, 1, {grpc::RESOURCE_EXHAUSTED, "disk full"}},
-                       {3500, 0, grpc::Status::OK}});
-  TestServer server(&receiver);
+  Unreliable receiver({{0, 2, {absl::StatusCode::kUnavailable, "connection reset"}},
+                       {1000, 1, {absl::StatusCode::kDataLoss, "wrong checksum"}},
+                       {2500, 1, {absl::StatusCode::kResourceExhausted, "disk full"}},
+                       {3500, 0, absl::OkStatus()}});
   TestMember one(1, [](PeerTransport::Options* options) {
     SmallChunks(options);
     options->snapshot_needs_stream = false;
   });
-  one.KnowUrls({{2, {server.url()}}});
+  one.KnowUrls({{2, {receiver.url()}}});
   const Checkpoint checkpoint(SomeFiles());
   EXPECT_TRUE(Send(one, 2, checkpoint.dir()).Wait().ok());
   const std::vector<std::pair<uint32_t, uint64_t>> expected = {{0, 0}, {0, 1000}, {2, 0}, {3, 0}};
@@ -238,10 +240,10 @@ TEST(SnapshotSenderRetries, FromWhereTheReceiverIsWithTheSameCheckpoint) {
 
 TEST(SnapshotSenderRetries, ARefusalIsFinalAndALieIsToo) {
   for (const bool lie : {false, true}) {
-    Unreliable receiver({{lie ? uint64_t{1} << 40 : 0, 0, {grpc::FAILED_PRECONDITION, "no"}}});
-    TestServer server(&receiver);
+    Unreliable receiver(
+        {{lie ? uint64_t{1} << 40 : 0, 0, {absl::StatusCode::kFailedPrecondition, "no"}}});
     TestMember one(1, [](auto* options) { options->snapshot_needs_stream = false; });
-    one.KnowUrls({{2, {server.url()}}});
+    one.KnowUrls({{2, {receiver.url()}}});
     const Checkpoint checkpoint(SomeFiles());
     const absl::Status status = Send(one, 2, checkpoint.dir()).Wait();
     EXPECT_EQ(status.code(),
@@ -297,7 +299,7 @@ TEST(SnapshotSenderRetries, ConnectionsCutAllTheWayCostLittle) {
   const PeerRecorder::Snapshot received = two.node().TakeSnapshot();
   EXPECT_EQ(Contents(received.dir), files);
   std::filesystem::remove_all(received.dir);
-  // Again went only what was on the way at each cut: buffers of sockets, proxy and gRPC.
+  // Again went only what was on the way at each cut: buffers of sockets and proxy.
   EXPECT_LT(proxy.bytes_from_client(), kBytes + kCuts * (512 << 10));
 }
 

@@ -127,29 +127,37 @@ TEST_F(PeerSnapshot, WhatIsWrongIsRefusedWithAReasonAndLeavesNothing) {
   for_another.mutable_meta()->set_to(3);
   struct Case {
     std::vector<SnapshotChunk> chunks;
-    grpc::StatusCode code;
+    absl::StatusCode code;
     std::string says;
   };
   const std::vector<Case> cases = {
-      {{MetaChunk(Meta({{"a", 4}})), damaged}, grpc::DATA_LOSS, "wrong checksum in a at 0"},
-      {{MetaChunk(Meta({{"a", 5}}))}, grpc::ABORTED, "ended at byte 0 of a"},
-      {{MetaChunk(Meta({{"a", 4}}, 500, 0))}, grpc::INVALID_ARGUMENT, "it has no id"},
-      {{MetaChunk(Meta({{"../a", 4}}))}, grpc::INVALID_ARGUMENT, "'../a' is not a plain file name"},
-      {{MetaChunk(Meta({{"/tmp/a", 4}}))}, grpc::INVALID_ARGUMENT, "is not a plain file name"},
+      {{MetaChunk(Meta({{"a", 4}})), damaged},
+       absl::StatusCode::kDataLoss,
+       "wrong checksum in a at 0"},
+      {{MetaChunk(Meta({{"a", 5}}))}, absl::StatusCode::kAborted, "ended at byte 0 of a"},
+      {{MetaChunk(Meta({{"a", 4}}, 500, 0))}, absl::StatusCode::kInvalidArgument, "it has no id"},
+      {{MetaChunk(Meta({{"../a", 4}}))},
+       absl::StatusCode::kInvalidArgument,
+       "'../a' is not a plain file name"},
+      {{MetaChunk(Meta({{"/tmp/a", 4}}))},
+       absl::StatusCode::kInvalidArgument,
+       "is not a plain file name"},
       {{MetaChunk(Meta({{"a", 4}})), MetaChunk(Meta({{"a", 4}}))},
-       grpc::INVALID_ARGUMENT,
+       absl::StatusCode::kInvalidArgument,
        "second snapshot"},
-      {{DataChunk(0, 0, "data")}, grpc::INVALID_ARGUMENT, "must start with its metadata"},
-      {{}, grpc::INVALID_ARGUMENT, "must start with its metadata"},
-      {{other_cluster}, grpc::FAILED_PRECONDITION, "member 1 belongs to cluster bad"},
-      {{for_another}, grpc::FAILED_PRECONDITION, "for member 3 came to member 2"},
+      {{DataChunk(0, 0, "data")},
+       absl::StatusCode::kInvalidArgument,
+       "must start with its metadata"},
+      {{}, absl::StatusCode::kInvalidArgument, "must start with its metadata"},
+      {{other_cluster}, absl::StatusCode::kFailedPrecondition, "member 1 belongs to cluster bad"},
+      {{for_another}, absl::StatusCode::kFailedPrecondition, "for member 3 came to member 2"},
   };
   for (const Case& c : cases) {
     HandSender sender(two_);
     for (const SnapshotChunk& chunk : c.chunks) sender.Write(chunk);
-    const grpc::Status status = sender.Finish();
-    EXPECT_EQ(status.error_code(), c.code) << status.error_message();
-    EXPECT_NE(status.error_message().find(c.says), std::string::npos) << status.error_message();
+    const absl::Status status = sender.Finish();
+    EXPECT_EQ(status.code(), c.code) << status;
+    EXPECT_TRUE(Says(status, c.says)) << status;
     EXPECT_TRUE(two_.SnapshotDirs().empty()) << c.says;
   }
 }
@@ -158,7 +166,7 @@ TEST_F(PeerSnapshot, ASenderThatGoesAwayBeforeAnyByteLeavesNothing) {
   HandSender sender(two_);
   ASSERT_TRUE(sender.Write(MetaChunk(Meta({{"a", 8}}))));
   ASSERT_TRUE(Eventually([this] { return !two_.SnapshotDirs().empty(); }));
-  EXPECT_EQ(sender.Cancel().error_code(), grpc::StatusCode::CANCELLED);
+  EXPECT_EQ(sender.Cancel().code(), absl::StatusCode::kCancelled);
   EXPECT_TRUE(Eventually([this] { return two_.SnapshotDirs().empty(); }));
 }
 
@@ -168,7 +176,7 @@ TEST_F(PeerSnapshot, ANewerOneOfTheSameSenderReplacesTheOlder) {
   ASSERT_TRUE(older.Write(DataChunk(0, 0, "data")));
   ASSERT_TRUE(Eventually([this] { return two_.SnapshotDirs().size() == 1; }));
   ASSERT_TRUE(newer.Write(MetaChunk(Meta({{"a", 4}}, 600, 2))));
-  EXPECT_EQ(older.Wait().error_code(), grpc::StatusCode::CANCELLED);
+  EXPECT_EQ(older.Wait().code(), absl::StatusCode::kCancelled);
   two_.node().AnswerSnapshots(absl::OkStatus());
   ASSERT_TRUE(newer.Write(DataChunk(0, 0, "data")));
   EXPECT_TRUE(newer.Finish().ok());
@@ -183,12 +191,12 @@ TEST_F(PeerSnapshot, StopEndsWhatIsBeingReceived) {
   ASSERT_TRUE(Eventually([this] { return two_.SnapshotDirs().size() == 1; }));
   two_.transport().Stop();
   two_.node().ExpectNoMoreCalls();
-  EXPECT_EQ(half.Wait().error_code(), grpc::StatusCode::CANCELLED);
+  EXPECT_EQ(half.Wait().code(), absl::StatusCode::kCancelled);
   EXPECT_TRUE(two_.SnapshotDirs().empty());
   HandSender late(two_);
-  const grpc::Status status = late.Finish();
-  EXPECT_EQ(status.error_code(), grpc::StatusCode::UNAVAILABLE);
-  EXPECT_EQ(status.error_message(), "this member is stopping");
+  const absl::Status status = late.Finish();
+  EXPECT_EQ(status.code(), absl::StatusCode::kUnavailable);
+  EXPECT_EQ(status.message(), "this member is stopping");
 }
 
 TEST_F(PeerSnapshot, StopOfEitherEndWhileTheNodeInstalls) {
@@ -211,24 +219,20 @@ TEST_F(PeerSnapshot, StopOfEitherEndWhileTheNodeInstalls) {
 }
 
 // Takes the call and reads nothing.
-class Deaf : public raft::v1::Peer::Service {
- public:
-  grpc::Status InstallSnapshot(
-      grpc::ServerContext*,
-      grpc::ServerReaderWriter<raft::v1::SnapshotAnswer, SnapshotChunk>*) override {
-    called.Notify();
-    release.WaitForNotification();
-    return grpc::Status::OK;
-  }
+struct Deaf {
   absl::Notification called, release;
+  const FakePeer port{kSnapshotPath, [this](PeerCall*) {
+                        called.Notify();
+                        release.WaitForNotification();
+                        return absl::OkStatus();
+                      }};
 };
 
 TEST(PeerSnapshotSender, OpensNoConnectionOfItsOwn) {
   Deaf deaf;
   deaf.release.Notify();
-  TestServer server(&deaf);
   TestMember one(1, NoRetries);
-  one.KnowUrls({{2, {server.url()}}});
+  one.KnowUrls({{2, {deaf.port.url()}}});
   const Checkpoint checkpoint(Files{{"a", "data"}});
   const absl::Status status = Send(one, 2, checkpoint.dir()).Wait();
   EXPECT_TRUE(Says(status, "no direct connection")) << status;
@@ -237,13 +241,12 @@ TEST(PeerSnapshotSender, OpensNoConnectionOfItsOwn) {
 
 TEST(PeerSnapshotSender, AReceiverThatTakesNothingIsGivenUp) {
   Deaf deaf;
-  TestServer server(&deaf);
   TestMember one(1, [](PeerTransport::Options* options) {
     options->snapshot_stall_timeout = absl::Milliseconds(200);
     NoRetries(options);
     WithoutStream(options);
   });
-  one.KnowUrls({{2, {server.url()}}});
+  one.KnowUrls({{2, {deaf.port.url()}}});
   const Checkpoint checkpoint(Files{{"a", std::string(64 << 20, 'x')}});
   const absl::Status status = Send(one, 2, checkpoint.dir()).Wait();
   EXPECT_EQ(status.code(), absl::StatusCode::kDeadlineExceeded);
@@ -253,9 +256,8 @@ TEST(PeerSnapshotSender, AReceiverThatTakesNothingIsGivenUp) {
 
 TEST(PeerSnapshotSender, StopDoesNotWaitForAReceiverThatTakesNothing) {
   Deaf deaf;
-  TestServer server(&deaf);
   TestMember one(1, WithoutStream);
-  one.KnowUrls({{2, {server.url()}}});
+  one.KnowUrls({{2, {deaf.port.url()}}});
   const Checkpoint checkpoint(Files{{"a", std::string(64 << 20, 'x')}});
   Outcome outcome = Send(one, 2, checkpoint.dir());
   deaf.called.WaitForNotification();

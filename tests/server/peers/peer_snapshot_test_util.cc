@@ -5,7 +5,6 @@
 
 #include <algorithm>
 #include <atomic>
-#include <chrono>
 #include <filesystem>
 #include <fstream>
 #include <iterator>
@@ -74,6 +73,7 @@ SnapshotMeta Meta(const std::vector<std::pair<std::string, uint64_t>>& files, ui
   meta.set_index(index);
   meta.set_index_term(6);
   meta.set_snapshot_id(id);
+  meta.set_level(kNewestClusterVersion);
   for (const auto& [name, size] : files) {
     raft::v1::SnapshotFile* file = meta.add_files();
     file->set_name(name);
@@ -108,30 +108,16 @@ std::vector<SnapshotChunk> Chunks(const SnapshotMeta& meta, const Files& files, 
   return chunks;
 }
 
-HandSender::HandSender(const TestMember& to) : stub_(to.Dial()) {
-  context_.set_deadline(std::chrono::system_clock::now() + absl::ToChronoMilliseconds(kDeadline));
-  stream_ = stub_->InstallSnapshot(&context_);
-}
-
 uint64_t HandSender::Have() {
-  EXPECT_TRUE(stream_->Read(&answer_)) << "the call is over";
+  EXPECT_TRUE(ReadMessage(call_.get(), &answer_)) << "the call is over";
   return answer_.have_bytes();
 }
 
-grpc::Status HandSender::Finish() {
-  stream_->WritesDone();
-  return Wait();
-}
-
-grpc::Status HandSender::Cancel() {
-  context_.TryCancel();
-  return Wait();
-}
-
-grpc::Status HandSender::Wait() {
-  while (stream_->Read(&answer_)) {
+absl::Status HandSender::Finish() {
+  call_->Finish();
+  while (ReadMessage(call_.get(), &answer_)) {
   }
-  return stream_->Finish();
+  return Wait();
 }
 
 }  // namespace holdfast::server::test

@@ -1,20 +1,17 @@
 // Checkpoints, senders played by hand, and what a SnapshotSend came to.
 #pragma once
 
-#include <grpcpp/grpcpp.h>
 #include <gtest/gtest.h>
 
 #include <map>
 #include <memory>
 #include <string>
-#include <string_view>
 #include <utility>
 #include <vector>
 
 #include "absl/status/status.h"
 #include "absl/synchronization/notification.h"
-#include "base/strings.h"
-#include "holdfast/raft.grpc.pb.h"
+#include "holdfast/raft.pb.h"
 #include "peer_test_util.h"
 
 namespace holdfast::server::test {
@@ -23,10 +20,6 @@ using Files = std::map<std::string, std::string>;
 
 Files Contents(const std::string& dir);
 std::string RandomBytes(size_t n, uint64_t seed);
-
-inline bool Says(const absl::Status& status, std::string_view text) {
-  return base::Message(status).find(text) != std::string_view::npos;
-}
 
 // A checkpoint directory that goes with the object.
 class Checkpoint {
@@ -66,25 +59,17 @@ raft::v1::SnapshotChunk DataChunk(uint32_t file, uint64_t offset, const std::str
 std::vector<raft::v1::SnapshotChunk> Chunks(const raft::v1::SnapshotMeta& meta, const Files& files,
                                             size_t bytes);
 
-class HandSender {
+class HandSender : public HandCall {
  public:
-  explicit HandSender(const TestMember& to);
-  bool Write(const raft::v1::SnapshotChunk& chunk) { return stream_->Write(chunk); }
+  explicit HandSender(const TestMember& to) : HandCall(to, kSnapshotPath) {}
   // The first answer; ends the test's patience if the call is over.
   uint64_t Have();
   // Orderly: the receiver has read everything when this returns.
-  grpc::Status Finish();
-  grpc::Status Cancel();
-  // For the receiver to end the call.
-  grpc::Status Wait();
+  absl::Status Finish();
   uint64_t installed() const { return answer_.installed_index(); }
 
  private:
-  std::unique_ptr<raft::v1::Peer::Stub> stub_;
-  grpc::ClientContext context_;
   raft::v1::SnapshotAnswer answer_;
-  std::unique_ptr<grpc::ClientReaderWriter<raft::v1::SnapshotChunk, raft::v1::SnapshotAnswer>>
-      stream_;
 };
 
 }  // namespace holdfast::server::test

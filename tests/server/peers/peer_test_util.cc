@@ -185,6 +185,7 @@ TestMember::TestMember(uint64_t id, std::function<void(PeerTransport::Options*)>
   options_.runtime = base::Runtime::System();
   options_.self = NodeId(id);
   options_.cluster_id = kCluster;
+  options_.program_level = kNewestClusterVersion;
   options_.snapshot_dir =
       fmt::format("{}/peer-{}-{}-{}", testing::TempDir(), ::getpid(), next.fetch_add(1), id);
   if (adjust) adjust(&options_);
@@ -235,10 +236,6 @@ void TestMember::Send(raft::Message message) {
   transport_->Send(std::move(messages));
 }
 
-std::unique_ptr<raft::v1::Peer::Stub> TestMember::Dial() const {
-  return raft::v1::Peer::NewStub(server_->OldChannel());
-}
-
 std::vector<std::string> TestMember::SnapshotDirs() const {
   std::vector<std::string> names;
   for (const auto& item : std::filesystem::directory_iterator(options_.snapshot_dir)) {
@@ -247,20 +244,35 @@ std::vector<std::string> TestMember::SnapshotDirs() const {
   return names;
 }
 
-// --- TestServer ---
+// --- peers that the test plays ---
 
-TestServer::TestServer(grpc::Service* service) {
-  grpc::ServerBuilder builder;
-  builder.AddListeningPort("127.0.0.1:0", grpc::InsecureServerCredentials(), &port_);
-  builder.SetMaxReceiveMessageSize(-1);
-  builder.RegisterService(service);
-  server_ = builder.BuildAndStart();
-  CHECK(server_ != nullptr);
+constexpr size_t kAnyMessageBytes = size_t{64} << 20;
+
+FakePeer::FakePeer(std::string_view path, const Handler& handler, const Handler& on_entries)
+    : port_(0, {}, [&](Messenger* messenger) {
+        const auto serve = [messenger](std::string_view method, const Handler& answer) {
+          messenger->Serve({method, kAnyMessageBytes}, [=](const PeerCallRef& call) {
+            if (answer) messenger->RunOnThread(call, [=] { call->Finish(answer(call.get())); });
+          });
+        };
+        serve(path, handler);
+        serve(kEntriesPath, on_entries);
+      }) {}
+
+HandCall::HandCall(const TestMember& to, std::string_view path)
+    : call_(messenger_->Call({to.url()}, {path, kAnyMessageBytes}, kDeadline)) {}
+
+absl::Status HandCall::Cancel() {
+  call_->Cancel(absl::CancelledError());
+  return Wait();
 }
 
-TestServer::~TestServer() { server_->Shutdown(std::chrono::system_clock::now()); }
-
-std::string TestServer::url() const { return fmt::format("http://127.0.0.1:{}", port_); }
+bool HandStream::Read(raft::v1::Frame* frame) {
+  while (ReadMessage(call_.get(), frame)) {
+    if (!frame->has_neighbors()) return true;
+  }
+  return false;
+}
 
 raft::v1::Frame HelloFrame(uint64_t from, uint64_t to) {
   raft::v1::Frame frame;
@@ -268,6 +280,7 @@ raft::v1::Frame HelloFrame(uint64_t from, uint64_t to) {
   frame.mutable_hello()->set_cluster_id(kCluster);
   frame.mutable_hello()->set_from(from);
   frame.mutable_hello()->set_to(to);
+  frame.mutable_hello()->set_level(kNewestClusterVersion);
   return frame;
 }
 

@@ -2,7 +2,6 @@
 // what it is told.
 #pragma once
 
-#include <grpcpp/grpcpp.h>
 #include <gtest/gtest.h>
 
 #include <atomic>
@@ -11,13 +10,16 @@
 #include <memory>
 #include <optional>
 #include <string>
+#include <string_view>
 #include <utility>
 #include <vector>
 
 #include "absl/synchronization/mutex.h"
+#include "base/strings.h"
 #include "bench/cluster/reserved_port.h"
-#include "holdfast/raft.grpc.pb.h"
+#include "holdfast/raft.pb.h"
 #include "replication/raft_node.h"
+#include "server/apply/cluster_version.h"
 #include "server/peers/peer_transport.h"
 #include "tests/eventually.h"
 #include "tests/seed.h"
@@ -29,6 +31,10 @@ namespace holdfast::server::test {
 // Long enough for a loaded machine; reached only when something is broken.
 inline constexpr absl::Duration kDeadline = absl::Seconds(30);
 inline constexpr uint64_t kCluster = 0xc1;
+
+inline bool Says(const absl::Status& status, std::string_view text) {
+  return base::Message(status).contains(text);
+}
 
 raft::Message Heartbeat(uint64_t from, uint64_t to, uint64_t round);
 raft::Message Append(uint64_t from, uint64_t to, uint64_t prev_index, size_t payload_bytes);
@@ -127,8 +133,6 @@ class TestMember {
   void Know(const std::vector<const TestMember*>& members);
   void KnowUrls(const std::map<uint64_t, std::vector<std::string>>& urls);
   void Send(raft::Message message);
-  // For tests that play a peer by hand, as one of an older release: in gRPC.
-  std::unique_ptr<raft::v1::Peer::Stub> Dial() const;
   std::vector<std::string> SnapshotDirs() const;
 
  private:
@@ -140,16 +144,42 @@ class TestMember {
   std::unique_ptr<TestPort> server_;
 };
 
-// A member of an older release, in whose place the test answers.
-class TestServer {
+// A member in whose place the test answers the calls of one method, each on a thread of its own.
+// It accepts the call for entries too, and passes it to `on_entries` if that is given.
+class FakePeer {
  public:
-  explicit TestServer(grpc::Service* service);
-  ~TestServer();
-  std::string url() const;
+  // The call ends with the result.
+  using Handler = std::function<absl::Status(PeerCall*)>;
+  FakePeer(std::string_view path, const Handler& handler, const Handler& on_entries = nullptr);
+  std::string url() const { return port_.url(); }
 
  private:
-  int port_ = 0;
-  std::unique_ptr<grpc::Server> server_;
+  TestPort port_;
+};
+
+// A call that the test makes in the place of a peer, on a connection of its own. It ends at
+// kDeadline, so that a member that does not end it is a failure and not a hang.
+class HandCall {
+ public:
+  HandCall(const TestMember& to, std::string_view path);
+  bool Write(const google::protobuf::MessageLite& message) {
+    return call_->Write(message.SerializeAsString());
+  }
+  // Waits for the member to end the call.
+  absl::Status Wait() { return call_->Wait(); }
+  absl::Status Cancel();
+
+ protected:
+  const std::unique_ptr<Messenger> messenger_ = Messenger::Start({}).value();
+  const PeerCallRef call_;
+};
+
+class HandStream : public HandCall {
+ public:
+  explicit HandStream(const TestMember& to) : HandCall(to, kStreamPath) {}
+  HandStream(const TestMember& to, const raft::v1::Frame& first) : HandStream(to) { Write(first); }
+  // Skips the frames that list neighbors. Returns false if the stream has ended.
+  bool Read(raft::v1::Frame* frame);
 };
 
 raft::v1::Frame HelloFrame(uint64_t from, uint64_t to);

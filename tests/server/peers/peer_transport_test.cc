@@ -23,7 +23,6 @@ namespace holdfast::server::test {
 namespace {
 
 using raft::v1::Frame;
-using FrameStream = grpc::ClientReaderWriter<Frame, Frame>;
 using Options = PeerTransport::Options;
 
 void Introduce(const std::vector<TestMember*>& members) {
@@ -42,24 +41,8 @@ std::vector<uint64_t> UpTo(uint64_t n) {
   return numbers;
 }
 
-// A call of the test's own that ends at kDeadline, so that a peer that does not end it is a failure
-// and not a hang.
-struct HandContext : grpc::ClientContext {
-  HandContext() {
-    set_deadline(std::chrono::system_clock::now() + absl::ToChronoMilliseconds(kDeadline));
-  }
-};
-
-// What a stream that the test opened by hand ends with; DEADLINE_EXCEEDED if nobody ended it.
-grpc::Status EndOf(FrameStream* stream) {
-  Frame frame;
-  while (stream->Read(&frame)) {
-  }
-  return stream->Finish();
-}
-
-bool WasEnded(const grpc::Status& status) {
-  return !status.ok() && status.error_code() != grpc::StatusCode::DEADLINE_EXCEEDED;
+bool WasEnded(const absl::Status& status) {
+  return !status.ok() && !absl::IsDeadlineExceeded(status);
 }
 
 TEST(PeerTransport, TheSmallerIdDialsAndBothDirectionsKeepOrder) {
@@ -278,11 +261,7 @@ TEST(PeerTransport, ARemovedMemberIsToldOnceTheRemovalIsCommitted) {
   two.node().KnowRemoved({1}, /*last=*/12, /*commit=*/10);
   ASSERT_TRUE(two.node().WaitLost(1));
   EXPECT_TRUE(told.WaitForNotificationWithTimeout(kDeadline));
-  auto stub = two.Dial();
-  HandContext context;
-  auto stream = stub->Stream(&context);
-  stream->Write(HelloFrame(1, 2));
-  EXPECT_EQ(EndOf(stream.get()).error_message(),
+  EXPECT_EQ(HandStream(two, HelloFrame(1, 2)).Wait().message(),
             "this member was removed from the cluster, says member 2");
   EXPECT_EQ(two.node().connected(1), 1);
 }
@@ -343,13 +322,9 @@ TEST(PeerTransport, WhoLostItsDataIsRefusedByBothEnds) {
   {
     TestMember one(1, publishes(0xbad)), two(2, publishes(0xd1));  // one dials, and sees it
     Introduce({&one, &two});
-    auto stub = two.Dial();
-    HandContext context;
-    auto stream = stub->Stream(&context);
     Frame hello = HelloFrame(1, 2);
     hello.mutable_hello()->set_disk_id(0xbad);
-    stream->Write(hello);
-    EXPECT_EQ(EndOf(stream.get()).error_message(),
+    EXPECT_EQ(HandStream(two, hello).Wait().message(),
               "member 1 has lost its data (disk id bad instead of d1) and must not take part under "
               "its old ID, because it may have forgotten a vote. It replaces itself at its next "
               "start; with "
@@ -363,32 +338,21 @@ TEST(PeerTransport, WhoLostItsDataIsRefusedByBothEnds) {
 TEST(PeerTransport, TheDiskSeenFirstIsRememberedAcrossARestart) {
   const std::string path = fmt::format("{}/peer_disks_{}", testing::TempDir(), ::getpid());
   TestMember two(2, [&path](Options* options) { options->peer_disks_path = path; });
-  const auto greet = [&two](grpc::ClientContext* context, uint64_t disk) {
-    auto stream = two.Dial()->Stream(context);
+  const auto greet = [&two](uint64_t disk) {
     Frame hello = HelloFrame(1, 2);
     hello.mutable_hello()->set_disk_id(disk);
-    stream->Write(hello);
-    return stream;
+    return HandStream(two, hello);
   };
   {
-    HandContext context;
-    auto stream = greet(&context, 0xd1);
+    const HandStream stream = greet(0xd1);
     ASSERT_TRUE(two.node().WaitConnected(1));
   }
   two.Stop();
   two.Start();
-  {
-    HandContext context;
-    auto stream = greet(&context, 0xd9);
-    EXPECT_NE(EndOf(stream.get()).error_message().find("disk id d9 instead of d1"),
-              std::string::npos);
-  }
+  EXPECT_TRUE(Says(greet(0xd9).Wait(), "disk id d9 instead of d1"));
   EXPECT_EQ(two.node().connected(1), 0);
-  {
-    HandContext context;
-    auto stream = greet(&context, 0xd1);
-    EXPECT_TRUE(two.node().WaitConnected(1));
-  }
+  const HandStream stream = greet(0xd1);
+  EXPECT_TRUE(two.node().WaitConnected(1));
   two.Stop();
   std::filesystem::remove(path);
 }
@@ -431,14 +395,9 @@ TEST(PeerTransport, OnlyWhereBothKnowAnIncarnationMustItBeTheSame) {
       ExpectConnected(one, two);
       continue;
     }
-    auto stub = two.Dial();
-    HandContext context;
-    auto stream = stub->Stream(&context);
     Frame hello = HelloFrame(1, 2);
     hello.mutable_hello()->set_incarnation(theirs);
-    stream->Write(hello);
-    EXPECT_NE(EndOf(stream.get()).error_message().find("belongs to incarnation 8"),
-              std::string::npos);
+    EXPECT_TRUE(Says(HandStream(two, hello).Wait(), "belongs to incarnation 8"));
   }
 }
 
@@ -480,21 +439,13 @@ TEST(PeerTransport, WrongHellosAreRefusedWithAReason) {
       {[](auto* hello) { hello->set_from(2); }, "identifies itself as member 2"},
       {[](auto* hello) { hello->set_from(0); }, "identifies itself as member 0"},
   };
-  auto stub = two.Dial();
   for (const Case& c : cases) {
     Frame hello = HelloFrame(1, 2);
     c.spoil(hello.mutable_hello());
-    HandContext context;
-    auto stream = stub->Stream(&context);
-    stream->Write(hello);
-    const grpc::Status status = EndOf(stream.get());
-    EXPECT_EQ(status.error_code(), grpc::StatusCode::FAILED_PRECONDITION);
-    EXPECT_NE(status.error_message().find(c.says), std::string::npos) << status.error_message();
+    const absl::Status status = HandStream(two, hello).Wait();
+    EXPECT_TRUE(absl::IsFailedPrecondition(status) && Says(status, c.says)) << status;
   }
-  HandContext context;
-  auto stream = stub->Stream(&context);
-  stream->Write(Frame());
-  EXPECT_NE(EndOf(stream.get()).error_message().find("must be a hello"), std::string::npos);
+  EXPECT_TRUE(Says(HandStream(two, Frame()).Wait(), "must be a hello"));
   EXPECT_EQ(two.node().connected(1), 0);
 }
 
@@ -508,24 +459,10 @@ TEST(PeerTransport, MembersOfTwoClustersStayApart) {
 }
 
 // Notes when it is dialed, and answers with the hello of another cluster, or refuses.
-class WrongPeer : public raft::v1::Peer::Service {
+class WrongPeer {
  public:
   explicit WrongPeer(bool greets) : greets_(greets) {}
-  grpc::Status Stream(grpc::ServerContext*,
-                      grpc::ServerReaderWriter<Frame, Frame>* stream) override {
-    {
-      absl::MutexLock lock(&mutex_);
-      dials_.push_back(SteadyNow());
-    }
-    if (!greets_) return {grpc::StatusCode::FAILED_PRECONDITION, "go away"};
-    Frame hello = HelloFrame(2, 1);
-    hello.mutable_hello()->set_cluster_id(0xbad);
-    stream->Write(hello);
-    Frame frame;
-    while (stream->Read(&frame)) {
-    }
-    return grpc::Status::OK;
-  }
+  std::string url() const { return port_.url(); }
   std::vector<SteadyTime> WaitDials(size_t n) {
     const auto enough = [this, n] { return dials_.size() >= n; };
     absl::MutexLock lock(&mutex_);
@@ -534,21 +471,33 @@ class WrongPeer : public raft::v1::Peer::Service {
   }
 
  private:
+  absl::Status Answer(PeerCall* stream) {
+    {
+      absl::MutexLock lock(&mutex_);
+      dials_.push_back(SteadyNow());
+    }
+    if (!greets_) return absl::FailedPreconditionError("go away");
+    Frame hello = HelloFrame(2, 1);
+    hello.mutable_hello()->set_cluster_id(0xbad);
+    stream->Write(hello.SerializeAsString());
+    return stream->Wait();
+  }
+
   const bool greets_;
   absl::Mutex mutex_;
   std::vector<SteadyTime> dials_;
+  const FakePeer port_{kStreamPath, std::bind_front(&WrongPeer::Answer, this)};
 };
 
 TEST(PeerTransport, RefusalsAreRedialedWithBackoffNotInABusyLoop) {
   for (const bool greets : {false, true}) {
     WrongPeer wrong(greets);
-    TestServer server(&wrong);
     TestMember one(1, [](Options* options) {
       options->reconnect_min = absl::Milliseconds(2);
       options->reconnect_max = absl::Milliseconds(10);
       options->refused_redial = absl::Milliseconds(200);
     });
-    one.KnowUrls({{2, {server.url()}}});
+    one.KnowUrls({{2, {wrong.url()}}});
     const std::vector<SteadyTime> dials = wrong.WaitDials(4);
     EXPECT_GE(dials[3] - dials[0], std::chrono::milliseconds(500));
     EXPECT_EQ(one.node().connected(2), 0);
@@ -556,24 +505,10 @@ TEST(PeerTransport, RefusalsAreRedialedWithBackoffNotInABusyLoop) {
   }
 }
 
-// Says hello, then reads nothing until told to.
-class StalledPeer : public raft::v1::Peer::Service {
+// Says hello, then reads no entries until told to.
+class StalledPeer {
  public:
-  grpc::Status Stream(grpc::ServerContext*,
-                      grpc::ServerReaderWriter<Frame, Frame>* stream) override {
-    Frame frame;
-    if (!stream->Read(&frame)) return grpc::Status::OK;
-    stream->Write(HelloFrame(2, 1));
-    resume_.WaitForNotification();
-    while (stream->Read(&frame)) {
-      absl::MutexLock lock(&mutex_);
-      for (const raft::v1::Message& message : frame.messages()) {
-        bytes_ += message.ByteSizeLong();
-        if (message.nonce() != 0) marker_ = true;
-      }
-    }
-    return grpc::Status::OK;
-  }
+  std::string url() const { return port_.url(); }
   void Resume() { resume_.Notify(); }
   bool WaitMarker(absl::Duration timeout) {
     absl::MutexLock lock(&mutex_);
@@ -585,42 +520,57 @@ class StalledPeer : public raft::v1::Peer::Service {
   }
 
  private:
+  static absl::Status Greet(PeerCall* stream) {
+    stream->Write(HelloFrame(2, 1).SerializeAsString());
+    return stream->Wait();
+  }
+  absl::Status ReadEntries(PeerCall* entries) {
+    resume_.WaitForNotification();
+    for (Frame frame; ReadMessage(entries, &frame);) {
+      absl::MutexLock lock(&mutex_);
+      for (const raft::v1::Message& message : frame.messages()) {
+        bytes_ += message.ByteSizeLong();
+        if (message.nonce() != 0) marker_ = true;
+      }
+    }
+    return absl::OkStatus();
+  }
+
   absl::Notification resume_;
   absl::Mutex mutex_;
   size_t bytes_ = 0;
   bool marker_ = false;
+  const FakePeer port_{kStreamPath, Greet, std::bind_front(&StalledPeer::ReadEntries, this)};
 };
 
 TEST(PeerTransport, AStalledReceiverFillsTheQueueToItsBoundAndNoFurther) {
   constexpr size_t kQueue = size_t{1} << 20, kFrame = size_t{1} << 20, kSent = size_t{100} << 20;
   StalledPeer peer;
-  TestServer server(&peer);
   TestMember one(1, [](Options* options) {
     options->max_queued_bytes = kQueue;
     options->max_frame_bytes = kFrame;
   });
-  one.KnowUrls({{2, {server.url()}}});
+  one.KnowUrls({{2, {peer.url()}}});
   ASSERT_TRUE(one.node().WaitConnected(2));
   for (size_t sent = 0; sent < kSent; sent += 10 << 10) one.Send(Append(1, 2, sent, 10 << 10));
   peer.Resume();
-  raft::Message marker = Heartbeat(1, 2, 0);
+  raft::Message marker = Append(1, 2, 0, 1);
   marker.nonce = 1;
   const SteadyTime give_up = SteadyNow() + ToSteady(kDeadline);
   do {  // it is dropped, too, while the queue is full
     one.Send(marker);
   } while (!peer.WaitMarker(absl::Milliseconds(20)) && SteadyNow() < give_up);
   ASSERT_TRUE(peer.WaitMarker(absl::ZeroDuration()));
-  // The queue, a frame being written, and what gRPC and the two sockets' buffers had taken.
-  EXPECT_LT(peer.bytes(), kQueue + kFrame + (size_t{16} << 20));
+  // The queue, a frame being written, and the flow-control window.
+  EXPECT_LT(peer.bytes(), kQueue + kFrame + PeerLimits::kWindowBytes);
   EXPECT_GT(peer.bytes(), kQueue / 2);
   EXPECT_EQ(one.node().lost(2), 0);
 }
 
 TEST(PeerTransport, StopDoesNotWaitForAStalledReceiver) {
   StalledPeer peer;
-  TestServer server(&peer);
   TestMember one(1);
-  one.KnowUrls({{2, {server.url()}}});
+  one.KnowUrls({{2, {peer.url()}}});
   ASSERT_TRUE(one.node().WaitConnected(2));
   for (uint64_t i = 0; i < 1000; ++i) one.Send(Append(1, 2, i, 10 << 10));
   one.Stop();
@@ -630,17 +580,16 @@ TEST(PeerTransport, StopDoesNotWaitForAStalledReceiver) {
 
 TEST(PeerTransport, ANewerStreamOfTheSameMemberReplacesTheOlder) {
   TestMember two(2);
-  auto stub = two.Dial();
   Frame frame;
-  HandContext first_context, second_context;
-  auto first = stub->Stream(&first_context);
-  ASSERT_TRUE(first->Write(HelloFrame(1, 2)));
-  ASSERT_TRUE(first->Read(&frame));
+  HandStream first(two, HelloFrame(1, 2));
+  ASSERT_TRUE(first.Read(&frame));
   EXPECT_EQ(frame.hello().from(), 2u);
-  auto second = stub->Stream(&second_context);
-  ASSERT_TRUE(second->Write(HelloFrame(1, 2)));
-  ASSERT_TRUE(second->Read(&frame));
-  EXPECT_TRUE(WasEnded(EndOf(first.get())));
+  // A member of 1.0.0 reads these two.
+  EXPECT_TRUE(frame.hello().routes() && frame.hello().entries_call());
+  HandStream second(two, HelloFrame(1, 2));
+  ASSERT_TRUE(second.Read(&frame));
+  EXPECT_TRUE(WasEnded(first.Wait()));
+  ASSERT_TRUE(two.node().WaitConnected(1, 2));
   EXPECT_EQ(two.node().connected(1), 2);
   EXPECT_EQ(two.node().lost(1), 1);
 
@@ -649,19 +598,17 @@ TEST(PeerTransport, ANewerStreamOfTheSameMemberReplacesTheOlder) {
   messages.mutable_messages(0)->set_from(1);
   messages.mutable_messages(0)->set_to(2);
   messages.mutable_messages(0)->set_round(9);
-  ASSERT_TRUE(second->Write(messages));
+  ASSERT_TRUE(second.Write(messages));
   EXPECT_TRUE(two.node().WaitReceived(1, 1));
   two.Send(Heartbeat(2, 1, 4));
-  ASSERT_TRUE(second->Read(&frame));
+  ASSERT_TRUE(second.Read(&frame));
   EXPECT_EQ(frame.messages(0).round(), 4u);
-  second_context.TryCancel();
-  EndOf(second.get());
+  second.Cancel().IgnoreError();
   EXPECT_TRUE(two.node().WaitLost(1, 2));
 }
 
 TEST(PeerTransport, WhatNoMemberSaysEndsTheStreamAndNothingElse) {
   TestMember two(2);
-  auto stub = two.Dial();
   const auto heartbeat = [] {
     Frame frame;
     frame.add_messages()->set_type(static_cast<uint32_t>(raft::MessageType::kHeartbeat));
@@ -671,37 +618,29 @@ TEST(PeerTransport, WhatNoMemberSaysEndsTheStreamAndNothingElse) {
   };
   std::vector<Frame> bad(4, heartbeat());
   bad[0].mutable_messages(0)->set_type(99);
+  // Only a relayed message may have one other end, and none has the same member at both ends.
   bad[1].mutable_messages(0)->set_from(3);
-  bad[2].mutable_messages(0)->set_to(3);
+  bad[1].mutable_messages(0)->set_to(4);
+  bad[2].mutable_messages(0)->set_to(1);
   bad[3] = HelloFrame(1, 2);
   int times = 0;
   for (const Frame& frame : bad) {
-    HandContext context;
-    auto stream = stub->Stream(&context);
+    HandStream stream(two, HelloFrame(1, 2));
     Frame hello;
-    ASSERT_TRUE(stream->Write(HelloFrame(1, 2)));
-    ASSERT_TRUE(stream->Read(&hello));
-    ASSERT_TRUE(stream->Write(frame));
-    EXPECT_TRUE(WasEnded(EndOf(stream.get())));
+    ASSERT_TRUE(stream.Read(&hello));
+    ASSERT_TRUE(stream.Write(frame));
+    EXPECT_TRUE(WasEnded(stream.Wait()));
     EXPECT_TRUE(two.node().WaitLost(1, ++times));
   }
   EXPECT_TRUE(two.node().rounds(1).empty());
-  HandContext context;
-  auto stream = stub->Stream(&context);
-  ASSERT_TRUE(stream->Write(HelloFrame(1, 2)));
-  ASSERT_TRUE(stream->Write(heartbeat()));
+  HandStream stream(two, HelloFrame(1, 2));
+  ASSERT_TRUE(stream.Write(heartbeat()));
   EXPECT_TRUE(two.node().WaitReceived(1, 1));
-  context.TryCancel();
-  EndOf(stream.get());
 }
 
 TEST(PeerTransport, ASilentStrangerIsCutOff) {
   TestMember two(2);
-  auto stub = two.Dial();
-  HandContext context;
-  auto stream = stub->Stream(&context);
-  stream->WaitForInitialMetadata();
-  EXPECT_TRUE(WasEnded(EndOf(stream.get())));
+  EXPECT_TRUE(Says(HandStream(two).Wait(), "the peer handshake timed out"));
 }
 
 TEST(PeerTransport, BadOptionsAreRefused) {

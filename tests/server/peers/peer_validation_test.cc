@@ -80,12 +80,6 @@ TEST_F(PeerValidationTest, AnUnusedStoreStopsNoMemberAndIsContestedOnlyByALeader
   }
 }
 
-TEST_F(PeerValidationTest, AReplayingMemberOfAnEarlierReleaseIsNotStopped) {
-  raft::v1::Hello hello = HelloOf(2, first_);
-  hello.clear_store();
-  EXPECT_TRUE(absl::IsFailedPrecondition(ValidateAs(forced_, hello, kIncoming).rejection));
-}
-
 TEST_F(PeerValidationTest, AForcedStoreAdmitsAPeerWithoutAStoreOnlyIfItIsAMember) {
   EXPECT_TRUE(ValidateAs(forced_, HelloOf(2, {7, 0}), kIncoming).rejection.ok());
   EXPECT_TRUE(absl::IsUnavailable(ValidateAs(forced_, HelloOf(99, {7, 0}), kIncoming).rejection));

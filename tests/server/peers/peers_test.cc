@@ -131,12 +131,9 @@ TEST_F(BrokenPeerConnection, NothingIsRelayedForAnUnidentifiedCaller) {
   raft::v1::RelayRequest request;
   request.set_to(3);
   request.set_path(std::string(kAskTime.path));
-  raft::v1::RelayedReply reply;
-  grpc::ClientContext context;
-  const auto channel =
-      grpc::CreateChannel(ParseUrl(two_->url())->Address(), grpc::InsecureChannelCredentials());
-  EXPECT_EQ(raft::v1::PeerRelay::NewStub(channel)->Ask(&context, request, &reply).error_code(),
-            grpc::StatusCode::FAILED_PRECONDITION);
+  constexpr PeerRpc<raft::v1::RelayRequest, raft::v1::RelayedReply> kRelay = {
+      "/holdfast.raft.v1.PeerRelay/Ask"};
+  EXPECT_TRUE(absl::IsFailedPrecondition(AskAt(two_->url(), kRelay, request).status()));
   EXPECT_EQ(three_.requests, 0);
 }
 

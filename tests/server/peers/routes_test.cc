@@ -99,25 +99,5 @@ TEST(Routes, ARouteEndsWhenTheLossOfDataBecomesKnown) {
   EXPECT_TRUE(GoesThrough(three, 1, 1));
 }
 
-TEST(Routes, AnEarlierReleaseGetsNeitherReportsNorNeighbors) {
-  TestMember two(2);
-  const auto stub = two.Dial();
-  grpc::ClientContext context;
-  const auto stream = stub->Stream(&context);
-  raft::v1::Frame frame;
-  ASSERT_TRUE(stream->Write(HelloFrame(1, 2)));
-  ASSERT_TRUE(stream->Read(&frame));
-  ASSERT_TRUE(two.node().WaitConnected(1));
-  raft::Message report = Heartbeat(2, 1, 0);
-  report.type = raft::MessageType::kReport;
-  two.Send(report);
-  two.Send(Heartbeat(2, 1, 7));
-  ASSERT_TRUE(stream->Read(&frame));
-  ASSERT_EQ(frame.messages_size(), 1);
-  EXPECT_EQ(frame.messages(0).round(), 7u);
-  context.TryCancel();
-  EXPECT_FALSE(stream->Finish().ok());
-}
-
 }  // namespace
 }  // namespace holdfast::server::test

@@ -1,12 +1,11 @@
 // A peer port on loopback for tests, with the Messenger that serves its calls between members.
 #pragma once
 
-#include <grpcpp/grpcpp.h>
-
 #include <functional>
 #include <memory>
 #include <string>
 
+#include "server/peers/peer_calls.h"
 #include "server/peers/peer_port.h"
 
 namespace holdfast::server {
@@ -25,19 +24,18 @@ class TestPort {
   Messenger* messenger() const { return messenger_.get(); }
   uint16_t number() const { return port_.bound.front().port; }
   std::string url() const { return port_.bound.front().ToString(); }
-  // Returns a channel that connects like a member of an older release: with gRPC's own client, on a
-  // separate connection.
-  std::shared_ptr<grpc::Channel> OldChannel() const {
-    grpc::ChannelArguments arguments;
-    arguments.SetMaxReceiveMessageSize(-1);
-    arguments.SetInt(GRPC_ARG_USE_LOCAL_SUBCHANNEL_POOL, 1);
-    return grpc::CreateCustomChannel(port_.bound.front().Address(),
-                                     grpc::InsecureChannelCredentials(), arguments);
-  }
 
  private:
   const std::unique_ptr<Messenger> messenger_;
   PeerPort port_;
 };
+
+// Sends one request to `url` on a connection of its own, and waits for the reply.
+template <class Request, class Reply>
+absl::StatusOr<Reply> AskAt(const std::string& url, const PeerRpc<Request, Reply>& rpc,
+                            const Request& request) {
+  const std::unique_ptr<Messenger> messenger = Messenger::Start({}).value();
+  return rpc.Await(rpc.Ask(messenger.get(), {url}, request, absl::Seconds(30)));
+}
 
 }  // namespace holdfast::server

@@ -12,7 +12,7 @@
 #include "config_fakes.h"
 #include "etcd/rpc.grpc.pb.h"
 #include "holdfast/members.grpc.pb.h"
-#include "holdfast/raft.grpc.pb.h"
+#include "server/apply/cluster_version.h"
 #include "server/config/config.h"
 #include "server/maintenance/maintenance_service.h"
 #include "server/members/cluster_service.h"
@@ -21,6 +21,7 @@
 #include "server/members/peer_member_service.h"
 #include "server/peers/peers.h"
 #include "server/request/admission.h"
+#include "tests/scratch_dir.h"
 #include "tests/server/peers/test_port.h"
 #include "tests/wire/test_server.h"
 
@@ -59,11 +60,11 @@ raft::NodeStatus StatusOf(NodeId id, NodeId leader, const raft::Membership& memb
 
 // One member: fakes below, the real services above.
 struct Member {
-  explicit Member(NodeId id, absl::Duration timeout = absl::Seconds(30))
+  explicit Member(NodeId id, absl::Duration timeout = absl::Seconds(30),
+                  const DataDir* data_dir = nullptr)
       : self(id),
         changer(context, {.timeout = timeout, .leaderless_max = absl::Seconds(2)}),
-        peers(context, &changer, nullptr, kMaxClusterVersion,
-              [this] { return machine.store_id(); }),
+        peers(context, &changer, data_dir, [this] { return machine.store_id(); }),
         cluster(Answers()),
         members(Answers()),
         maintenance(context, MaintenanceService::Options()) {
@@ -332,30 +333,26 @@ TEST_F(MemberChangesTest, AnUnreachableLeaderMeansThatNothingWasChanged) {
 }
 
 // A leader that dies with the question in hand.
-class DyingLeader : public raft::v1::PeerMembers::Service {
- public:
-  grpc::Status ChangeMembers(grpc::ServerContext* context, const raft::v1::ChangeMembersRequest*,
-                             raft::v1::ChangeMembersReply*) override {
-    if (++asked > 1) return grpc::Status::OK;  // whoever repeats it is not kept at it
-    return {grpc::StatusCode::UNAVAILABLE, "Socket closed"};
-  }
-  grpc::Status Members(grpc::ServerContext*, const raft::v1::MembersRequest*,
-                       raft::v1::MembersReply*) override {
-    return {dead ? grpc::StatusCode::UNAVAILABLE : grpc::StatusCode::OK, ""};
+struct DyingLeader {
+  void Serve(Messenger* messenger) {
+    kAskChange.Serve(messenger, [this](const PeerCallRef& call, const auto&) {
+      // Whoever repeats it is not kept at it.
+      if (++asked > 1) return kAskChange.Respond(call, raft::v1::ChangeMembersReply());
+      call->Finish(absl::UnavailableError("connection lost"));
+    });
+    kAskMembers.Serve(messenger, [this](const PeerCallRef& call, const auto&) {
+      call->Finish(dead ? absl::UnavailableError("") : absl::OkStatus());
+    });
   }
   std::atomic<int> asked = 0;
   std::atomic<bool> dead = false;
+  const TestPort port{0, {}, std::bind_front(&DyingLeader::Serve, this)};
 };
 
 TEST_F(MemberChangesTest, ALeaderThatDiesWithTheQuestionLeavesTheOutcomeUnknown) {
   DyingLeader dying;
-  int port = 0;
-  grpc::ServerBuilder builder;
-  builder.AddListeningPort("127.0.0.1:0", grpc::InsecureServerCredentials(), &port);
-  builder.RegisterService(&dying);
-  const auto server = builder.BuildAndStart();
   raft::Membership membership = ThreeVotersAndALearner();
-  membership.peer_urls[kSelf] = {"http://127.0.0.1:" + std::to_string(port)};
+  membership.peer_urls[kSelf] = {dying.port.url()};
   Member follower(kOther);
   follower.node.set_status(StatusOf(kOther, kSelf, membership));
   Expect(Remove(follower, kThird), grpc::StatusCode::UNAVAILABLE,
@@ -367,7 +364,6 @@ TEST_F(MemberChangesTest, ALeaderThatDiesWithTheQuestionLeavesTheOutcomeUnknown)
   later.node.set_status(StatusOf(kOther, kSelf, membership));
   EXPECT_THAT(Remove(later, kThird).error_message(), HasSubstr("nothing was changed"));
   EXPECT_EQ(dying.asked, 1) << "nothing is sent without a sign of life";
-  server->Shutdown();
 }
 
 TEST_F(MemberChangesTest, TheLeaderOfAnotherClusterDoesNothing) {
@@ -450,12 +446,11 @@ TEST_F(MemberChangesTest, PeersAreToldWhoTheMembersAre) {
                              {.name = "b", .client_urls = {"http://b:2379"}, .disk_id = 0xd2});
   leader_.machine.set_member(9, {.name = "gone", .client_urls = {}});
   leader_.machine.set_incarnation(7);
-  const auto stub = raft::v1::PeerMembers::NewStub(leader_.port.OldChannel());
-  grpc::ClientContext first, second;
   raft::v1::MembersRequest request;
   request.set_about(9);
-  raft::v1::MembersReply reply;
-  ASSERT_TRUE(stub->Members(&first, request, &reply).ok());
+  request.set_level(kOldestPeerVersion);
+  const raft::v1::MembersReply reply = AskAt(leader_.url(), kAskMembers, request).value();
+  EXPECT_EQ(reply.level(), kNewestClusterVersion);
   EXPECT_EQ(reply.cluster_id(), 0xc1u);
   EXPECT_EQ(reply.member_id(), kSelf.value);
   EXPECT_EQ(reply.incarnation(), 7u);
@@ -465,8 +460,43 @@ TEST_F(MemberChangesTest, PeersAreToldWhoTheMembersAre) {
   EXPECT_EQ(reply.published(1).disk_id(), 0xd2u);
 
   leader_.node.set_reads(FakeNode::Mode::kRefuse);
-  ASSERT_TRUE(stub->Members(&second, request, &reply).ok());
-  EXPECT_FALSE(reply.linearizable());
+  EXPECT_FALSE(AskAt(leader_.url(), kAskMembers, request).value().linearizable());
+}
+
+TEST_F(MemberChangesTest, AReleaseThatIsTooOldIsToldNothingAndChangesNothing) {
+  raft::v1::MembersRequest question;
+  question.set_level(kOldestPeerVersion - 1);
+  EXPECT_THAT(AskAt(leader_.url(), kAskMembers, question).status().ToString(),
+              HasSubstr(kOldPeerAdvice));
+  raft::v1::ChangeMembersRequest change;
+  change.set_cluster_id(0xc1);
+  change.set_to(kSelf.value);
+  change.set_kind(static_cast<uint32_t>(Kind::kRemove));
+  change.set_id(kLearner.value);
+  change.set_level(kOldestPeerVersion - 1);
+  EXPECT_THAT(AskAt(leader_.url(), kAskChange, change).value().text(), HasSubstr(kOldPeerAdvice));
+  EXPECT_THAT(leader_.node.changes(), IsEmpty());
+  change.set_level(kOldestPeerVersion);
+  EXPECT_EQ(AskAt(leader_.url(), kAskChange, change).value().text(), "");
+  EXPECT_EQ(leader_.node.changes().size(), 1u);
+}
+
+TEST(PeerMembers, TheVersionOfTheDataIsReportedAndKeepsOlderProgramsOut) {
+  const ScratchDir folder;
+  const DataDir::Owner owner = {
+      .cluster_id = 0xc1, .member_id = kSelf, .name = "a", .bootstrap = "first"};
+  const auto dir = DataDir::Open(base::Runtime::System(), folder / "data", owner).value();
+  Member member(kSelf, absl::Seconds(30), dir.get());
+  member.node.set_status(StatusOf(kSelf, kSelf, ThreeVotersAndALearner()));
+  raft::v1::MembersRequest request;
+  request.set_level(kNewestClusterVersion);
+  ASSERT_EQ(dir->RaiseLevel(kNewestClusterVersion), absl::OkStatus());
+  const raft::v1::MembersReply reply = AskAt(member.url(), kAskMembers, request).value();
+  EXPECT_EQ(reply.data_level(), kNewestClusterVersion);
+  EXPECT_TRUE(reply.has_never_had_users());
+  ASSERT_EQ(dir->RaiseLevel(kNewestClusterVersion + 1), absl::OkStatus());
+  EXPECT_THAT(AskAt(member.url(), kAskMembers, request).status().ToString(),
+              HasSubstr("is too old for this cluster"));
 }
 
 }  // namespace

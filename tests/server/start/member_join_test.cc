@@ -1,17 +1,18 @@
 // Who a member without data turns out to be: decisions on what the others say, and the asking.
 #include <gmock/gmock.h>
-#include <grpcpp/grpcpp.h>
 #include <gtest/gtest.h>
 
 #include <string>
 
 #include "absl/synchronization/mutex.h"
 #include "base/strings.h"
-#include "holdfast/raft.grpc.pb.h"
+#include "server/apply/cluster_version.h"
 #include "server/config/flags.h"
 #include "server/start/founding.h"
 #include "server/start/join.h"
+#include "server/start/repair.h"
 #include "storage/damage.h"
+#include "tests/scratch_dir.h"
 #include "tests/server/peers/test_port.h"
 
 namespace holdfast::server {
@@ -195,43 +196,48 @@ TEST(Founding, AFirstMemberThatWasAddedAgainJoins) {
 // --- the asking ---
 
 // A member that says one thing after another; the last one for ever.
-class Teller : public raft::v1::PeerMembers::Service {
+class Teller {
  public:
-  Teller() {
-    grpc::ServerBuilder builder;
-    builder.AddListeningPort("127.0.0.1:0", grpc::InsecureServerCredentials(), &port_);
-    builder.RegisterService(this);
-    server_ = builder.BuildAndStart();
-  }
-  ~Teller() override { server_->Shutdown(); }
-  grpc::Status Members(grpc::ServerContext*, const raft::v1::MembersRequest*,
-                       raft::v1::MembersReply* reply) override {
-    absl::MutexLock lock(&mutex_);
-    const ClusterView& view = views_[std::min(asked_++, views_.size() - 1)];
-    if (view.cluster_id == 0) return {grpc::StatusCode::UNAVAILABLE, "starting"};
-    reply->set_cluster_id(view.cluster_id);
-    reply->set_member_id(view.teller.value);
-    reply->set_linearizable(view.linearizable);
-    reply->set_membership(view.membership.Encode());
-    for (const auto& [id, attributes] : view.published) reply->add_published()->set_id(id.value);
-    return grpc::Status::OK;
+  // `base` has what the replies say besides their view.
+  explicit Teller(raft::v1::MembersReply base = ReplyAt(kNewestClusterVersion))
+      : base_(std::move(base)) {}
+  static raft::v1::MembersReply ReplyAt(uint32_t level) {
+    raft::v1::MembersReply reply;
+    reply.set_level(level);
+    return reply;
   }
   void Say(std::vector<ClusterView> views) {
     absl::MutexLock lock(&mutex_);
     views_ = std::move(views);
   }
-  std::string url() const { return "http://127.0.0.1:" + std::to_string(port_); }
+  std::string url() const { return port_.url(); }
   size_t asked() const {
     absl::MutexLock lock(&mutex_);
     return asked_;
   }
 
  private:
+  absl::StatusOr<raft::v1::MembersReply> Next() {
+    absl::MutexLock lock(&mutex_);
+    const ClusterView& view = views_[std::min(asked_++, views_.size() - 1)];
+    if (view.cluster_id == 0) return absl::UnavailableError("starting");
+    raft::v1::MembersReply reply = base_;
+    reply.set_cluster_id(view.cluster_id);
+    reply.set_member_id(view.teller.value);
+    reply.set_linearizable(view.linearizable);
+    reply.set_membership(view.membership.Encode());
+    for (const auto& [id, attributes] : view.published) reply.add_published()->set_id(id.value);
+    return reply;
+  }
+
+  const raft::v1::MembersReply base_;
   mutable absl::Mutex mutex_;
   std::vector<ClusterView> views_;
   size_t asked_ = 0;
-  int port_ = 0;
-  std::unique_ptr<grpc::Server> server_;
+  const TestPort port_{0, {}, [this](Messenger* messenger) {
+                         kAskMembers.ServeOnThread(messenger,
+                                                   [this](auto&, auto&) { return Next(); });
+                       }};
 };
 
 constexpr JoinTimes kFast = {
@@ -275,6 +281,52 @@ TEST(Join, ACertainNoIsFinal) {
   EXPECT_EQ(identity.status().code(), absl::StatusCode::kFailedPrecondition);
   EXPECT_THAT(TextOf(identity.status()), HasSubstr("holdfastctl member add d"));
   EXPECT_EQ(teller.asked(), 1u);
+}
+
+absl::StatusOr<Identity> JoinThrough(const raft::v1::MembersReply& base) {
+  Teller teller(base);
+  teller.Say({Small(teller.url())});
+  return Join(TestPort().messenger(), ConfigOfD(teller), kFast);
+}
+
+TEST(Join, AClusterOfAnUnsupportedReleaseIsRefusedWithAdvice) {
+  EXPECT_THAT(TextOf(JoinThrough(Teller::ReplyAt(kOldestPeerVersion - 1)).status()),
+              AllOf(HasSubstr("member a runs a release before 1.0.0"), HasSubstr(kOldPeerAdvice)));
+}
+
+TEST(Join, AMemberThatKeepsItsStoreFormatIsAcceptedDespiteItsLevel) {
+  raft::v1::MembersReply reply = Teller::ReplyAt(3);
+  reply.set_keeps_format(true);
+  EXPECT_EQ(JoinThrough(reply).status(), absl::OkStatus());
+}
+
+// Auth G4.
+TEST(Join, TheCommitIndexIsKeptOnlyIfTheClusterMayHaveUsers) {
+  raft::v1::MembersReply reply = Teller::ReplyAt(kNewestClusterVersion);
+  reply.set_commit(77);
+  EXPECT_EQ(JoinThrough(reply).value().joined_at, Index());
+  reply.set_data_level(kNewestClusterVersion);
+  EXPECT_EQ(JoinThrough(reply).value().joined_at, Index(77));
+  reply.set_has_never_had_users(true);
+  const Identity without_users = JoinThrough(reply).value();
+  EXPECT_EQ(without_users.joined_at, Index());
+  EXPECT_EQ(without_users.level, kNewestClusterVersion);
+}
+
+TEST(UnsupportedCluster, RepairsNoMemberAndStillCountsAsRunning) {
+  Teller teller(Teller::ReplyAt(kOldestPeerVersion - 1));
+  const ClusterView view = Small(teller.url());
+  teller.Say({view});
+  const ScratchDir dir;
+  Config config = ConfigOfD(teller);
+  config.data_dir = dir / "";
+  const Identity self = {.cluster_id = view.cluster_id, .self = kNew, .bootstrap = view.membership};
+  const TestPort own;
+  EXPECT_THAT(TextOf(RepairMember(own.messenger(), config, self, std::nullopt)),
+              HasSubstr(kOldPeerAdvice));
+  EXPECT_THAT(TextOf(CheckNobodyResponds(own.messenger(), {teller.url()}, {view.cluster_id},
+                                         [](const ClusterView&) { return true; })),
+              HasSubstr("member a responds"));
 }
 
 TEST(Join, WithoutAnAnswerItSaysWhomItAsked) {
