@@ -102,17 +102,9 @@ Message PlacementDriver::ReportFor(NodeId peer, absl::Duration now) {
   return message;
 }
 
-// A member that responds to heartbeats but sends no reports runs an earlier release.
-bool PlacementDriver::EveryoneReports(absl::Duration now) const {
-  return std::ranges::none_of(core_.progress(), [&](const auto& peer) {
-    return peer.second.silent_ticks < core_.options().election_ticks &&
-           distances_.ReportOf(peer.first, now) == nullptr;
-  });
-}
-
 void PlacementDriver::UpdateDistantPeersAndLeader(absl::Duration now) {
   std::set<NodeId> distant;
-  if (core_.role() == Role::kLeader && EveryoneReports(now)) {
+  if (core_.role() == Role::kLeader) {
     const absl::Duration threshold =
         std::max(options_.distant_from, options_.distant_flushes * distances_.flush());
     for (const auto& [peer, progress] : core_.progress()) {
@@ -126,7 +118,7 @@ void PlacementDriver::UpdateDistantPeersAndLeader(absl::Duration now) {
 
 void PlacementDriver::MaybeMove(absl::Duration now) {
   std::vector<Placement::Voter> others;
-  if (EveryoneReports(now) && core_.membership_settled() && !core_.transferring_to()) {
+  if (core_.membership_settled() && !core_.transferring_to()) {
     for (const auto& [peer, progress] : core_.progress()) {
       const Report* const report = distances_.ReportOf(peer, now);
       if (report != nullptr && report->room > Room::kNearlyNone &&

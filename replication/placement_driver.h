@@ -51,7 +51,6 @@ class PlacementDriver {
   static constexpr size_t kLagIntervals = 4;
 
   Message ReportFor(NodeId peer, absl::Duration now);
-  bool EveryoneReports(absl::Duration now) const;
   void UpdateDistantPeersAndLeader(absl::Duration now);
   void MaybeMove(absl::Duration now);
 

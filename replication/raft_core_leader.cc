@@ -318,8 +318,6 @@ void RaftCore::StartRound() {
     m.commit = std::min(commit_, p.match_index);
     p.commit_sent = std::max(p.commit_sent, m.commit);
     m.reject = p.lost_history;
-    // An earlier release ignores `reject`, but stops at a commit index beyond its log.
-    if (p.lost_history) m.commit = Index(UINT64_MAX);
     Send(std::move(m));
   }
   ConfirmRounds();  // a single voter is its own quorum

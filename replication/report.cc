@@ -35,7 +35,7 @@ std::string Report::Encode() const {
 }
 
 std::optional<Report> Report::Decode(std::string_view bytes) {
-  if (bytes.size() < kFields * sizeof(uint64_t)) return std::nullopt;
+  if (bytes.size() < kFields * sizeof(uint64_t) + kDiskBytes) return std::nullopt;
   const auto next = [&bytes] {
     const uint64_t field = base::ReadBigEndian64(bytes);
     bytes.remove_prefix(sizeof(field));
@@ -51,7 +51,6 @@ std::optional<Report> Report::Decode(std::string_view bytes) {
                    .move_number = next(),
                    .move_age = FromWire(next()),
                    .move_pause = FromWire(next())};
-  if (bytes.size() < kDiskBytes) return report;
   report.room = std::min(static_cast<Room>(bytes[0]), Room::kAmple);
   report.room_without_recipient = std::min(static_cast<Room>(bytes[1]), Room::kAmple);
   report.is_paused = bytes[2] != 0;

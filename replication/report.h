@@ -35,7 +35,7 @@ struct Report {
   absl::Duration move_age;
   absl::Duration move_pause;
 
-  // See disk_pressure.h. Releases up to 0.14.0 do not send these, and then the defaults apply.
+  // See disk_pressure.h.
   Room room = Room::kAmple;
   bool is_paused = false;
   bool has_disk_alarm = false;

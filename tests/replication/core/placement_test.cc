@@ -261,12 +261,6 @@ TEST(Placement, AnOperatorsChoiceHoldsAgainstPriorityAndDistance) {
   EXPECT_EQ(sites.Run(120), kB);
 }
 
-TEST(Placement, NothingMovesWhileAMemberOfAnEarlierReleaseTakesPart) {
-  Sites sites(kA, {0, 9, 0});
-  sites.StopReports(kC);
-  EXPECT_EQ(sites.Run(60), kA);
-}
-
 TEST(Placement, AVoterThatLagsDoesNotGetLeadership) {
   Sites sites(kA, {0, 9, 0});
   sites.StopApplying(kB);
@@ -345,10 +339,7 @@ TEST(Report, IsDecodedWholeOrNotAtAll) {
   EXPECT_EQ(decoded.Encode(), bytes);
   EXPECT_EQ(decoded.cost, absl::InfiniteDuration());
   EXPECT_EQ(decoded.move_pause, absl::Minutes(9));
-  constexpr size_t kBytesOfEarlierReleases = 80;
-  EXPECT_EQ(Report::Decode(bytes.substr(0, kBytesOfEarlierReleases)).value_or(Report()).Encode(),
-            bytes);
-  EXPECT_FALSE(Report::Decode(bytes.substr(0, kBytesOfEarlierReleases - 1)).has_value());
+  EXPECT_FALSE(Report::Decode(bytes.substr(0, bytes.size() - 1)).has_value());
 }
 
 }  // namespace

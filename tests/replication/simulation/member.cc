@@ -55,10 +55,8 @@ raft::NodeOptions Member::DrawOptions() {
   options.snapshot_count = o.snapshot_count;
   options.snapshot_log_bytes = o.snapshot_log_bytes;
   options.catch_up_entries = o.catch_up_entries;
-  if (!world_.Chance(o.old_release)) {
-    options.placement = o.placement;
-    options.placement->priority = world_.rng.Below(o.priorities);
-  }
+  options.placement = o.placement;
+  options.placement->priority = world_.rng.Below(o.priorities);
   options.freshness_record = this;
   options.on_fatal = [this](const absl::Status& status) {
     failed_ = true;

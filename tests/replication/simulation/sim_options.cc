@@ -125,7 +125,6 @@ void DrawPlacement(base::Rng& rng, SimOptions& o) {
     o.placement.first_pause = absl::Seconds(1);
   }
   o.priorities = Pick<uint64_t>(rng, {1, 1, 3});
-  if (rng.OneIn(10)) o.old_release = 300;
   if (rng.OneIn(4)) o.core.max_announced_bytes = 300;
   o.relay = rng.OneIn(3);
 }
@@ -193,7 +192,7 @@ std::string SimOptions::ToString() const {
       "rot every {} ms, segments of {}\n"
       "  snapshots: to {} ms, fail {} late {}; change every {} ms, transfer every {} ms\n"
       "  distances: round trips to {} ms, bandwidth to {} B/s, relay {}\n"
-      "  placement: distant from {}, hold {}, priorities {}, old release {}, announced {} B",
+      "  placement: distant from {}, hold {}, priorities {}, announced {} B",
       seed, voters, learners, safety_ms, tick_ms, heartbeat_ms(), election_ms(),
       core.max_append_bytes, core.max_inflight_messages, core.max_inflight_bytes,
       core.cached_entry_bytes, core.max_apply_bytes, core.max_uncommitted_bytes,
@@ -209,8 +208,7 @@ std::string SimOptions::ToString() const {
       disk_error_every_ms, rot_every_ms, segment_entries, snapshot_ms_max, snapshot_fail,
       snapshot_late, change_every_ms, transfer_every_ms, round_trip_ms_max, bytes_per_second_max,
       relay, absl::FormatDuration(placement.distant_from),
-      absl::FormatDuration(placement.qualify_time), priorities, old_release,
-      core.max_announced_bytes);
+      absl::FormatDuration(placement.qualify_time), priorities, core.max_announced_bytes);
 }
 
 }  // namespace holdfast::sim

@@ -22,7 +22,6 @@ struct SimOptions {
   raft::CoreOptions core;            // id is set for each member
   raft::PlacementOptions placement;  // priority is drawn for each start
   uint64_t priorities = 1;
-  uint64_t old_release = 0;  // of a start: the member sends no reports
   size_t max_queued_bytes = size_t{64} << 20;
   uint64_t snapshot_count = 100'000;
   uint64_t snapshot_log_bytes = uint64_t{256} << 20;
