@@ -85,8 +85,7 @@ class CensusWriter {
     mirror_state.set_refused_revision(mirror.refused_revision());
     if (mirror.refused_revision() != 0) {
       mirror_state.set_refused_why(mirror.refused_why());
-      // Libraries before 0.15.0 do not say what holds an update back.
-      mirror_state.set_ignores_accept(!mirror.hold().empty() && !mirror.awaits_accept());
+      mirror_state.set_ignores_accept(!mirror.awaits_accept());
     }
     bytes_ += kEntryHeadBytes + mirror_state.ByteSizeLong();
     return interned_[KeyOf(mirror_state.name(), mirror_state)] = {.index = index};

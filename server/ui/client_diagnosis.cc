@@ -202,7 +202,7 @@ class ClientExaminer {
     std::string host;
     int count = 0;
   };
-  enum Survival { kNo, kLimited, kUnknown, kUnlimited };
+  enum Survival { kNo, kLimited, kUnlimited };
   // With the service, the prefix, the event that would end it, and the end of its text.
   using OutlookKey = std::tuple<Survival, std::string, std::string, std::string, std::string>;
   struct OutlookGroup {
@@ -285,9 +285,7 @@ class ClientExaminer {
       return AddOutlook(
           {kNo, name, prefix, "", "it is strict, except for serializable reads and libraries"}, {});
     }
-    const Survival survival = !mirror.has_outage()     ? kUnknown
-                              : terms.has_max_age_ms() ? kLimited
-                                                       : kUnlimited;
+    const Survival survival = terms.has_max_age_ms() ? kLimited : kUnlimited;
     const bool lacks_cache = terms.memory_only() || mirror.disk_failing();
     const std::string ended_by = lacks_cache && !terms.behind_agent() ? "restart"
                                  : terms.needs_proof()                ? "reboot"
@@ -309,18 +307,16 @@ class ClientExaminer {
     line->set_service(name);
     line->set_prefix(prefix);
     line->set_count(group.count);
-    line->set_survives(std::array{"no", "limited", "unknown", "unlimited"}.at(survival));
+    line->set_survives(std::array{"no", "limited", "unlimited"}.at(survival));
     line->set_ended_by(ended_by);
     if (survival == kLimited) line->set_seconds(absl::ToInt64Seconds(group.lasts));
     if (group.count == 0)
       return line->set_text(name + " would not survive, because it has no mirror");
     const std::string fate =
         survival == kNo ? fmt::format("would not serve {}, because ", prefix)
-        : survival == kUnknown
-            ? "has a library before 0.15.0, which does not report its policy for " + prefix
-            : fmt::format("would serve {} {}", prefix,
-                          survival == kLimited ? "for " + RoughDuration(group.lasts)
-                                               : "without a time limit");
+                        : fmt::format("would serve {} {}", prefix,
+                                      survival == kLimited ? "for " + RoughDuration(group.lasts)
+                                                           : "without a time limit");
     line->set_text(fmt::format("{} ({} mirror{}) {}{}", name, group.count,
                                group.count == 1 ? "" : "s", fate, remark));
   }

@@ -226,17 +226,6 @@ class ClusterExaminer {
   bool has_leader_ = false;
 };
 
-// Members of 0.15.0 advise to erase the history, or to double the limit of a runaway writer.
-void AddProblemsOf(const v1::Checkup& checkup, Problems* problems) {
-  for (const v1::Diagnosis::Problem& found : checkup.problems()) {
-    v1::Diagnosis::Problem& problem = *problems->Add() = found;
-    if (checkup.author() != 0 || (found.kind() != "low-space" && found.kind() != "prefix-limit"))
-      continue;
-    problem.set_advice("See docs/run/maintain.md#space");
-    problem.clear_command();
-  }
-}
-
 void LimitProblems(v1::Diagnosis* diagnosis) {
   Problems all;
   all.Swap(diagnosis->mutable_problems());
@@ -291,12 +280,12 @@ v1::Diagnosis Diagnose(const v1::OverviewResponse& overview,
   cluster.CheckClocks();
   cluster.CheckVersions();
   cluster.CheckRevocations(checkups);
-  for (const v1::Checkup& checkup : checkups) AddProblemsOf(checkup, diagnosis.mutable_problems());
+  for (const v1::Checkup& checkup : checkups)
+    diagnosis.mutable_problems()->MergeFrom(checkup.problems());
   cluster.CheckBackup(checkups, &diagnosis);
   DiagnoseClients(checkups, cluster.TimeWithoutQuorum(), &diagnosis, overview);
   if (std::ssize(checkups) < overview.members_size())
-    diagnosis.add_gaps(
-        "the members that do not respond or run a release before 0.15.0, and their clients");
+    diagnosis.add_gaps("the members that do not respond, and their clients");
   LimitProblems(&diagnosis);
   *diagnosis.mutable_summary() = SummarizeProblems(diagnosis.problems());
   if (options.find_cause == nullptr) return diagnosis;

@@ -15,11 +15,7 @@ EndpointCoverage::EndpointCoverage(const v1::OverviewResponse& overview,
     members_.insert(member.id());
     if (!member.has_state()) continue;
     const auto checkup = std::ranges::find(checkups, member.id(), &v1::Checkup::author);
-    if (checkup == checkups.end()) {
-      // A release before 1.0.0 does not give its id, so its endpoint would seem to lead nowhere.
-      reachable_.clear();
-      return;
-    }
+    if (checkup == checkups.end()) continue;
     if (member.role() == v1::MemberRole::VOTER && !member.state().paused() &&
         absl::Milliseconds(checkup->uptime_ms()) >= kSettleTime)
       reachable_[member.id()] = base::EscapeForMessage(member.name());

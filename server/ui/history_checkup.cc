@@ -57,8 +57,7 @@ void CheckMissingRates(const LimitRules& rules, Problems* problems) {
                 fmt::format("the limits of {} have no rate in bytes, so overwrites can erase the "
                             "recent history of all keys",
                             prefix),
-                "Once you no longer need to go back to a release before 1.0.0, set one",
-                LimitCommand(rule.prefix(), "25%")},
+                "Set one", LimitCommand(rule.prefix(), "25%")},
                problems);
   }
 }

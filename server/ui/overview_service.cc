@@ -37,8 +37,6 @@ void FillAlarms(const AlarmSet& alarms, v1::OverviewResponse* overview) {
 }  // namespace
 
 std::string UnreachableReason(const absl::Status& status) {
-  if (absl::IsUnimplemented(status))
-    return "it runs an older release, which does not report its status";
   if (absl::IsDeadlineExceeded(status)) return "no answer within 1 s";
   return base::Printable(base::Message(status), kUnreachableReasonBytesMax);
 }
@@ -146,8 +144,8 @@ absl::Status OverviewService::CollectWriteStatus(const Caller& caller, const v1:
   for (const auto& [id, reply] : *replies) {
     if (reply.ok() && reply->has_served() && all.MergeFromString(reply->served())) continue;
     const std::optional<MemberAttributes> member = member_.machine->member(id.value);
-    all.add_unknown(fmt::format("{}: {}", member ? member->name : fmt::format("{:x}", id.value),
-                                reply.ok() ? "it runs an older release" : "it did not respond"));
+    all.add_unknown(fmt::format("{}: it did not respond",
+                                member ? member->name : fmt::format("{:x}", id.value)));
   }
   MergeLiveKeys(permissions, &all);
   *result = MergeWriteStatus(member_, permissions, query, std::move(all));

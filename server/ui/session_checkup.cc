@@ -81,8 +81,8 @@ void CheckWriteSessions(const MemberContext& member, const MetricsRegistry& metr
   AddProblem({.kind = "sessions",
               .subject = subject,
               .text = text,
-              .advice = "Writes continue. Have short-lived processes close their clients, or "
-                        "upgrade their library to 1.0.0. This shows who writes, and from where",
+              .advice = "Writes continue. Have short-lived processes close their clients. "
+                        "This shows who writes, and from where",
               .command = "holdfastctl history"},
              problems);
 }

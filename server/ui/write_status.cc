@@ -18,8 +18,6 @@ using MirrorGroup = v1::WriteStatus::Group;
 using MirrorGroups = std::map<std::tuple<int, std::string, std::string, bool, bool>, MirrorGroup>;
 
 // As in the client's Policy. They only decide whether mirrors are asked, and never the answer.
-constexpr double kAssumedDeletes = 0.3;
-constexpr double kAssumedGrowth = 2;
 constexpr double kGuardedKeysMin = 10;
 constexpr double kGuardedBytesMin = 4096;
 // Beyond this, asking the mirrors is cheaper than measuring their prefixes.
@@ -50,17 +48,16 @@ MirrorGroup GroupOfOne(const v1::PrefixReport& mirror, const v1::WriteQuery& que
   one.set_hold(mirror.hold());
   one.set_awaits_accept(mirror.awaits_accept());
   one.set_why(mirror.refused_revision() != 0 ? mirror.refused_why() : mirror.problem());
-  one.set_deletes(mirror.has_limits() ? mirror.limits().deletes() : kAssumedDeletes);
-  one.set_growth(mirror.has_limits() ? mirror.limits().growth() : kAssumedGrowth);
+  one.set_deletes(mirror.limits().deletes());
+  one.set_growth(mirror.limits().growth());
   one.set_guarded(one.deletes() < 1 || one.growth() != 0 || mirror.revocations());
   // A revision is rejected as a whole, so a mistake in one key would hold a revocation in another.
   const bool may_hold_revocation =
       mirror.revocations() &&
       (query.ranges_size() > 1 ||
        std::ranges::any_of(query.ranges(), [](auto& one) { return !one.range_end().empty(); }));
-  one.set_at_risk(mirror.has_limits() &&
-                  (may_hold_revocation ||
-                   mirror.bytes() + query.written_bytes() > mirror.limits().max_bytes()));
+  one.set_at_risk(may_hold_revocation ||
+                  mirror.bytes() + query.written_bytes() > mirror.limits().max_bytes());
   return one;
 }
 

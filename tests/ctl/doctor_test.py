@@ -18,7 +18,7 @@ import unittest
 from ctl.changes_base import Changes
 from ctl.served_test import LIBRARY
 from ctl.shell import ANN, REFUSED, ROOT, UNAVAILABLE, USAGE, main, read_until
-from harness.programs import BEFORE_0_13, NEW, needs_old_releases, old_program
+from harness.programs import NEW, last_release
 from harness.waiting import PATIENCE, eventually
 
 HTTP2_PREFACE = b"PRI * HTTP/2.0\r\n\r\nSM\r\n\r\n" + bytes([0, 0, 0, 4, 0, 0, 0, 0, 0])
@@ -264,14 +264,12 @@ class Members(Doctor):
         self.follow(self.names("backup"), DIR="backups")
         self.names()
 
-    @needs_old_releases
     def test_versions(self):
         self.new_cluster("abc")
-        a, b, c = self.start_members(NEW, NEW, old_program(BEFORE_0_13))
+        a, b, c = self.start_members(NEW, NEW, last_release())
         self.endpoints = f"{a.url},{c.url}"
         self.ctl(f"--endpoints {a.url} backup backups")
-        self.assertIn("c runs 0.12.0", self.names("versions")["text"])
-        self.assertIn("0.15.0 or later", self.ctl(f"--endpoints {c.url} doctor", REFUSED))
+        self.assertIn("c runs 1.0.0", self.names("versions")["text"])
         c.stop()
         c.start()
         self.names()

@@ -88,13 +88,6 @@ TEST_F(ClusterDiagnosis, OneProblemOfSeveralMembersIsOneLineWithItsCause) {
                                                     "fail. It is /jobs/. Grow")));
 }
 
-TEST_F(ClusterDiagnosis, TheAdviceOfAnOlderMemberErasesNoHistory) {
-  checkups_.back().clear_author();
-  AddProblem({"low-space", "c", "member c is full", "Give up", "holdfastctl compact --all"},
-             checkups_.back().mutable_problems());
-  EXPECT_THAT(Lines(), ElementsAre(Not(HasSubstr("compact"))));
-}
-
 TEST_F(ClusterDiagnosis, APausedMemberIsNotAlsoBehind) {
   overview_.mutable_members(2)->mutable_state()->set_age_ms(kDayMs);
   EXPECT_THAT(Lines(), ElementsAre(HasSubstr("member-behind")));
@@ -146,9 +139,6 @@ TEST_F(ClusterDiagnosis, AMemberThatCouldNotGiveItsIdRaisesNoAlarm) {
   EXPECT_THAT(Lines(), IsEmpty());
   checkups_.back().set_uptime_ms(kDayMs);
   overview_.mutable_members(2)->mutable_state()->set_paused(true);
-  EXPECT_THAT(Lines(), IsEmpty());
-  SetEndpoints({1, 0});
-  checkups_.back().clear_author();
   EXPECT_THAT(Lines(), IsEmpty());
 }
 

@@ -2,7 +2,6 @@
 """Tests the files and the overview that real members serve for the web UI (docs/reference/http.md).
 
 process_test.py BUILD_DIR SOURCE_DIR [TEST...]     (built: holdfastd)
-With HOLDFAST_OLD_RELEASES, one more case runs beside release 0.5.0, which has no overview.
 """
 
 import base64
@@ -20,7 +19,7 @@ import grpc
 
 from auth.judge_doors import load_api, request_of
 from harness.members import ROOT, Cluster, Member, Refusal
-from harness.programs import NEW, RELEASE_0_5, needs_old_releases, old_program
+from harness.programs import NEW
 from harness.waiting import PATIENCE, eventually
 
 SOURCE = Path(sys.argv[2]).resolve()
@@ -137,8 +136,8 @@ def report(member: Member, client_id: str, name: str, token: str = "", **mirror)
 
 
 class Overview(Cluster):
-    def three(self, last: Path = NEW) -> list[Member]:
-        return self.found(NEW, NEW, last)
+    def three(self) -> list[Member]:
+        return self.found(NEW, NEW, NEW)
 
     def test_each_member_reports_its_own_state(self) -> None:
         a, b, c = self.three()
@@ -217,11 +216,6 @@ class Overview(Cluster):
         self.assertEqual(set(overview(a, ann, with_clients=True)), {"header", "members", "clients_denied"})
         self.assertEqual(set(overview(a, root, with_clients=True)), {"header", "members", "clients"})
         self.assertEqual(a.call("holdfast/whoami", ann)["user"], "ann")
-
-    @needs_old_releases
-    def test_a_member_of_an_older_release_is_reported_as_such(self) -> None:
-        a, _, _ = self.three(old_program(RELEASE_0_5))
-        eventually(lambda: "older release" in unreachable(overview(a)).get("c", ""))
 
 
 if __name__ == "__main__":
