@@ -141,7 +141,6 @@ void MirrorSet::SendLastCheckIn(const std::function<void()>& heard, bool has_fai
   if (!std::exchange(left_rollouts_, true)) farewell = MakeCheckIn(/*leaving=*/true);
   if (farewell.mirrors().empty() || uplink_ == nullptr) return heard();
   const AuthToken token = TakePass().token;
-  // To an older member, a failed process goes silent.
   farewell.set_leaving(!has_failed);
   farewell.set_has_failed(has_failed);
   farewell.set_was_terminated(has_failed && TerminationDelay::IsWaiting());

@@ -165,15 +165,14 @@ void LoadStream::CompareDigest(uint64_t epoch) {
   if (!BeginWaiting()) return;
   const absl::Status posted = host_->pool(class_)->Post([this, epoch] {
     const auto revision = static_cast<int64_t>(request_->revision());
-    bool lacks_attributes = false;
     const absl::StatusOr<bool> same =
-        context_->IsCancelled() ? absl::CancelledError()
-                                : host_->summaries.Confirms(request_->prefix(), revision,
-                                                            request_->digest(), &lacks_attributes);
+        context_->IsCancelled()
+            ? absl::CancelledError()
+            : host_->summaries.Confirms(request_->prefix(), revision, request_->digest());
     EndWaiting();
     if (!same.ok() && !absl::IsOutOfRange(same.status())) return Fail(same.status());
     if (same.value_or(false)) return Resume(epoch);
-    forked_ = same.ok() && !lacks_attributes;
+    forked_ = same.ok();
     AskForSummary(revision);
   });
   if (posted.ok()) return;

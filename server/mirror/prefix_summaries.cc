@@ -133,7 +133,7 @@ absl::StatusOr<PrefixSummary> PrefixSummaries::Read(const std::string& prefix) c
 }
 
 absl::StatusOr<bool> PrefixSummaries::Confirms(const std::string& prefix, int64_t revision,
-                                               const std::string& digest, bool* lacks_attributes) {
+                                               const std::string& digest) {
   const std::string key = digest + prefix;
   {
     std::lock_guard lock(mutex_);
@@ -144,10 +144,7 @@ absl::StatusOr<bool> PrefixSummaries::Confirms(const std::string& prefix, int64_
   const absl::StatusOr<PrefixSummary> then = ReadOnce(prefix, revision);
   if (!then.ok() && options_.on_damage) options_.on_damage(then.status());
   if (!then.ok()) return then.status();
-  if (then->digest.ToBytes() != digest) {
-    *lacks_attributes = then->digest_without_attributes.ToBytes() == digest;
-    return false;
-  }
+  if (then->digest.ToBytes() != digest) return false;
   std::lock_guard lock(mutex_);
   if (confirmed_.size() >= options_.entries) confirmed_.clear();
   int64_t& newest = confirmed_[key];
@@ -180,13 +177,7 @@ absl::StatusOr<PrefixSummary> PrefixSummaries::ReadOnce(const std::string& prefi
         view->ScanRecordsAt(summary.revision, from, [&](const storage::KeyValueView& kv) {
           if (!kv.key.starts_with(prefix)) return false;
           const size_t bytes = kv.key.size() + kv.value.size() + kv.metadata.size();
-          const protocol::RecordDigest digest = DigestOf(kv);
-          summary.digest.Add(digest);
-          storage::KeyValueView bare = kv;
-          bare.expires = 0;
-          bare.metadata = {};
-          summary.digest_without_attributes.Add(
-              kv.expires == 0 && kv.metadata.empty() ? digest : DigestOf(bare));
+          summary.digest.Add(DigestOf(kv));
           ++summary.records;
           summary.bytes += bytes;
           page += bytes;

@@ -38,8 +38,6 @@ struct PrefixSummary {
   protocol::RecordDigest digest = {};
   uint64_t records = 0;
   uint64_t bytes = 0;  // of keys, values and metadata
-  // As a library computes it that does not know expiry and metadata.
-  protocol::RecordDigest digest_without_attributes = {};
 };
 
 class PrefixSummaries {
@@ -69,9 +67,8 @@ class PrefixSummaries {
   // Whether a watch from `revision` on keeps a copy with this digest right: the prefix had these
   // records at that revision, or is known to have had them at a later one. Blocks for a scan,
   // unless an earlier call has the answer. OutOfRange: the revision cannot be read any more.
-  // `lacks_attributes` is set if the copy differs only in that it has no expiries and metadata.
   absl::StatusOr<bool> Confirms(const std::string& prefix, int64_t revision,
-                                const std::string& digest, bool* lacks_attributes);
+                                const std::string& digest);
 
   uint64_t scans() const;  // begun, ever
 

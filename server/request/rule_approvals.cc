@@ -2,7 +2,6 @@
 
 #include <algorithm>
 
-#include "protocol/reasons.h"
 #include "server/apply/limit_rules.h"
 #include "server/apply/marker_keys.h"
 
@@ -11,10 +10,7 @@ namespace holdfast::server {
 std::vector<v1::Acceptance> ApprovalsByRules(const KvStateMachine& machine,
                                              const v1::PrefixReport& mirror) {
   // An approval would also let a replaced store, a quarantine or damaged accounts through.
-  const std::string& why = mirror.refused_why();
-  if (!protocol::HasReason(why, protocol::Reason::kMassDeletion) &&
-      !protocol::HasReason(why, protocol::Reason::kSuddenGrowth))
-    return {};
+  if (mirror.hold() != "guard") return {};
   // The revision is read first, so that the rules cannot have been removed before it.
   const auto last = std::min<uint64_t>(mirror.refused_revision(), machine.applied_state().revision);
   const LimitRules::Shared rules = machine.limits();

@@ -125,11 +125,11 @@ bool FillFailureAfterCommit(const StagedPrefix& staged, const v1::Rollout& rollo
     return false;
   }
   if (rejection.kind() == Rejection::QUARANTINE) {
-    const bool marked_bad_itself = mirror.has_up_ms() && rejection.crash() == 0;
+    const bool marked_bad_itself = rejection.crash() == 0;
     if (marked_bad_itself ||
         !(rejection.key().empty() || staged.changes->contains(rejection.key())))
       return false;
-    report->set_crash(rejection.crash() != 0 ? rejection.crash() : mirror.id());
+    report->set_crash(rejection.crash());
     SetState(CensusReport::CRASHED, rejection.why(), report);
     return true;
   }

@@ -8,7 +8,7 @@
 namespace holdfast::server {
 namespace {
 
-// The id of a service is odd, or 0 at an older member.
+// The id of a service is odd, or 0 if it is unknown.
 constexpr uint32_t kCanaryService = 2;
 
 uint32_t RecordedServiceOf(const v1::Census::Mirror& report) {
@@ -22,9 +22,6 @@ std::map<uint64_t, uint32_t> UnreleasedMirrors(const v1::Rollout& record) {
   for (int i = 0; i < std::min(record.chosen_size(), record.chosen_services_size()); ++i)
     mirrors[record.chosen(i)] = record.chosen_services(i);
   for (const uint64_t id : record.released()) mirrors.erase(id);
-  // A leader of 0.15.0 drops both lists, and saves the reports of the mirrors at risk instead.
-  for (const v1::Rollout::SavedReport& saved : record.saved_reports())
-    mirrors[saved.report().id()] = RecordedServiceOf(saved.report());
   return mirrors;
 }
 
@@ -32,7 +29,6 @@ std::map<uint64_t, uint32_t> UnreleasedMirrors(const v1::Rollout& record) {
 
 void RecordChosenMirrors(const FleetStatus& fleet, v1::Rollout* record) {
   const std::map<uint64_t, uint32_t> unreleased = UnreleasedMirrors(fleet.rollout());
-  record->clear_saved_reports();
   record->clear_chosen_services();
   record->clear_released();
   for (const uint64_t id : record->chosen()) {

@@ -57,14 +57,12 @@ void RememberFailure(const ChangeSet& changes, v1::Rollout* record, ChangeFault 
                      int64_t now_ms) {
   if (changes.empty() || fault == ChangeFault::kNone) return;
   const bool is_halt = fault == ChangeFault::kHalted;
-  // Earlier releases take a halt for a suspicion.
-  const bool is_suspicion = fault != ChangeFault::kFailed;
   if (record->failures_size() >= kFailedChangesMax)
     record->mutable_failures()->erase(record->failures().begin());
   const std::set<uint64_t> digests = DigestsOf(changes);
   v1::Rollout::Failure* const failure = record->add_failures();
   failure->set_rollout(record->id());
-  failure->set_is_suspicion(is_suspicion);
+  failure->set_is_suspicion(fault == ChangeFault::kSuspected);
   failure->set_is_halt(is_halt);
   failure->set_at_ms(now_ms);
   if (!is_halt) failure->set_keys_digest(KeysDigestOf(changes));

@@ -198,7 +198,6 @@ RolloutPlan RolloutPlanner::Conclude(v1::Rollout record, v1::Rollout::State stat
   record.clear_chosen();
   record.clear_step_first();
   record.clear_awaited_jobs();
-  record.clear_saved_reports();
   record.clear_chosen_services();
   record.clear_released();
   record.clear_working_services();
@@ -445,7 +444,6 @@ absl::StatusOr<RolloutPlan> RolloutPlanner::Commit(std::string_view push_reason,
   record.set_changed_ms(now_ms_);
   record.set_caveat(std::string(caveat));
   record.set_evidence(std::string(evidence));
-  record.clear_saved_reports();
   record.clear_chosen_services();
   record.clear_released();
   record.mutable_working_services()->Assign(working_services.begin(), working_services.end());

@@ -452,10 +452,8 @@ void ServiceObserver::CollectAfterCommit() {
   std::set<uint64_t> crash_ids;
   seen_.crashes = Only(mirrors_, [&](const Mirror* one) {
     const CensusReport& report = one->report;
-    // An older member reports neither crash ids nor services.
-    return report.state() == CensusReport::CRASHED &&
-           (report.crash() != 0 ? crash_ids.insert(report.crash()).second
-                                : kind_ == 0 && !fleet_.IsChosen(*one));
+    return report.state() == CensusReport::CRASHED && report.crash() != 0 &&
+           crash_ids.insert(report.crash()).second;
   });
   seen_.awaits_second_try = !seen_.crashes.empty() && std::ranges::none_of(mirrors_, HasRead) &&
                             std::ranges::all_of(seen_.crashes, [this](const Mirror* one) {

@@ -504,7 +504,7 @@ bool TrialEvaluator::WaitForMirrors() {
       unable_ != nullptr ? DescribeMirror(*unable_)
       : !rollout_.rule().services().empty()
           ? "its name or its label `kind` must be one of the rule's services"
-          : "plain etcd clients and older libraries take no part, but "
+          : "plain etcd clients take no part, but "
             "`holdfastctl canary` does"));
   return false;
 }

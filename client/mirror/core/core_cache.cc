@@ -197,7 +197,7 @@ std::optional<MirrorCore::CacheFile> MirrorCore::TakeCacheFile() {
       startup_.cached.has_value()) {
     return std::nullopt;
   }
-  cache_.NoteAttempt(env_.now, JournalsChanges());
+  cache_.NoteAttempt(env_.now);
   GenerationInfo info = DescribeServed();
   info.received_revision = head().revision;
   info.held_before = guards_.snapshot_history().Summaries(env_.now);

@@ -90,7 +90,6 @@ void MirrorCore::Adopt() {
   guards_.Adopt();
   if (startup_.cached.has_value() && !KeepsDeletions())
     Journal(JournalChangeBetween(*startup_.cached, served()));
-  cache_.NoteJournalBegins();
   if (quarantine_.Clear()) Emit(effect::ForgetCrashes{});
   EndProbation();
   if (rejection_.is_active()) validation_.ExamineAgain();

@@ -41,12 +41,8 @@ void MirrorCore::FillCheckIn(v1::MirrorCheckIn* out) const {
   out->set_holds_revocations(KeepsRevocations());
   out->set_is_unconfirmed(options_.keeps_files && health_.IsFailing());
   out->set_unable(WhyNoTrial());
-  if (out->unable().empty()) {
+  if (out->unable().empty())
     out->set_is_broken(rejection_.is_active() || health_.IsBroken(env_.now));
-    // Older members do not know that a rejecting mirror can test a fix, so they need this.
-    if (rejection_.is_active())
-      out->set_unable(fmt::format("it rejects revision {}", rejection_.revision()));
-  }
   const RejectionCause& hold = rejection_.cause();
   // A timeout of a validator is not reported, because the validation is repeated.
   if (!rejection_.is_active() || hold.reason == RejectionCause::Reason::kSlowValidator) return;

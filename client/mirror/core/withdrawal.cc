@@ -52,8 +52,8 @@ std::optional<JournalChange> Withdrawal::WithdrawChanges(const Version& served,
   return Add(std::move(change));
 }
 
-// The empty key stands for all keys, including new ones. The individual keys are listed for older
-// libraries that read from an agent or share the directory.
+// The empty key stands for all keys, including new ones. The individual keys are listed too,
+// because the accounts of a 1.0.0 library look only for those.
 std::optional<JournalChange> Withdrawal::WithdrawAll(const Version& served, uint64_t revision) {
   if (Contains("")) {
     until_revision_ = revision;

@@ -126,25 +126,6 @@ TEST(RolloutController, AMirrorThatIsLostTogetherWithItsMemberCounts) {
   EXPECT_EQ(world.Exposed(), 2);
 }
 
-TEST(RolloutController, ATrialOfTheEarlierReleaseEndsRightlyAfterAnUpgrade) {
-  for (const bool is_harmful : {false, true}) {
-    FleetWorld world(1, "steps: '1'");
-    world.Add(10, {.reaction = is_harmful ? ProcessReaction::kDies : ProcessReaction::kServes});
-    for (int exposed = 1; exposed <= 2; ++exposed) {
-      while (world.Exposed() < exposed) world.Tick();
-      for (FleetProcess& process : world.processes) {
-        if (!is_harmful && process.alive && process.got_change) world.Leave(&process);
-      }
-    }
-    world.Tick();
-    world.UseRecordOfEarlierRelease();
-    world.RestartMembers();
-    world.RunWhile(Rollout::TRYING);
-    EXPECT_EQ(world.state(), is_harmful ? Rollout::HALTED : Rollout::WATCHING);
-    EXPECT_EQ(world.Exposed(), is_harmful ? 2 : 3);
-  }
-}
-
 TEST(RolloutController, AReportedCrashIsNotTakenForALostFarewell) {
   FleetWorld world(1, "steps: '2'");
   world.Add(2);

@@ -47,7 +47,7 @@ TEST(FailedChanges, WhatTwoFailuresShareHasNotFailedByItself) {
   EXPECT_EQ(FindFailure(file("3"), record), 0);
   EXPECT_EQ(FindFailure(file("1"), record), 5);
   record.set_accept(true);
-  EXPECT_EQ(FindFailure(file("1"), record), 0) << "earlier releases have no other way to retry";
+  EXPECT_EQ(FindFailure(file("1"), record), 0);
   record.set_accept(false);
   ForgetFailuresOf(file("1"), &record);
   EXPECT_EQ(FindFailure(file("1"), record), 0);

@@ -17,6 +17,7 @@ FleetProcess QuarantinedProxy(bool is_short) {
   process.report.set_is_broken(true);
   process.report.mutable_rejection()->set_kind(v1::MirrorCheckIn::Rejection::QUARANTINE);
   process.report.mutable_rejection()->set_is_short(is_short);
+  process.report.mutable_rejection()->set_crash(1);
   return process;
 }
 
@@ -184,19 +185,6 @@ void FleetWorld::RestartMembers(absl::Duration election_time) {
   leader_from_ = now_ + election_time;
   for (CheckIns& member : members_) member.SyncWithState({}, now_);
   ChangeLeader();
-}
-
-void FleetWorld::UseRecordOfEarlierRelease() {
-  v1::Rollout next = rollout_;
-  for (int i = 0; i < next.chosen_size(); ++i) {
-    if (std::ranges::count(next.released(), next.chosen(i)) > 0) continue;
-    v1::Census::Mirror* const report = next.add_saved_reports()->mutable_report();
-    report->set_id(next.chosen(i));
-    report->set_kind(next.chosen_services(i));
-  }
-  next.clear_chosen_services();
-  next.clear_released();
-  Store(next);
 }
 
 void FleetWorld::Approve() {

@@ -33,7 +33,7 @@ struct FleetProcess {
   Reaction reaction = Reaction::kServes;
   std::string name = "service";  // The name that it reports in its check-ins.
   // When it started, on the clock of FleetWorld::now(), which begins at one hour.
-  // Unset for an older library, which does not report its uptime.
+  // If it is unset, the process reports no uptime, and counts as long-running.
   std::optional<absl::Duration> started_at = std::nullopt;
   uint64_t agent = 0;    // If not 0, it shares the connection of this agent (a local proxy).
   uint32_t machine = 0;  // If not 0, it shares this machine.
@@ -88,8 +88,6 @@ class FleetWorld {
   void Approve();
   // Records that a mirror was lost in an earlier trial of the same change.
   void MarkSuspected() { rollout_.set_is_suspected(true); }
-  // Rewrites the record as a leader of 0.15.0 would have written it.
-  void UseRecordOfEarlierRelease();
   // Starts a process that reports the crashes of `crashed`, and those that they had reported.
   void Restart(const std::vector<FleetProcess*>& crashed);
   // Makes the process exit cleanly, with a last check-in.

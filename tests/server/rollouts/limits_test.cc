@@ -12,6 +12,7 @@
 #include "base/prefix_end.h"
 #include "holdfast/auth.pb.h"
 #include "protocol/prefix_limits.h"
+#include "server/apply/cluster_version.h"
 #include "server/apply/prefix_counts.h"
 #include "server/request/rule_approvals.h"
 #include "server/request/write_rates.h"
@@ -32,9 +33,9 @@ class LimitedStore : public ::testing::Test, private Proposer {
   LimitedStore() {
     Reopen();
     Command raise;
-    raise.set_auth(Parse<auth::v1::Change>(
-                       fmt::format("kind: RAISE_LEVEL level: {}", kPrefixLimits.cluster_version))
-                       .SerializeAsString());
+    raise.set_auth(
+        Parse<auth::v1::Change>(fmt::format("kind: RAISE_LEVEL level: {}", kNewestClusterVersion))
+            .SerializeAsString());
     CHECK(Try(raise) == "ok");
     CHECK(Try("use_attributes {}") == "ok");
   }
@@ -292,18 +293,16 @@ TEST_F(LimitedStore, ARuleApprovesOnlyWhatBothOfItsGuardsHaveSeen) {
   Limit("a/", "max_growth: 0");
   const int64_t since = machine_->applied_state().revision;
   Limit("a/", "max_keys: 9");
-  const auto approvals = [&](const char* prefix, int64_t held, const char* why) {
+  const auto approvals = [&](const char* prefix, int64_t held, const char* hold = "guard") {
     return ApprovalsByRules(
         *machine_, Parse<v1::PrefixReport>(fmt::format(
-                       "prefix: '{}' refused_revision: {} refused_why: '{}'", prefix, held, why)));
+                       "prefix: '{}' refused_revision: {} hold: '{}'", prefix, held, hold)));
   };
-  EXPECT_EQ(Text(approvals("a", since + 9, "it deletes 5").at(0)),
+  EXPECT_EQ(Text(approvals("a", since + 9).at(0)),
             fmt::format(R"(prefix: "a/" first_revision: {} last_revision: {})", since, since + 1));
-  EXPECT_TRUE(approvals("a/", since - 1, "it deletes 5").empty());
-  EXPECT_TRUE(approvals("b/", since + 1, "it deletes 5").empty());
-  EXPECT_TRUE(approvals("b/", since + 1, "it grows the data from").empty());
-  EXPECT_TRUE(
-      approvals("a/", since + 1, "the store was replaced or rolled back: it deletes 5").empty());
+  EXPECT_TRUE(approvals("a/", since - 1).empty());
+  EXPECT_TRUE(approvals("b/", since + 1).empty());
+  EXPECT_TRUE(approvals("a/", since + 1, "replaced_store").empty());
 }
 
 }  // namespace

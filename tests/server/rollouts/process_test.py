@@ -12,7 +12,6 @@ import sys
 from agent.agents import await_result, main, prefix
 from agent.calls import Refusal, base64_of, fetch
 from harness.members import ENTRIES_KEPT
-from harness.programs import BEFORE_0_13, NEW, RELEASE_0_12, needs_old_releases, old_program
 from harness.waiting import PATIENCE, eventually
 from server.rollouts.staged import PYTHON_CLIENT, Staged, holdfast
 
@@ -628,24 +627,6 @@ class Failures(Staged):
         self.ctl("rollout", "halt", "/config/", f"--id={running}")
         output = self.ctl("rollout", "status", f"--id={waiting}", "--wait", code=REFUSED)
         self.assertIn("out of space", output)
-
-    @needs_old_releases
-    def test_a_member_of_an_older_release_prevents_the_first_rule(self):
-        self.member, *_ = self.found(NEW, NEW, old_program(RELEASE_0_12))
-        self.endpoints = self.member.client
-        self.assertIn("upgrade", self.ctl("rule", "set", "/config/", "--staged", code=REFUSED))
-        self.ctl("put", "/config/a", "1")
-
-    @needs_old_releases
-    def test_a_member_that_cannot_plan_changes_nothing(self):
-        self.member, *_ = self.found(old_program(BEFORE_0_13), NEW, NEW)
-        self.endpoints = self.member.client
-        self.ctl("rule", "set", "/config/", "--staged", "--steps=1", "--step-time=1h")
-        self.propose("new")
-        self.await_state("trying")
-        for words in ("rollout", "next", "/config/"), ("rollback", "/config/", "--to=1", "--yes"), ("undo", "2", "--yes"):
-            self.assertIn("use an upgraded", self.ctl(*words, code=REFUSED))
-        self.assertEqual(self.rollout()["state"], "trying")
 
 
 class WithAuth(Staged):
