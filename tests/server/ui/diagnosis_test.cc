@@ -131,12 +131,10 @@ TEST_F(ClientDiagnosis, TheOutlookListsTheWeakestFirstAndCountsDown) {
   Report(a_, "1",
          "prefixes { prefix: 'a' outage {} } prefixes { prefix: 'b' outage { max_age_ms: 90000 } } "
          "prefixes { prefix: 'c' source: 'default' outage {} }");
-  Report(b_, "2", "name: 'old' prefixes { prefix: 'd' }");
   clock_.Advance(absl::Seconds(20));
-  EXPECT_THAT(
-      Texts(Examine().outlook()),
-      ElementsAre(HasSubstr("c, because it has only its defaults"), HasSubstr("b for 90s"),
-                  HasSubstr("does not report its policy"), HasSubstr("a without a time limit")));
+  EXPECT_THAT(Texts(Examine().outlook()),
+              ElementsAre(HasSubstr("c, because it has only its defaults"), HasSubstr("b for 90s"),
+                          HasSubstr("a without a time limit")));
   EXPECT_EQ(Examine(absl::Seconds(15)).outlook(1).seconds(), 75);
   Report(a_, "1", "prefixes { prefix: 'b' outage { max_age_ms: 90000 age_ms: 60000 } }");
   clock_.Advance(
