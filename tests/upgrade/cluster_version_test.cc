@@ -26,7 +26,7 @@ MATCHER_P(IsRefusal, words, "") {
   return absl::IsFailedPrecondition(arg) && test::Says(arg, words);
 }
 
-class Directory : public testing::Test {
+class Directory : public ::testing::Test {
  protected:
   std::unique_ptr<DataDir> Open() const {
     return DataDir::Open(base::Runtime::System(), path_, owner_).value();

@@ -112,7 +112,8 @@ TEST_F(VersionGateTest, KeysUnderTheReservedPrefixesHoldBackOnlyRules) {
   EXPECT_THAT(Propose(kRuleChange).ToString(), HasSubstr("'holdfast/sets/mine'"));
 
   EXPECT_EQ(Propose("delete_range { key: 'holdfast/sets/mine' }"), absl::OkStatus());
-  EXPECT_EQ(Propose(kRuleChange), absl::OkStatus());
+  // It passes the gate, and the state machine checks it by the newest rules.
+  EXPECT_THAT(Propose(kRuleChange).ToString(), HasSubstr("not under a staged prefix"));
   EXPECT_EQ(machine_->level(), kNewestClusterVersion);
 }
 
