@@ -82,7 +82,7 @@ TEST(ByToken, KeysMustBeCoveredByPermissionsThatAreFreshEnough) {
   };
   EXPECT_EQ(code({"a", ""}), absl::StatusCode::kOk) << "auth is off";
   permissions.set_auth_enabled(true);
-  EXPECT_EQ(code({"a", "b"}), absl::StatusCode::kFailedPrecondition) << "an old member";
+  EXPECT_EQ(code({"a", "b"}), absl::StatusCode::kPermissionDenied) << "nothing is readable";
   for (const auto& [begin, end, limit] : {std::tuple("b", "d", 0), {"c", "f", 100}, {"x", "", 0}}) {
     v1::Readable::Interval* const interval = permissions.mutable_readable()->add_intervals();
     interval->set_begin(begin);

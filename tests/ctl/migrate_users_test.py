@@ -154,7 +154,9 @@ class UserMigration(Base):
         self.start_both()
         self.refused(f"--endpoints {self.endpoints},{self.source}", "is etcd, and passwords")
         self.on_source("role grant-permission app read '' --prefix", f"role add {'n' * 1025}")
-        self.refused("--from-user ann:sesame-a", "--from-user with role root")
+        as_root, self.migrate = self.migrate, self.migrate.replace("root:sesame-r", "ann:sesame-a")
+        self.refused("", "--from-user with role root")
+        self.migrate = as_root
         self.refused("", "1025 bytes in its name")
         keys_alone = self.migrate.replace("--users", "--until-caught-up")
         self.assertIn("add --users, or turn auth on", self.ctl(keys_alone, REFUSED))

@@ -87,8 +87,8 @@ class SubmittingARequest(Base):
     def test_errors_are_reported_at_once(self) -> None:
         self.lock.close()
         self.assertIn("no member is running", self.ctl(SUBMIT, UNAVAILABLE))
-        self.assertIn("not a member's data directory", self.ctl(f"{SUBMIT} --data-dir .", USAGE))
-        self.assertIn("No such file", self.ctl(f"{SUBMIT} --data-dir nowhere", USAGE))
+        self.assertIn("not a member's data directory", self.ctl(SUBMIT.replace(" data ", " . "), USAGE))
+        self.assertIn("No such file", self.ctl(SUBMIT.replace(" data ", " nowhere "), USAGE))
         for content, words in ((b"sesame", "no recovery request"), (self.text[:-20].encode(), "cut or changed"),
                                (self.text.encode("utf-16"), "UTF-16")):
             self.write("request", content)

@@ -39,8 +39,10 @@ class TlsOfMember : public TlsFixture {
   }
   // Starts with TLS on the peer port, and returns what the start logs.
   std::string StartAsPeer(const test::Credentials& own, std::vector<std::string> args = {}) {
-    args.insert(args.begin(), {kPeerHttps, "--peer-cert-file", own.cert_file, "--peer-key-file",
-                               own.key_file, "--peer-trusted-ca-file", ca_.ca_file()});
+    bench::AddDefaultFlags(
+        {kPeerHttps, "--peer-cert-file=" + own.cert_file, "--peer-key-file=" + own.key_file,
+         "--peer-trusted-ca-file=" + ca_.ca_file()},
+        args);
     base::FlushLog();
     testing::internal::CaptureStderr();
     StartWithFiles(std::move(args));
