@@ -123,7 +123,8 @@ class Tool(unittest.TestCase):
 
     def test_each_guarantee_has_a_checker(self):
         checks = simulate("--list").stdout.split("judges:")[1].split("figures,")[0]
-        self.assertEqual({name.split("/")[0] for name in checks.split()}, {f"G{n}" for n in range(1, 21)})
+        page = (Path(__file__).parents[2] / "docs/reference/guarantees.md").read_text()
+        self.assertEqual({name.split("/")[0] for name in checks.split()}, set(re.findall(r"(?m)^\*\*(G\d+)\. ", page)))
 
     def test_the_shipped_programs_contain_none_of_it(self):
         def has_simulation(program):

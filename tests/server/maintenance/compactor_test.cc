@@ -105,12 +105,12 @@ class CompactorTest : public ::testing::Test, protected testing::TestMember {
 TEST_F(CompactorTest, NothingIsCompactedWhileTheHistoryIsSmall) {
   Start(kShort, 3'000'000);
   EXPECT_EQ(CompactedOnceDue(), 0);
-  EXPECT_NEAR(static_cast<double>(stats_.bytes), 2e6, 2e5);
+  EXPECT_NEAR(static_cast<double>(stats_.bytes), 1e6, 1e5);
   EXPECT_EQ(stats_.bytes_max, 3'000'000u);
 }
 
 TEST_F(CompactorTest, OnlyTheExcessIsCompacted) {
-  Start(kShort, 1'000'000);
+  Start(kShort, 500'000);
   ASSERT_TRUE(Eventually([this] { return compacted() > 0; }));
   EXPECT_NEAR(static_cast<double>(CompactedOnceDue()), 500, 60);
 }

@@ -86,10 +86,10 @@ TEST(HistoryBytes, OfFilesIsCloseToWhatWasWritten) {
     storage::MustPut(*writer, "k" + std::to_string(i % 10), value);
     if (i % 100 == 0) storage::MustCommit(*writer, static_cast<uint64_t>(i));
   }
-  // Each history entry holds the new value and the previous one.
+  // Each event holds its new value, and points to the previous one.
   const auto share = [&](int64_t from) {
     return static_cast<double>(store->history_bytes(from)) /
-           static_cast<double>(2 * kValueBytes * (kRevisions - from));
+           static_cast<double>(kValueBytes * (kRevisions - from));
   };
   EXPECT_NEAR(share(0), 1.0, 0.2);
   ASSERT_TRUE(store->Flush().ok());

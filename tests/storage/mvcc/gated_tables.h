@@ -26,8 +26,9 @@ namespace holdfast::storage {
 // the gate, AwaitWrite waits until a write has paused, and Open lets it continue.
 class Gate {
  public:
-  // A write pauses only once this many different memtables have been reached since arming.
-  static constexpr size_t kColumnFamilies = 3;
+  // A write pauses only once this many different memtables have been reached since arming. A
+  // commit writes `current` and `meta`; its history goes to a segment.
+  static constexpr size_t kColumnFamilies = 2;
 
   void StopTheNextWrite() {
     absl::MutexLock lock(&mu_);

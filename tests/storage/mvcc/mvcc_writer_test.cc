@@ -288,7 +288,9 @@ class MvccDisk : public testing::Test {
   static constexpr int kKeys = 50;
 
   void SetUp() override {
-    auto store = MustOpen(dir_.store());
+    MvccStore::Options options = StoreOptions(dir_.store());
+    options.segments.block_bytes = 1;  // Each event but the last has an entry in the index.
+    auto store = MustOpen(options);
     auto writer = store->NewWriter();
     for (int i = 0; i < kKeys; ++i) MustPut(*writer, fmt::format("k{}", i), "v");  // 2..51
     MustDelete(*writer, "k1", "k2");                                               // 52: k1, k1x
@@ -340,7 +342,7 @@ TEST_F(MvccDisk, ACompactionDropsTheTombstonesItPassed) {
   EXPECT_EQ(Tombstones(), 22);
   ForceCompaction(database_->current());
   EXPECT_EQ(Tombstones(), 11);      // those of revision 54
-  EXPECT_EQ(HistoryEntries(), 12);  // likewise, and that of the compact revision
+  EXPECT_EQ(HistoryEntries(), 11);  // likewise, and that of the compact revision
 
   database_.reset();
   const auto store = MustOpen(dir_.store());
@@ -412,11 +414,11 @@ TEST_F(MvccDisk, ACompactedHistorysFilesGoBehindTheNextFlush) {
 TEST_F(MvccDisk, AViewOfBeforeTheCompactionHoldsItsHistoryBack) {
   Open();
   ForceCompaction(database_->history());
-  EXPECT_EQ(HistoryEntries(), 12);  // all of the revisions 53 and 54
+  EXPECT_EQ(HistoryEntries(), 11);  // all of the revisions 53 and 54
   database_->horizon().AddView(53);
   database_->horizon().RaiseFlushed(55);
   database_->ReclaimHistory();
-  EXPECT_EQ(HistoryEntries(), 12);
+  EXPECT_EQ(HistoryEntries(), 11);
   database_->horizon().RemoveView(53);
   database_->ReclaimHistory();
   EXPECT_EQ(HistoryEntries(), 0);

@@ -29,10 +29,13 @@ constexpr size_t kLongValueBytes = 3000;
 constexpr uint64_t kFlipEveryBytes = 2500;
 
 // Leaves several tables in one level of both column families, because only then does RocksDB step
-// from one file to the next.
-void FillLevels(const std::string& dir, int64_t compact_revision = 0) {
+// from one file to the next. `paths` receives them.
+void FillLevels(const std::string& dir, std::vector<std::filesystem::path>* paths,
+                int64_t compact_revision = 0) {
   {
-    const auto store = MustOpen(dir);
+    MvccStore::Options options = StoreOptions(dir);
+    options.segments.block_bytes = 1;  // Each event has an entry in the history's index.
+    const auto store = MustOpen(options);
     const auto writer = store->NewWriter();
     for (int table = 0; table < kTablesPerLevel; ++table) {
       for (int key = 0; key < kKeysPerTable; ++key) {
@@ -60,6 +63,7 @@ void FillLevels(const std::string& dir, int64_t compact_revision = 0) {
       }
       db->GetColumnFamilyMetaData(family, &tables);
       ASSERT_EQ(tables.levels.back().files.size(), kTablesPerLevel);
+      for (const auto& file : tables.levels.back().files) paths->emplace_back(dir + file.name);
     }
   }
   if (compact_revision == 0) return;
@@ -123,16 +127,14 @@ std::vector<CountingScan> EveryKindOfScan() {
 
 TEST(MvccReadErrors, AScanOverAnUnreadableBlockIsCompleteOrFails) {
   const StoreDir dir;
-  ASSERT_NO_FATAL_FAILURE(FillLevels(dir.store()));
   std::vector<std::filesystem::path> tables;
-  for (const auto& file : std::filesystem::directory_iterator(dir.store())) {
-    const bool large = file.file_size() > kKeysPerTable * kLongValueBytes;
-    if (large && file.path().extension() == ".sst") tables.push_back(file.path());
-  }
+  ASSERT_NO_FATAL_FAILURE(FillLevels(dir.store(), &tables));
   ASSERT_EQ(tables.size(), 2 * kTablesPerLevel);
   std::vector<CountingScan> scans = EveryKindOfScan();
   for (const std::filesystem::path& table : tables) {
-    for (uint64_t at = 0; at < kKeysPerTable * kLongValueBytes; at += kFlipEveryBytes) {
+    // A table of the history's index has a single block.
+    const uint64_t end = std::min(kKeysPerTable * kLongValueBytes, file_size(table));
+    for (uint64_t at = 0; at < end; at += kFlipEveryBytes) {
       SCOPED_TRACE(fmt::format("{}, byte {}", table.filename().string(), at));
       FlipBitAt(table, at);
       const auto store = MvccStore::Open(StoreOptions(dir.store()));
@@ -150,14 +152,16 @@ TEST(MvccReadErrors, AScanOverAnUnreadableBlockIsCompleteOrFails) {
       FlipBitAt(table, at);
     }
   }
-  for (const CountingScan& scan : scans) EXPECT_GT(scan.errors, kKeysPerTable) << scan.name;
+  // The open itself fails for the last table of the index.
+  for (const CountingScan& scan : scans) EXPECT_GE(scan.errors, kTablesPerLevel - 1) << scan.name;
 }
 
 // Iterators ignore range deletes, so each scan has to stop at the compact revision by itself.
 TEST(MvccReadErrors, NoScanShowsCompactedHistoryThatIsStillInATable) {
   constexpr int64_t kCompact = 20;
   const StoreDir dir;
-  ASSERT_NO_FATAL_FAILURE(FillLevels(dir.store(), kCompact));
+  std::vector<std::filesystem::path> tables;
+  ASSERT_NO_FATAL_FAILURE(FillLevels(dir.store(), &tables, kCompact));
   const auto store = MustOpen(dir.store());
   const auto view = store->NewView();
   const auto any_key = [](std::string_view) { return true; };
@@ -181,14 +185,19 @@ TEST(MvccReadErrors, ADeletedValueThatWasDroppedIsCompactedAndNeverMissing) {
   auto writer = store->NewWriter();
   for (const char* key : {"a", "b"}) MustPut(*writer, key, std::string(kLongValueBytes, 'v'));
   MustCommit(*writer, 1);
+  // A start begins a new segment, which needs its own copies of the deleted values.
+  const auto restart = [&] {
+    ASSERT_TRUE(store->Flush().ok());
+    writer.reset();
+    store.reset();
+    store = MustOpen(options);
+    writer = store->NewWriter();
+  };
+  restart();
   MustDelete(*writer, "a");  // Revision 4. This value fits the limit for deleted values.
   MustDelete(*writer, "b");
   MustCommit(*writer, 2);
-  ASSERT_TRUE(store->Flush().ok());
-  writer.reset();
-  store.reset();
-  store = MustOpen(options);
-  writer = store->NewWriter();
+  restart();
   EXPECT_EQ(store->last_dropping_revision(), 5);
 
   const auto read_at_3 = [&store](const char* key) {
