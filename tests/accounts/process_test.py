@@ -318,16 +318,15 @@ class Guard(Store):
 class ThreeMembers(Store):
     size = 3
 
-    def test_an_account_is_created_while_a_member_is_silent(self) -> None:
+    def test_an_account_and_its_guard_are_created_while_a_member_is_silent(self) -> None:
         leader = next(one for one in self.members if one.metrics()["etcd_server_is_leader"])
         silent = next(one for one in self.members if one is not leader)
         silent.signal(signal.SIGSTOP)
         self.endpoints = leader.url
         self.assertEqual(self.ctl("accounts add ann --no-password"), "User ann added\n")
-        self.assertIn("could not be set", self.said)
+        self.assertEqual(self.said, "")
         silent.signal(signal.SIGCONT)
         self.settle()
-        self.run_accounts("add bob --no-password")
         self.assertEqual(self.guards(), {"/accounts/": 30})
 
     def test_a_rebooted_survivor_gives_a_new_machine_an_estimated_age(self) -> None:

@@ -101,8 +101,8 @@ void GuardAccounts(const std::string& command, const Common& common, const Accou
     if (status.ok()) status = GuardPrefix(common, prefix);
     if (status.ok()) continue;
     io.err << fmt::format(
-        "holdfastctl: warning: the guard against a mass deletion could not be set ({}). Once all "
-        "members are up, run this as a user who may set limits: {}\n",
+        "holdfastctl: warning: the guard against a mass deletion could not be set ({}). Run "
+        "this as a user who may set limits: {}\n",
         base::Message(status),
         base::ShellLine(common.program + " rule limit", prefix,
                         fmt::format("--max-delete {}%", protocol::kAccountsDeletePercent)));
