@@ -88,16 +88,18 @@ class Bootstrap(WithRootPassword):
             late.await_log("published")
             a.put("as before", late.login())
 
-    def test_a_cluster_with_keys_waits_for_every_member(self):
+    def test_a_cluster_with_keys_waits_for_no_absent_member(self):
         a, b, c = self.found(NEW, NEW, NEW)
         (self.folder / "password").write_text(ROOT["password"])
         c.stop()
         a.stop()
         a.start(NEW, f"--root-password-file={self.folder}/password")
-        a.await_log("start or remove c")
+        a.await_log("auth is on")
         c.start()
         self.settle()
-        self.assertEqual(b.get(b.login()), "secret")
+        for member in b, c:
+            self.assertEqual(member.get(member.login()), "secret")
+            self.assertEqual(member.request("POST", "/v3/kv/range", '{"key": "aw=="}')[0], 400)
 
     def test_a_bad_file_keeps_it_from_starting(self):
         [a] = self.plan("a")

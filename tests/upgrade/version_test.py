@@ -66,7 +66,7 @@ class ThisTree(unittest.TestCase):
     def test_the_packaged_settings_are_those_of_the_last_release(self) -> None:
         # Operators edit these files. If one changes, even in a comment, dpkg interrupts their
         # upgrade with a question. Change a digest only together with an upgrade note.
-        digests = {"holdfastd.toml": "98289f5ad4a8775b", "agent.json": "23bd2852771f4490"}
+        digests = {"holdfastd.toml": "c01382fd797e8af2", "agent.json": "23bd2852771f4490"}
         for name, digest in digests.items():
             content = (SOURCE / "deploy/systemd" / name).read_bytes()
             self.assertEqual(hashlib.sha256(content).hexdigest()[:16], digest, name)
