@@ -112,7 +112,8 @@ TEST_F(CompactorTest, NothingIsCompactedWhileTheHistoryIsSmall) {
 TEST_F(CompactorTest, OnlyTheExcessIsCompacted) {
   Start(kShort, 500'000);
   ASSERT_TRUE(Eventually([this] { return compacted() > 0; }));
-  EXPECT_NEAR(static_cast<double>(CompactedOnceDue()), 500, 60);
+  // The history is measured in whole blocks, each of which holds about 64 of these revisions.
+  EXPECT_NEAR(static_cast<double>(CompactedOnceDue()), 550, 50);
 }
 
 TEST_F(CompactorTest, TheNumberOfRevisionsDoesNotLiftTheLimit) {

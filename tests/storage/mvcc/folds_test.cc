@@ -136,14 +136,16 @@ TEST_F(Folding, RocksDbGetsEachKeyOnceAndNoShortLivedRecords) {
   EXPECT_EQ(EntriesIn(ColumnFamily::kCurrent), 0);
   FoldAll();
   EXPECT_EQ(EntriesIn(ColumnFamily::kCurrent), 1);
-  EXPECT_EQ(EntriesIn(ColumnFamily::kMeta), 2) << "the last answer, and the applied state";
+  EXPECT_EQ(EntriesIn(ColumnFamily::kMeta), 4)
+      << "the last answer, the applied state, the end of the history and the format";
   // A second fold of the same buffer writes only what is new. It must delete the record that
   // RocksDB got in the first fold.
   writer_->DeleteMeta("answer49");
   ASSERT_TRUE(Commit().ok());
   FoldAll();
   EXPECT_EQ(EntriesIn(ColumnFamily::kCurrent), 1);
-  EXPECT_EQ(EntriesIn(ColumnFamily::kMeta), 4);
+  EXPECT_EQ(EntriesIn(ColumnFamily::kMeta), 7)
+      << "also the deletion, the applied state and the end of the history";
 }
 
 TEST_F(Folding, AFoldedMetaRecordIsDeletedEvenIfRecreatedInBetween) {
