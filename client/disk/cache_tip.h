@@ -23,6 +23,9 @@ class CacheTip {
 
   // Looks at the directory. The other methods return what the last call has found.
   absl::Status Refresh();
+  // The same, but parts() may be outdated. It lists the directory, whose size grows with the number
+  // of prefixes, only if the known file is gone or has a direct successor.
+  absl::Status RefreshQuickly();
 
   // Returns the name of the newest cache file, whose number is 0 if there is none.
   const GenerationName& name() const { return name_; }
@@ -38,6 +41,8 @@ class CacheTip {
   const std::vector<std::string>& parts() const { return parts_; }
 
  private:
+  void ReadNewest();
+
   const CachePlace place_;
   const std::string prefix_;
   GenerationName name_;

@@ -106,8 +106,9 @@ void CacheWriter::StartOverIfRemoved() {
   probation_.WriteAgain();
 }
 
-absl::Status CacheWriter::Look() {
-  if (absl::Status status = tip_.Refresh(); !status.ok()) return status;
+absl::Status CacheWriter::Look(bool quickly) {
+  if (absl::Status status = quickly ? tip_.RefreshQuickly() : tip_.Refresh(); !status.ok())
+    return status;
   const CachedId id = tip_.id();
   const bool has_moved = std::exchange(knows_step_, true) ? seen_ != id : seen_.number != id.number;
   seen_ = id;
@@ -318,7 +319,9 @@ bool CacheWriter::NeedsRepair(const Mine& held, bool is_journaled) {
 
 // The claim applies to the tip if that has the same records, whichever process wrote it.
 absl::Status CacheWriter::WriteClaim(const GenerationInfo& info) {
-  if (absl::Status status = Look(); !status.ok()) return status;
+  const std::optional<SideRecord> known = ReadClaimFile(place_);
+  const bool names_later_file = known.has_value() && known->generation.number > seen_.number;
+  if (absl::Status status = Look(/*quickly=*/!names_later_file); !status.ok()) return status;
   if (!held_.has_value() || !tip_.file().has_value() || seen_.digest != held_->id.digest ||
       tip_.file()->header.store != held_->store) {
     return absl::OkStatus();
@@ -326,7 +329,6 @@ absl::Status CacheWriter::WriteClaim(const GenerationInfo& info) {
   const Surroundings& machine = options_.surroundings;
   const SideRecord side{.generation = seen_.InClaimFile(),
                         .claim = StoreClaim(info.claim, machine)};
-  const std::optional<SideRecord> known = ReadClaimFile(place_);
   if (known.has_value() && known->generation == side.generation &&
       known->claim.claim.superseded == info.claim.superseded) {
     const double slow = options_.max_clock_slow;

@@ -62,7 +62,7 @@ class CacheWriter {
   absl::Duration Now() const;
   absl::Status Step(std::string_view name) const;
   void StartOverIfRemoved();
-  absl::Status Look();
+  absl::Status Look(bool quickly = false);
   bool IsBehindTip(const GenerationInfo& info) const;
   bool TipHolds(const GenerationInfo& info, const WriteHints& hints);
   bool LeavesWriteToOthers(bool has_lock, const WriteHints& hints);

@@ -3,6 +3,8 @@
 #include <algorithm>
 #include <cmath>
 #include <map>
+#include <set>
+#include <string>
 #include <string_view>
 #include <utility>
 
@@ -33,12 +35,23 @@ int TroublesOf(const MirrorImpl& mirror) {
          (status.denied.ok() ? 0 : 4) | (mirror.disk_failing() ? 8 : 0);
 }
 
-// A cleanup job may have removed the files, which no write shows while the prefix is quiet.
-bool HasLostCache(const MirrorImpl& mirror) {
-  if (mirror.files() == nullptr || !mirror.has_data()) return false;
-  const auto files = ListCacheFiles(mirror.cache_dir(), CacheStem(mirror.prefix()));
-  return !files.ok() || files->generations.empty();
-}
+// A cleanup job may have removed the files, which no write shows while the prefix is quiet. The
+// prefixes of a client usually share a directory, which is listed only once.
+class LostCaches {
+ public:
+  bool Includes(const MirrorImpl& mirror) {
+    if (mirror.files() == nullptr || !mirror.has_data()) return false;
+    const auto [listing, is_new] = stems_by_dir_.try_emplace(mirror.cache_dir());
+    if (is_new) {
+      const CacheFiles files = ListCacheFiles(mirror.cache_dir(), "").value_or(CacheFiles());
+      for (const GenerationName& name : files.generations) listing->second.insert(name.stem);
+    }
+    return !listing->second.contains(CacheStem(mirror.prefix()));
+  }
+
+ private:
+  std::map<std::string, std::set<std::string>> stems_by_dir_;
+};
 
 void FillOutage(const Policy& policy, absl::Duration age, v1::PrefixReport::Outage* outage) {
   outage->set_memory_only(policy.memory_only());
@@ -156,9 +169,10 @@ void MirrorSet::Report() {
     endpoint.set_address(base::EscapeForMessage(options_.endpoints[i].name));
     endpoint.set_member_id(options_.monitor->MemberAt(i));
   }
+  LostCaches lost_caches;
   for (Feed& feed : feeds_) {
     if (feed.live && scheduler_->Now() - feed.watching_since > kFirstCacheWithin)
-      feed.mirror->SetCacheLost(HasLostCache(*feed.mirror));
+      feed.mirror->SetCacheLost(lost_caches.Includes(*feed.mirror));
     v1::PrefixReport& sent = *report.add_prefixes();
     feed.mirror->FillReport(&sent);
     sent.mutable_outage()->set_behind_agent(feed.is_behind_agent);

@@ -640,7 +640,7 @@ void MirrorSet::OnBookmark(Feed& feed, const etcdserverpb::WatchBookmark& bookma
   NoteRollouts(feed, bookmark.rollouts());
   NoteReportRequest(feed, extension);
   MarkAgainIfWanted(feed);
-  UpdateLinks(now, absl::OkStatus());
+  UpdateLink(feed, now, absl::OkStatus());
   const absl::Duration age =
       claim.extra + base::Elapsed(sent, options_.clock->Sample(), options_.max_clock_slow);
   ConsiderLeaving(feed, now, age > options_.timing.leave_when_older);
@@ -738,26 +738,28 @@ void MirrorSet::Tick() {
 }
 
 void MirrorSet::UpdateLinks(absl::Duration now, const absl::Status& why) {
+  for (Feed& feed : feeds_) UpdateLink(feed, now, why);
+}
+
+void MirrorSet::UpdateLink(Feed& feed, absl::Duration now, const absl::Status& why) {
   const MirrorTiming& timing = options_.timing;
-  for (Feed& feed : feeds_) {
-    const bool watching = uplink_ != nullptr && feed.phase == Feed::Phase::kWatching;
-    const bool has_data = feed.mirror->position().revision > 0;
-    Link link = has_data ? Link::kStale : Link::kConnecting;
-    absl::Duration silence = now - (etcd_ ? silent_since_ : feed.heard);
-    if (watching && (feed.live || etcd_)) {
-      link = silence >= timing.lost_after       ? Link::kStale
-             : silence >= timing.jeopardy_after ? Link::kJeopardy
-                                                : Link::kLive;
-    } else if (watching && silence < timing.jeopardy_after) {
-      link = has_data ? Link::kRecovering : Link::kConnecting;
-    }
-    // A connection that is replaced for a fork is no news, as long as the data stays fresh.
-    if ((is_suspended_ || now < resumed_at_ + timing.jeopardy_after) &&
-        feed.mirror->link() == Link::kLive &&
-        feed.mirror->RecordsFreshness().Within(timing.jeopardy_after))
-      link = Link::kLive;
-    feed.mirror->SetLink(link, link == Link::kLive ? absl::OkStatus() : why);
+  const bool watching = uplink_ != nullptr && feed.phase == Feed::Phase::kWatching;
+  const bool has_data = feed.mirror->position().revision > 0;
+  Link link = has_data ? Link::kStale : Link::kConnecting;
+  absl::Duration silence = now - (etcd_ ? silent_since_ : feed.heard);
+  if (watching && (feed.live || etcd_)) {
+    link = silence >= timing.lost_after       ? Link::kStale
+           : silence >= timing.jeopardy_after ? Link::kJeopardy
+                                              : Link::kLive;
+  } else if (watching && silence < timing.jeopardy_after) {
+    link = has_data ? Link::kRecovering : Link::kConnecting;
   }
+  // A connection that is replaced for a fork is no news, as long as the data stays fresh.
+  if ((is_suspended_ || now < resumed_at_ + timing.jeopardy_after) &&
+      feed.mirror->link() == Link::kLive &&
+      feed.mirror->RecordsFreshness().Within(timing.jeopardy_after))
+    link = Link::kLive;
+  feed.mirror->SetLink(link, link == Link::kLive ? absl::OkStatus() : why);
 }
 
 }  // namespace holdfast::internal

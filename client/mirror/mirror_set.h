@@ -267,6 +267,7 @@ class MirrorSet : public UplinkSink, public std::enable_shared_from_this<MirrorS
   void ScheduleTick();
   void Tick();
   void UpdateLinks(absl::Duration now, const absl::Status& why);
+  void UpdateLink(Feed& feed, absl::Duration now, const absl::Status& why);
 
   // --- silent and nearer endpoints: mirror_moves.cc ---
   void Begin();
