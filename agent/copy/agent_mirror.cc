@@ -281,7 +281,7 @@ std::optional<Read<MirrorSnapshot>> AgentMirror::FindVersion(uint64_t incarnatio
   return std::nullopt;
 }
 
-// Versions must expire, because each keeps all the data in memory that was replaced after it.
+// Versions must expire, because each keeps its records in memory after they were replaced.
 void AgentMirror::DropOldVersions() {
   const std::lock_guard lock(mutex_);
   while (!kept_.empty() && kept_.front().until <= scheduler_.Now()) kept_.pop_front();

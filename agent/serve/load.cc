@@ -23,8 +23,8 @@ constexpr size_t kLoadPartBytes = size_t{1} << 20;
 // How long a load waits for the mirror to catch up. This is well within the 5 s that a starting
 // service waits for its data.
 constexpr absl::Duration kLoadCatchUpTimeout = absl::Seconds(1);
-// A load is limited in time, because the version being sent keeps all data in memory that was
-// replaced after it.
+// A load is limited in time, because the version being sent keeps its records in memory after
+// they were replaced.
 constexpr absl::Duration kLoadTimeMax = absl::Minutes(2);
 
 class LoadCall : public OnStrand<LoadCall> {

@@ -318,8 +318,8 @@ absl::Status ReadCall::Evaluate(LocalRead& read, const Read<MirrorSnapshot>& ver
   absl::Status status = read.Evaluate(range, &response);
   *response.mutable_header() = header;
   const auto revision = static_cast<int64_t>(version.fresh.revision());
-  // Do not extend the life of a past version, because it keeps all data in memory that was replaced
-  // after it.
+  // Do not extend the life of a past version, because it keeps its records in memory after they
+  // were replaced.
   if ((response.more() || streamed_) && revision == newest) mirror_->RetainVersion(version);
   if (streamed_) {
     response.set_more(limit > 0 && response.count() > limit);

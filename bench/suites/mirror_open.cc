@@ -27,7 +27,7 @@ namespace {
 constexpr absl::Duration kOpenSettleLimit = absl::Seconds(60);
 // Longer than the interval of an idle mirror's timer, which frees replaced records.
 constexpr absl::Duration kOpenQuietSpan = absl::Milliseconds(1200);
-constexpr int kRewritesOfEachKey = 2;
+constexpr int kRewritesOfEachKey = 10;
 // Nothing listens on this port.
 constexpr char kEndpointInOutage[] = "127.0.0.1:1";
 

@@ -13,36 +13,19 @@ namespace {
 // A live value tries this many of its records in each change log.
 constexpr size_t kLoggedRecordsMax = 3;
 
-// Adds a record to the digests and sizes of `content`, or takes it out.
-void CountRecord(const EntryView& record, bool is_added, GenerationContent& content) {
-  const protocol::RecordDigest of_content =
-      protocol::DigestOfContent(record.key, record.value, record.expires, record.metadata);
-  const protocol::RecordDigest of_record = protocol::DigestOfRecord(
-      of_content, record.create_revision, record.mod_revision, record.version, record.lease);
-  const size_t bytes = record.key.size() + record.value.size() + record.metadata.size();
-  is_added ? content.content.Add(of_content) : content.content.Remove(of_content);
-  is_added ? content.digest.Add(of_record) : content.digest.Remove(of_record);
-  content.bytes = is_added ? content.bytes + bytes : content.bytes - bytes;
-}
-
 }  // namespace
 
 absl::StatusOr<CachedData> ReadCachedData(const std::string& path, uint32_t last_step) {
   absl::StatusOr<GenerationContent> file = ReadGenerationContent(path, /*with_entries=*/true);
   if (!file.ok()) return file.status();
   auto log = std::make_unique<ChangeLog>(path, *file);
-  CachedRecords& entries = file->entries;
-  RecordChanges changes;
-  log->ReadOn(last_step, [&](std::string_view key, const EntryView* record) {
-    const std::optional<EntryView> kept =
-        record != nullptr ? std::optional(entries.Keep(*record)) : std::nullopt;
-    changes[kept.has_value() ? kept->key : entries.Keep(key)] = kept;
-  });
-  entries.Apply(changes, [&](const EntryView& old) { CountRecord(old, false, *file); });
-  for (const auto& [key, record] : changes) {
-    if (record.has_value()) CountRecord(*record, true, *file);
+  {
+    RecordBatch::Editor editor(&file->entries);
+    log->ReadOn(last_step, [&editor](std::string_view key, const EntryView* record) {
+      record != nullptr ? editor.Put(*record) : editor.Delete(key);
+    });
   }
-  file->records = entries.size();
+  file->DescribeEntries();
   if (file->digest != log->newest().id.digest)
     return absl::DataLossError("damaged: its changes do not lead to their digest");
   return CachedData{*std::move(file), std::move(log)};
@@ -97,8 +80,10 @@ Loaded CacheReader::Describe(CachedData data, bool is_file_good) {
   const bool has_side = side_ && side_->generation == own.id.InClaimFile();
   latest_wall_ = std::max(latest_wall_, data.log->latest_wall());
   Loaded loaded;
-  loaded.claim_now = [*this, dated = EarlierDatedClaim(data), written = own.claim,
-                      side = has_side ? side_->claim : own.claim, revision = own.revision] {
+  const StoredClaim& side = has_side ? side_->claim : own.claim;
+  // Either claim shows that the store still had these records at its revision.
+  const uint64_t revision = std::max({own.revision, own.claim.claim.revision, side.claim.revision});
+  loaded.claim_now = [*this, dated = EarlierDatedClaim(data), written = own.claim, side, revision] {
     const Claim older = ClaimNow(written, surroundings_, max_clock_slow_, latest_wall_);
     const Claim newer = ClaimNow(side, surroundings_, max_clock_slow_, latest_wall_);
     Claim claim = Better(newer, older, surroundings_.clock->Sample(), max_clock_slow_);
@@ -135,7 +120,7 @@ std::vector<Entry> CachedRecordsOf(const std::string& dir, const std::string& pr
       if (logged.size() > kLoggedRecordsMax) logged.pop_back();
     });
     records.insert(records.end(), logged.begin(), logged.end());
-    if (const EntryView* const found = file->entries.Find(key)) records.push_back(found->ToEntry());
+    if (const auto found = file->entries.Find(key)) records.push_back(found->ToEntry());
   }
   if (std::optional<Entry> saved = LiveValueFile(dir, CacheStem(prefix), key).Read(store))
     InsertByRevision(*std::move(saved), &records);
@@ -153,13 +138,23 @@ absl::Status ApplyJournal(Journal& journal, Loaded* loaded) {
   const auto changes =
       journal.ChangesAfter({loaded->digest, loaded->info.store, loaded->info.revision});
   if (!changes.ok() || changes->empty()) return changes.status();
-  ApplyChanges(*changes, &loaded->entries);
   GenerationInfo& info = loaded->info;
+  const JournalChange& last = changes->back();
+  const bool leaves_history = std::ranges::any_of(*changes, &JournalChange::other_history);
+  // The claim may be from a process that has missed these changes and the ones that undid them.
+  // The cached records are then newer than the journal's.
+  const auto is_undone = [&info](const JournalChange& change) {
+    return std::max(change.after.revision, change.rejected_revision) <= info.claim.revision;
+  };
+  if (!leaves_history && std::ranges::all_of(*changes, is_undone)) return absl::OkStatus();
+  // An age holds for the records of its revision and for later ones, but not for earlier ones.
+  if (leaves_history ||
+      (last.after.revision < info.claim.revision && last.after.digest != loaded->digest)) {
+    info.claim = {.source = Source::kDisk};
+    loaded->claim_now = nullptr;
+  }
+  ApplyChanges(*changes, &loaded->entries);
   for (const JournalChange& change : *changes) {
-    if (change.other_history) {
-      info.claim = {.source = Source::kDisk};
-      loaded->claim_now = nullptr;
-    }
     if (change.other_history || change.after.revision >= loaded->withdrawn_until) {
       loaded->withdrawn.clear();
       loaded->enforced.clear();

@@ -58,7 +58,7 @@ std::vector<Entry> CachedRecordsOf(const std::string& dir, const std::string& pr
 // Adds `record` to such a list of one key's records, before the first that is not newer.
 void InsertByRevision(Entry record, std::vector<Entry>* records);
 
-// Brings `loaded` up to the journal's newest snapshot.
+// Brings `loaded` up to the journal's newest snapshot, unless its claim shows that it is newer.
 absl::Status ApplyJournal(Journal& journal, Loaded* loaded);
 
 }  // namespace holdfast::internal

@@ -50,21 +50,14 @@ ChangeLog::ChangeLog(const std::string& file_path, const GenerationContent& file
       latest_wall_(file.header.claim.wall.now) {}
 
 void ChangeLog::ReadOn(uint32_t last_step, const Visitor& visit) {
-  const absl::StatusOr<RecordLog::Content> content = log_.Read(offset_);
-  health_ = content.status();
-  can_append_ = content.ok() && content->intact;
-  if (!content.ok()) return;
-  bool is_damaged = content->damaged;
-  for (const std::string& record : content->records) {
-    if (!Take(record, last_step, visit)) {
-      is_damaged = true;
-      break;
-    }
+  const absl::StatusOr<RecordLog::End> end = log_.Scan(offset_, [&](std::string_view record) {
+    if (!Take(record, last_step, visit)) return false;
     offset_ += RecordLog::kHeadBytes + record.size();
-  }
-  if (!is_damaged) return;
-  health_ = absl::DataLossError("its change log is damaged");
-  can_append_ = false;
+    return true;
+  });
+  can_append_ = end.ok() && end->intact;
+  health_ =
+      end.ok() && end->damaged ? absl::DataLossError("its change log is damaged") : end.status();
 }
 
 bool ChangeLog::Take(std::string_view record, uint32_t last_step, const Visitor& visit) {

@@ -109,7 +109,9 @@ absl::StatusOr<GenerationHeader> DecodeHeader(std::string_view frame) {
 // Adds records to a content, and says what is wrong with their order.
 class Tally {
  public:
-  Tally(std::string_view prefix, GenerationContent* content) : prefix_(prefix), content_(content) {}
+  // With `keeps`, the content also gets the records as its entries.
+  Tally(std::string_view prefix, GenerationContent* content, bool keeps = false)
+      : prefix_(prefix), content_(content), keeps_(keeps) {}
 
   absl::Status Add(const EntryView& entry) {
     if (!entry.key.starts_with(prefix_)) {
@@ -122,6 +124,11 @@ class Tally {
           base::ToAbsl(fmt::format("the keys are out of order at {}", base::Printable(entry.key))));
     }
     last_key_ = entry.key;
+    if (keeps_) {
+      content_->entries.Add(entry);
+      content_->DescribeEntries();
+      return absl::OkStatus();
+    }
     const protocol::RecordDigest content =
         protocol::DigestOfContent(entry.key, entry.value, entry.expires, entry.metadata);
     content_->content.Add(content);
@@ -135,6 +142,7 @@ class Tally {
  private:
   const std::string_view prefix_;
   GenerationContent* const content_;
+  const bool keeps_;
   std::string last_key_;
 };
 
@@ -150,14 +158,12 @@ std::string EncodeEnd(const GenerationContent& content) {
   return out.Take();
 }
 
-absl::Status ReadRecords(std::string_view block, bool attributes, bool keep, Tally& tally,
-                         CachedRecords& entries) {
-  ByteDecoder in(keep ? entries.Keep(block) : block);
+absl::Status ReadRecords(std::string_view block, bool attributes, Tally& tally) {
+  ByteDecoder in(block);
   while (!in.at_end()) {
     const EntryView entry = DecodeEntry(in, attributes);
     if (!in.ok()) return Damaged("a record extends beyond its block");
     if (absl::Status status = tally.Add(entry); !status.ok()) return Damaged(base::Message(status));
-    if (keep) entries.Add(entry);
   }
   return absl::OkStatus();
 }
@@ -176,14 +182,14 @@ absl::StatusOr<GenerationContent> ReadHeaderFrame(base::FrameReader& reader) {
 }
 
 absl::StatusOr<GenerationContent> ReadFrames(base::FrameReader& reader, bool with_entries,
-                                             CachedRecords entries) {
+                                             RecordBatch entries) {
   absl::StatusOr<GenerationContent> begun = ReadHeaderFrame(reader);
   if (!begun.ok()) return begun;
   GenerationContent content = *std::move(begun);
   content.entries = std::move(entries);
   std::string frame;
   absl::StatusOr<bool> more;
-  Tally tally(content.header.prefix, &content);
+  Tally tally(content.header.prefix, &content, with_entries);
   for (;;) {
     more = reader.Next(&frame);
     if (!more.ok()) return more.status();
@@ -193,8 +199,7 @@ absl::StatusOr<GenerationContent> ReadFrames(base::FrameReader& reader, bool wit
     if (body.empty() || static_cast<uint8_t>(body[0]) != kRecords) {
       return Damaged("a block has an unknown type");
     }
-    absl::Status status = ReadRecords(body.substr(1), content.header.attributes, with_entries,
-                                      tally, content.entries);
+    absl::Status status = ReadRecords(body.substr(1), content.header.attributes, tally);
     if (!status.ok()) return status;
   }
   if (frame != EncodeEnd(content)) {
@@ -303,12 +308,12 @@ absl::StatusOr<GenerationContent> ReadGenerationContent(const std::string& path,
   const auto file = OpenGeneration(path);
   if (!file.ok()) return file.status();
   base::FrameReader reader(base::SourceOf(file->fd.get(), file->bytes));
-  CachedRecords entries;
+  RecordBatch entries;
   if (with_entries) {
     const uint64_t records = ReadGenerationOutline(path).value_or(GenerationContent()).records;
     // The count is not verified yet. The spare room is for keys that later changes add.
     const uint64_t plausible = std::min(records, file->bytes / kRecordBytesMin);
-    if (plausible > 0) entries.Reserve(plausible + plausible / 4, file->bytes);
+    entries.Reserve(plausible + plausible / 4);
   }
   return ReadFrames(reader, with_entries, std::move(entries));
 }

@@ -15,10 +15,10 @@
 #include "absl/functional/function_ref.h"
 #include "absl/status/status.h"
 #include "absl/status/statusor.h"
-#include "client/disk/cached_records.h"
 #include "client/disk/disk_file.h"
 #include "client/disk/last_good.h"
 #include "client/disk/stored_claim.h"
+#include "client/versions/record_batch.h"
 #include "holdfast/entry.h"
 #include "protocol/record_digest.h"
 #include "protocol/store_id.h"
@@ -44,13 +44,21 @@ struct GenerationHeader {
 
 struct GenerationContent {
   GenerationHeader header;
-  CachedRecords entries;  // empty if they were not asked for
+  RecordBatch entries;  // empty if they were not asked for
   size_t records = 0;
   size_t bytes = 0;                // of keys and values
   protocol::RecordDigest digest;   // of the records, as VersionStore::RecordsDigest
   protocol::RecordDigest content;  // of keys and values, as VersionStore::ContentDigest
   uint64_t file_bytes = 0;
   uint32_t header_crc = 0;  // Differs between two writes of the same records.
+
+  // Sets the count, the size and the digests to those of `entries`.
+  void DescribeEntries() {
+    records = entries.size();
+    bytes = entries.bytes();
+    digest = entries.records_digest();
+    content = entries.content_digest();
+  }
 };
 
 // The remembered snapshots, as a header has them. DecodeHeld returns none if they are malformed.

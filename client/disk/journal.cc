@@ -160,13 +160,12 @@ void Journal::Invalidate() {
   log_.Invalidate();
 }
 
-void ApplyChanges(const std::vector<JournalChange>& changes, CachedRecords* entries) {
-  RecordChanges newest;
+void ApplyChanges(const std::vector<JournalChange>& changes, RecordBatch* entries) {
+  RecordBatch::Editor editor(entries);
   for (const JournalChange& change : changes) {
-    for (const Entry& entry : change.put) newest[entry.key] = entries->Keep(ToView(entry));
-    for (const std::string& key : change.deleted) newest[key] = std::nullopt;
+    for (const Entry& entry : change.put) editor.Put(ToView(entry));
+    for (const std::string& key : change.deleted) editor.Delete(key);
   }
-  entries->Apply(newest, [](const EntryView&) {});
 }
 
 }  // namespace holdfast::internal

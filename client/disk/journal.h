@@ -20,8 +20,8 @@
 #include "absl/functional/function_ref.h"
 #include "absl/status/status.h"
 #include "absl/status/statusor.h"
-#include "client/disk/cached_records.h"
 #include "client/disk/record_log.h"
+#include "client/versions/record_batch.h"
 #include "holdfast/entry.h"
 #include "protocol/record_digest.h"
 #include "protocol/store_id.h"
@@ -92,6 +92,6 @@ class Journal {
 };
 
 // Applies the changes in order.
-void ApplyChanges(const std::vector<JournalChange>& changes, CachedRecords* entries);
+void ApplyChanges(const std::vector<JournalChange>& changes, RecordBatch* entries);
 
 }  // namespace holdfast::internal

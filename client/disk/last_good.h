@@ -35,7 +35,6 @@
 #include "base/clock.h"
 #include "base/wall_reading.h"
 #include "client/common/claim.h"
-#include "client/disk/cached_records.h"
 #include "client/disk/changed_keys.h"
 #include "client/disk/decision_file.h"
 #include "client/disk/disk_file.h"
@@ -44,6 +43,7 @@
 #include "client/disk/snapshot_summary.h"
 #include "client/disk/time_file.h"
 #include "client/disk/trial_file.h"
+#include "client/versions/record_batch.h"
 #include "holdfast/entry.h"
 #include "holdfast/snapshot.h"
 #include "protocol/record_digest.h"
@@ -106,9 +106,9 @@ struct Loaded {
   // The claim as Freshness 7 has it now: proven, estimated or unknown, of Source::kDisk. Its
   // revision may be later than info.revision: up to there no record of the prefix changed.
   GenerationInfo info;
-  uint64_t generation = 0;  // its number
-  uint32_t step = 0;        // of its change log; 0: the file alone
-  CachedRecords entries;
+  uint64_t generation = 0;         // its number
+  uint32_t step = 0;               // of its change log; 0: the file alone
+  RecordBatch entries;             // Ascending by key.
   bool good = false;               // past its probation
   protocol::RecordDigest digest;   // of the records, without the journal
   protocol::RecordDigest content;  // of their keys and values
@@ -153,7 +153,8 @@ class LastGood {
   // The newest usable generation. NOT_FOUND: none, and why. `rejected`, called with each candidate
   // from the newest on, may pass it over (for instance because a validator refuses it) by a status
   // that says why; null: none is. One that is unproven is on trial from then on.
-  using Rejected = std::function<absl::Status(const Loaded&)>;
+  // It may take the candidate's entries, which the result then lacks.
+  using Rejected = std::function<absl::Status(Loaded&)>;
   virtual absl::StatusOr<Loaded> Load(const Rejected& rejected) = 0;
 
   // Appends these records' changes if the hints allow that, or else writes a new generation;

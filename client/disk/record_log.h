@@ -32,15 +32,25 @@ class RecordLog {
   explicit RecordLog(std::string path, size_t bytes_max = kRecordLogBytesMax)
       : path_(std::move(path)), bytes_max_(bytes_max) {}
 
-  struct Content {
-    std::vector<std::string> records;  // The records before the first truncated or corrupt one.
+  // How the whole records end.
+  struct End {
     // If false, records that are appended later cannot be read until Replace is called.
     bool intact = true;
-    bool damaged = false;  // True if the file is corrupt, and not just truncated.
+    // True if a whole record follows a bad one. Otherwise the file merely has a torn end, which
+    // after a power failure may have any bytes.
+    bool damaged = false;
   };
-  // Reads the records from `offset` on, where one must begin. A missing file counts as empty. A
-  // file that ends before `offset` is not intact.
-  absl::StatusOr<Content> Read(uint64_t offset = 0) const;
+  // Visits the records from `offset` on, where one must begin, up to the first bad one. It holds
+  // one record in memory at a time. A record for which `visit` returns false is damaged. A missing
+  // file counts as empty, and a file that ends before `offset` is not intact.
+  absl::StatusOr<End> Scan(uint64_t offset, absl::FunctionRef<bool(std::string_view)> visit) const;
+  struct Content {
+    std::vector<std::string> records;
+    bool intact = true;
+    bool damaged = false;
+  };
+  // Returns all that Scan finds in the file.
+  absl::StatusOr<Content> Read() const;
   // Returns the size of the file, which is 0 if it is missing.
   uint64_t Bytes() const;
   // Creates the file if necessary. `record` must not be empty, because Read stops at an empty one.

@@ -278,6 +278,7 @@ void MirrorImpl::Tick() {
   const VersionStore::Memory memory = store_.memory();
   gauges_.memory_total = memory.total;
   gauges_.memory_retired = memory.retired;
+  store_.ReturnFreedMemory();
 }
 
 void MirrorImpl::SetLink(Link link, const absl::Status& why) {

@@ -242,7 +242,7 @@ class MirrorImpl : public MirrorReader, public std::enable_shared_from_this<Mirr
   // The start: mirror_start.cc.
   void ReadOverrides();
   void TakeInheritedUpdate();
-  absl::Status TryCopy(const Loaded& copy, Version* bare);
+  absl::Status TryCopy(Loaded& copy, Version* bare);
   absl::Status ValidateHead(const MirrorSnapshot& before) const;
 
   Mirror handle_{this};

@@ -25,7 +25,7 @@ absl::StatusOr<Loaded> LoadBestCacheFile(LastGood& files,
                                          const LastGood::Rejected& check) {
   for (int allowed = 0;;) {
     int next = INT_MAX;
-    absl::StatusOr<Loaded> loaded = files.Load([&](const Loaded& file) {
+    absl::StatusOr<Loaded> loaded = files.Load([&](Loaded& file) {
       const int crashes = crashes_on(file);
       if (crashes <= allowed) return check(file);
       next = std::min(next, crashes);
@@ -55,10 +55,14 @@ void MirrorImpl::LoadFromDisk(LastGood::Options options, const std::vector<Endpo
   RestoreTime(files_->ReadTime().value_or(CarriedTime()));
   ReadOverrides();
   Version bare;
-  const auto check = [&](const Loaded& copy) {
-    const absl::Status own =
-        CheckCacheEndpoints(options.dir, copy.info.store.incarnation, endpoints);
-    return own.ok() ? TryCopy(copy, &bare) : own;
+  const auto check = [&](Loaded& copy) {
+    absl::Status status = CheckCacheEndpoints(options.dir, copy.info.store.incarnation, endpoints);
+    if (status.ok()) status = TryCopy(copy, &bare);
+    if (status.ok()) return status;
+    // The records make room for those of the next file.
+    bare = {};
+    core_.TryCacheFile(Loaded(), {});
+    return status;
   };
   const auto crashes_on = [&](const Loaded& copy) {
     const int count = core_.CrashesOn(copy);
@@ -68,7 +72,7 @@ void MirrorImpl::LoadFromDisk(LastGood::Options options, const std::vector<Endpo
   };
   absl::StatusOr<Loaded> loaded = LoadBestCacheFile(*files_, crashes_on, check);
   if (!loaded.ok()) {
-    core_.TryCacheFile(Loaded());
+    core_.TryCacheFile(Loaded(), {});
     if (core_.TryOverride()) {
       if (ValidateHead(MirrorSnapshot()).ok()) core_.ServeHead();
       Step([this] { core_.StartWithOverride(); });
@@ -111,13 +115,13 @@ void MirrorImpl::Succeed(const MirrorImpl& predecessor) {
   copy.info = {.store = old.info.store, .revision = old.info.revision, .claim = old.info.claim};
   copy.has_journal = true;  // No cache file holds this data.
   old.records.ScanFrom("", [&copy](const EntryView& record) {
-    copy.entries.Add(copy.entries.Keep(record));
+    copy.entries.Add(record);
     return true;
   });
   // A worker that runs as another user than its parent cannot read the override file.
   if (absl::IsPermissionDenied(disk_failure_)) core_.InheritOverride(predecessor.core_);
   Version bare;
-  if (!TryCopy(copy, &bare).ok()) return core_.TryCacheFile(Loaded());
+  if (!TryCopy(copy, &bare).ok()) return core_.TryCacheFile(Loaded(), {});
   Step([&] { core_.StartWithCacheFile(copy, bare); });
 }
 
@@ -151,14 +155,14 @@ void MirrorImpl::ReadOverrides() {
 
 // A cache file is validated as it would be served, so an override can correct it. If only the
 // override is invalid, the file is served without it, and the first review reports why. `bare`
-// receives the file's data without the override.
-absl::Status MirrorImpl::TryCopy(const Loaded& copy, Version* bare) {
+// receives the file's data without the override. The entries are moved out of `copy`.
+absl::Status MirrorImpl::TryCopy(Loaded& copy, Version* bare) {
   if (const int crashes = core_.CrashesOn(copy);
       crashes >= kCrashesMax && !policy().defaults().empty()) {
     return absl::FailedPreconditionError(fmt::format(
         "{} processes crashed while it was in probation, so the defaults are preferred", crashes));
   }
-  core_.TryCacheFile(copy);
+  core_.TryCacheFile(copy, std::exchange(copy.entries, {}));
   *bare = core_.head();
   absl::Status status = ValidateHead(MirrorSnapshot());
   if (!core_.TryOverride()) return status;

@@ -55,9 +55,9 @@ struct Quarantine::Candidate {
       return (reviewed == nullptr || !reviewed->Names(blamed.key)) &&
              ContentOf(version->records, blamed.key) == blamed.content;
     }
-    const EntryView* const at = file->entries.Find(blamed.key);
-    return blamed.content == (at != nullptr ? protocol::DigestOfContent(at->key, at->value)
-                                            : protocol::RecordDigest());
+    const std::optional<EntryView> at = file->entries.Find(blamed.key);
+    return blamed.content == (at.has_value() ? protocol::DigestOfContent(at->key, at->value)
+                                             : protocol::RecordDigest());
   }
 
   bool IsBlamedAsAWhole(const Trial& blame) const {

@@ -197,7 +197,7 @@ struct KeyTreeOps {
 
   void Free(Node* node, uint64_t stamp) {
     const auto frees = [stamp](const void* block) {
-      return stamp == 0 || VersionMemory::StampOf(block) == stamp;
+      return VersionMemory::StampOf(block) >= stamp;
     };
     if (!frees(node)) return;
     if (node->level == 0) {

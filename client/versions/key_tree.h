@@ -35,7 +35,7 @@ class KeyTree {
   void Set(VersionMemory& memory, const Record* record);
   // REQUIRES: there is a record with this key.
   void Erase(VersionMemory& memory, std::string_view key);
-  // Frees the nodes and records that bear `stamp`; 0: all of them. Leaves it empty. Key order is
+  // Frees the nodes and records that bear `stamp` or a later one. Leaves it empty. Key order is
   // mostly the order of the records in memory, in which the allocator takes them back fastest.
   void Free(VersionMemory& memory, uint64_t stamp);
 

@@ -291,10 +291,9 @@ void ShardTable::Merge(VersionMemory& memory) {
 }
 
 void ShardTable::Free(VersionMemory& memory, uint64_t stamp) {
-  // What a version made hangs from what it made: what bears another stamp has nothing below it
-  // that bears this one.
+  // What a version made hangs from what it made: no node has a later stamp than its parent.
   const auto frees = [stamp](const void* node) {
-    return node != nullptr && (stamp == 0 || VersionMemory::StampOf(node) == stamp);
+    return node != nullptr && VersionMemory::StampOf(node) >= stamp;
   };
   if (frees(root_)) {
     for (size_t p = 0; p < root_->capacity; ++p) {

@@ -36,7 +36,7 @@ class ShardTable {
   const Record* Set(VersionMemory& memory, const Record* record);
   // The record that was taken out; null: there was none.
   const Record* Erase(VersionMemory& memory, std::string_view key);
-  // Frees shards, pages and root that bear `stamp`; 0: all of them. No records. Leaves it empty.
+  // Frees shards, pages and root that bear `stamp` or a later one. No records. Leaves it empty.
   void Free(VersionMemory& memory, uint64_t stamp);
 
   size_t size() const { return size_; }

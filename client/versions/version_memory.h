@@ -3,7 +3,8 @@
 // Every node and record bears the stamp of the version that made it. What the version under
 // construction made is not seen by anybody yet: it is changed in place, and freed at once when it
 // is dropped. Everything else is copied before a change, and what the copy replaced is listed: it
-// is freed when no older version is left. That takes no reference count in any node.
+// is freed when no version is left that shows it, which its stamp tells. That takes no reference
+// count in any node.
 //
 // Threads: one at a time.
 #pragma once
@@ -46,6 +47,7 @@ class VersionMemory {
     *static_cast<uint64_t*>(block) = stamp_;
     total_ += Charge(bytes);
     live_ += Charge(bytes);
+    peak_ = std::max(peak_, total_);
   }
   bool Owns(const void* node) const { return StampOf(node) == stamp_; }
   // The node is no longer part of the version under construction.
@@ -54,13 +56,13 @@ class VersionMemory {
     if (Owns(node)) {
       Free(node, bytes);
     } else {
-      replaced_.push_back(const_cast<void*>(node));
-      replaced_bytes_ += Charge(bytes);
+      replaced_.push_back({node, bytes});
     }
   }
   // At once: nobody else knows of it.
   void Free(const void* node, size_t bytes) {
     total_ -= Charge(bytes);
+    if (StampOf(node) == loaded_stamp_) loaded_ -= std::min(loaded_, Charge(bytes));
     std::free(const_cast<void*>(node));
   }
 
@@ -70,33 +72,56 @@ class VersionMemory {
   size_t live() const { return live_; }    // bytes, of the version under construction
 
   // What a version replaced of those before it.
-  struct Replaced {
-    std::vector<void*> nodes;
-    size_t bytes = 0;
+  struct Block {
+    const void* node;
+    size_t bytes;
   };
+  using Replaced = std::vector<Block>;
   // Begins the next version; tells what the one before it replaced.
   Replaced NextStamp() {
     ++stamp_;
-    return {std::exchange(replaced_, {}), std::exchange(replaced_bytes_, 0)};
-  }
-  void Free(const Replaced& replaced) {
-    for (void* node : replaced.nodes) std::free(node);
-    total_ -= replaced.bytes;
+    return std::exchange(replaced_, {});
   }
   // The version under construction has nothing in common with any other any more: what it replaced
   // is then still part of the one before it, and goes with that.
   void ForgetReplaced() {
     replaced_.clear();
-    replaced_bytes_ = 0;
     live_ = 0;
   }
 
+  // Records that the version under construction consists of a batch, which another thread may have
+  // allocated.
+  void NoteLoaded() {
+    loaded_stamp_ = stamp_;
+    loaded_ = live_;
+    loaded_at_trim_ = live_ >= kTrimmedBytesMin ? live_ : 0;
+  }
+  // Returns true, once, when the allocator probably holds much memory that it will not use again.
+  // That is so after a peak, and while a batch is replaced: glibc reuses a block only for the
+  // thread that first allocated it. Most pages of a batch become free only with its last records.
+  bool TakeTrimRequest() {
+    const bool follows_peak = peak_ - total_ >= std::max(kTrimmedBytesMin, live_ / 8);
+    const bool has_halved = loaded_at_trim_ >= kLoadedBytesMin && loaded_ <= loaded_at_trim_ / 2;
+    if (!follows_peak && !has_halved) return false;
+    peak_ = total_;
+    loaded_at_trim_ = std::min(loaded_at_trim_, loaded_);
+    return true;
+  }
+
  private:
+  // A trim visits the heap of the whole process, so small mirrors never cause one.
+  static constexpr size_t kTrimmedBytesMin = size_t{16} << 20;
+  static constexpr size_t kLoadedBytesMin = size_t{256} << 10;
+
   uint64_t stamp_ = 1;  // 0 is no version's
-  std::vector<void*> replaced_;
-  size_t replaced_bytes_ = 0;
+  Replaced replaced_;
   size_t total_ = 0;
   size_t live_ = 0;
+  size_t peak_ = 0;  // Of total_, since the last trim.
+  // The last batch: its stamp, and how much of it is left, now and at the last trim.
+  uint64_t loaded_stamp_ = 0;
+  size_t loaded_ = 0;
+  size_t loaded_at_trim_ = 0;
 };
 
 // Key, value and the rest in one block; shared by all versions that have it.

@@ -21,6 +21,18 @@ inline EntryView ViewOf(const Record& record) {
           record.version, record.lease,   record.expires(),       record.metadata()};
 }
 
+// What one record adds to the two digests of a version.
+struct RecordDigests {
+  protocol::RecordDigest content;
+  protocol::RecordDigest whole;
+};
+inline RecordDigests DigestsOf(const Record& record) {
+  const protocol::RecordDigest content =
+      protocol::DigestOfContent(record.key(), record.value(), record.expires(), record.metadata());
+  return {content, protocol::DigestOfRecord(content, record.create_revision, record.mod_revision,
+                                            record.version, record.lease)};
+}
+
 class VersionChain;
 
 // Immutable once it is built, but for what concerns its end.
@@ -50,8 +62,8 @@ class VersionNode {
   const VersionChain* chain = nullptr;
   std::atomic<uint64_t> references = 0;
   VersionNode* next = nullptr;        // the next newer one
-  VersionMemory::Replaced replaced;   // by `next`; freed with this version
-  bool shares_nothing_newer = false;  // all that this one shows is freed with it
+  VersionMemory::Replaced replaced;   // what this one shows and `next` does not
+  bool shares_nothing_newer = false;  // no newer version shows any of its nodes
 
  private:
   mutable std::atomic<const ExpiryIndex*> expiry_index_ = nullptr;  // Owned.

@@ -1,5 +1,7 @@
 #include "client/versions/version_store.h"
 
+#include <malloc.h>
+
 #include <algorithm>
 #include <atomic>
 #include <deque>
@@ -25,10 +27,7 @@ bool SameRecord(const Record& record, const EntryView& entry) {
 }
 
 void AddDigests(VersionNode& version, const Record& record, bool add) {
-  const protocol::RecordDigest content =
-      protocol::DigestOfContent(record.key(), record.value(), record.expires(), record.metadata());
-  const protocol::RecordDigest whole = protocol::DigestOfRecord(
-      content, record.create_revision, record.mod_revision, record.version, record.lease);
+  const auto [content, whole] = DigestsOf(record);
   if (add) {
     version.content.Add(content);
     version.records.Add(whole);
@@ -57,23 +56,57 @@ class VersionChain {
       head->next = version;
     }
     head = version;
+    ++length_;
   }
-  // Frees from the oldest on, up to the first version that somebody can see.
-  void Reclaim() {
-    while (oldest != nullptr && oldest->references.load() == 0) Free(oldest);
+  // Frees the versions that nobody can see. Unless `is_thorough` is set, a long chain is searched
+  // beyond its first such versions only once it has doubled, which keeps the cost constant.
+  void Reclaim(bool is_thorough = false) {
+    const bool searches = is_thorough || length_ <= kShortChain || length_ >= 2 * searched_length_;
+    VersionNode* older = nullptr;
+    for (VersionNode* version = oldest; version != nullptr;) {
+      VersionNode* const next = version->next;
+      if (version->references.load() == 0) {
+        Free(older, version);
+      } else if (searches) {
+        older = version;
+      } else {
+        return;
+      }
+      version = next;
+    }
+    searched_length_ = length_;
   }
 
  private:
-  void Free(VersionNode* version) {
-    oldest = version->next;
-    if (oldest == nullptr) head = nullptr;
-    memory.Free(version->replaced);
+  static constexpr size_t kShortChain = 16;
+
+  // `older` precedes `version` in the chain, or is null. It keeps the nodes that it shows too.
+  void Free(VersionNode* older, VersionNode* version) {
+    (older != nullptr ? older->next : oldest) = version->next;
+    if (head == version) head = older;
+    --length_;
+    const bool shares = older != nullptr && !older->shares_nothing_newer;
+    const uint64_t first_own_stamp = shares ? older->id + 1 : 0;
+    for (const VersionMemory::Block& block : version->replaced) {
+      if (shares && VersionMemory::StampOf(block.node) < first_own_stamp) {
+        older->replaced.push_back(block);
+      } else {
+        memory.Free(block.node, block.bytes);
+      }
+    }
     if (version->shares_nothing_newer) {
-      version->tree.Free(memory, 0);
-      version->table.Free(memory, 0);
+      version->tree.Free(memory, first_own_stamp);
+      version->table.Free(memory, first_own_stamp);
+      if (shares) {
+        older->replaced = {};
+        older->shares_nothing_newer = true;
+      }
     }
     delete version;
   }
+
+  size_t length_ = 0;
+  size_t searched_length_ = 0;
 };
 
 namespace {
@@ -177,6 +210,7 @@ class VersionStore::Impl {
     Clear();
     VersionMemory& memory = chain_->memory;
     for (Record* record : batch.records) memory.Adopt(record, record->block_bytes());
+    memory.NoteLoaded();
     if (!batch.is_ascending) {
       for (const Record* record : batch.records) Insert(record);
       return;
@@ -230,8 +264,10 @@ class VersionStore::Impl {
   const VersionInfo& info() const { return published_.load()->info; }
   const VersionChain* chain() const { return chain_; }
 
+  bool TakeTrimRequest() { return chain_->memory.TakeTrimRequest(); }
+
   Memory memory() {
-    Reclaim();
+    Reclaim(/*is_thorough=*/true);
     const VersionMemory& memory = chain_->memory;
     return {memory.total(), memory.total() - memory.live()};
   }
@@ -310,7 +346,7 @@ class VersionStore::Impl {
     delete publication;
   }
 
-  void Reclaim() {
+  void Reclaim(bool is_thorough = false) {
     if (!retired_.empty()) {
       const uint64_t oldest_pin = OldestPin();
       while (!retired_.empty() && retired_.front().epoch <= oldest_pin) {
@@ -318,7 +354,7 @@ class VersionStore::Impl {
         retired_.pop_front();
       }
     }
-    chain_->Reclaim();
+    chain_->Reclaim(is_thorough);
   }
 
   VersionChain* const chain_ = new VersionChain;  // goes to the orphans
@@ -368,6 +404,12 @@ void VersionStore::Publish(const MirrorSnapshot& version, const VersionInfo& inf
 }
 VersionInfo VersionStore::info() const { return impl_->info(); }
 VersionStore::Memory VersionStore::memory() const { return impl_->memory(); }
+
+bool VersionStore::ReturnFreedMemory() {
+  if (!impl_->TakeTrimRequest()) return false;
+  malloc_trim(0);
+  return true;
+}
 
 protocol::RecordDigest VersionStore::ContentDigest(const MirrorSnapshot& version) {
   return version.node_ == nullptr ? protocol::RecordDigest() : version.node_->content;

@@ -9,11 +9,10 @@
 // many records there are.
 //
 // Readers are wait-free: pinning (client/versions/pins.h) is a store to a slot of the thread's own
-// and a load. What a version replaced is freed once no reader can see it: versions are given back
-// in the order of the chain, so a snapshot that is kept long keeps everything that was replaced
-// since. It is the writer that frees, in Build, Publish and memory(): letting go of a snapshot
-// costs its reader one atomic decrement, whatever the version holds. Only what is left when the
-// store ends is freed by whoever lets go last.
+// and a load. What a version replaced is freed once no reader can see it, so a snapshot that is
+// kept long keeps only its own records. It is the writer that frees, in Build, Publish and
+// memory(): letting go of a snapshot costs its reader one atomic decrement, whatever the version
+// holds. Only what is left when the store ends is freed by whoever lets go last.
 //
 // Threads: Current() and Visit() from any thread, beside the writer; the static methods from any
 // thread; all else from one thread at a time. Snapshots may outlive the store; REQUIRES: no call of
@@ -134,6 +133,9 @@ class VersionStore {
     size_t retired = 0;
   };
   Memory memory() const;
+  // Lets the allocator give its free pages back to the system, if this store has freed much that
+  // would not be used again. Returns whether it has.
+  bool ReturnFreedMemory();
 
  private:
   class Impl;

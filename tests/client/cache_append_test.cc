@@ -152,12 +152,12 @@ class CacheAppendTest : public test::CacheTest {
   Loaded Cached() const { return Start(*Open()).value(); }
   static protocol::RecordDigest DigestOf(const Loaded& loaded) {
     protocol::RecordDigest digest;
-    for (const EntryView& record : loaded.entries) digest.Add(DigestOfEntry(record));
+    loaded.entries.ForEach([&](const EntryView& record) { digest.Add(DigestOfEntry(record)); });
     return digest;
   }
   static std::string FirstValue(const Loaded& loaded) {
-    const EntryView* const record = loaded.entries.Find("/config/000000");
-    return record == nullptr ? "none" : std::string(record->value.substr(0, 8));
+    const std::optional<EntryView> record = loaded.entries.Find("/config/000000");
+    return record.has_value() ? std::string(record->value.substr(0, 8)) : "none";
   }
   std::string PathWith(std::string_view part) const {
     return dir_.path() + "/" + FilesWith(dir_.path(), part).back();
@@ -236,7 +236,7 @@ TEST_F(CacheAppendTest, RandomChangesOfSeveralProcessesAreReadBack) {
     ASSERT_EQ(Save(*files, mirror_), absl::OkStatus());
     const Loaded loaded = Cached();
     ASSERT_EQ(DigestOf(loaded), mirror_.digest);
-    ASSERT_TRUE(std::ranges::is_sorted(loaded.entries, {}, &EntryView::key));
+    ASSERT_TRUE(std::ranges::is_sorted(loaded.entries.ToEntries(), {}, &Entry::key));
     ASSERT_EQ(loaded.info.revision, mirror_.revision);
     ASSERT_THAT(loaded.passed_over, IsEmpty());
     appended += loaded.step > 0 ? 1 : 0;

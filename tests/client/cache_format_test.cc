@@ -43,8 +43,8 @@ TEST_F(CacheFormatTest, TheFirstReleasesCacheFileOpens) {
   const auto loaded = Files().Load(nullptr);
   ASSERT_TRUE(loaded.ok()) << loaded.status();
   ASSERT_EQ(loaded->entries.size(), 1u);
-  EXPECT_EQ(loaded->entries[0].key, "/config/edge/limits");
-  EXPECT_EQ(loaded->entries[0].value, "100");
+  EXPECT_EQ(loaded->entries.ToEntries().at(0).key, "/config/edge/limits");
+  EXPECT_EQ(loaded->entries.ToEntries().at(0).value, "100");
   EXPECT_EQ(loaded->info.revision, 2u);
   EXPECT_TRUE(loaded->info.held_before.empty());
 }

@@ -114,7 +114,7 @@ TEST_F(CacheSharingTest, AWriterThatIsSuspendedAtAnyStepStopsNobodyAndUndoesNoth
     ASSERT_TRUE(resumed.ok() || absl::IsAborted(resumed)) << resumed;
     if (steps.size() < suspended_at) break;
     EXPECT_EQ(Cached().info.revision, revision + 3) << steps.back();
-    EXPECT_THAT(Cached().entries, IsEmpty()) << steps.back();
+    EXPECT_TRUE(Cached().entries.empty()) << steps.back();
     EXPECT_THAT(FilesWith(dir_.path(), ".part"), IsEmpty()) << steps.back();
   }
   EXPECT_THAT(steps, testing::IsSupersetOf(

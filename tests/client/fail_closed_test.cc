@@ -324,10 +324,10 @@ internal::JournalChange Step(uint64_t from, uint64_t to) {
 std::string Replayed(internal::Journal& journal, uint64_t cache_file) {
   const auto changes = journal.ChangesAfter(Step(0, cache_file).after);
   if (!changes.ok()) return "error";
-  internal::CachedRecords entries;
-  entries.Add({.key = "k", .value = entries.Keep(std::to_string(cache_file))});
+  internal::RecordBatch entries;
+  entries.Add({.key = "k", .value = std::to_string(cache_file)});
   internal::ApplyChanges(*changes, &entries);
-  return std::string(entries[0].value);
+  return entries.ToEntries().at(0).value;
 }
 
 TEST_F(FailClosedTest, TheJournalReplaysToTheNewestDataOfAnyProcess) {
@@ -362,6 +362,61 @@ TEST_F(FailClosedTest, AJournalMayBeTruncatedAnywhereButNotDamaged) {
   ASSERT_TRUE(journal.Append(Step(2, 3)).ok());
   std::fstream(path).seekp(20).put('!');
   EXPECT_EQ(Replayed(journal, 1), "error");
+}
+
+// A power failure may leave the length of a file without its last pages.
+TEST_F(FailClosedTest, ABadRecordWithNoWholeOneBehindItIsATornEnd) {
+  internal::Journal journal(dir_, "stem");
+  const std::string path = dir_ + "/stem.journal";
+  for (const char garbage : {'\0', '\1', '\xff'}) {
+    ASSERT_TRUE(journal.Append(Step(1, 2)).ok());
+    const auto one = fs::file_size(path);
+    // The last bytes of a record are zeros anyway.
+    for (auto cut = one; cut < 2 * one - 40; ++cut) {
+      for (const uint64_t to : {3, 4, 5}) ASSERT_TRUE(journal.Append(Step(to - 1, to)).ok());
+      fs::resize_file(path, cut);
+      std::ofstream(path, std::ios::app) << std::string(4 * one - cut, garbage);
+      ASSERT_EQ(Replayed(journal, 1), "2") << cut;
+      fs::resize_file(path, one);
+    }
+    fs::remove(path);
+  }
+}
+
+TEST_F(FailClosedTest, AShortenedLengthDoesNotHideTheRecordsBehindIt) {
+  internal::Journal journal(dir_, "stem");
+  for (const uint64_t to : {2, 3}) ASSERT_TRUE(journal.Append(Step(to - 1, to)).ok());
+  std::fstream(dir_ + "/stem.journal").seekp(3).put('\5');
+  EXPECT_EQ(Replayed(journal, 1), "error");
+}
+
+// Another process was disconnected while the key changed and changed back, and has since renewed
+// the claim of the cache file.
+TEST_F(FailClosedTest, AnAgeIsNeverGivenToOlderRecordsOfTheJournal) {
+  internal::Journal journal(dir_, "stem");
+  const auto start = [&journal](uint64_t claimed_revision) {
+    internal::Loaded loaded;
+    loaded.info = {.store = Step(0, 1).after.store, .revision = 1};
+    loaded.info.claim.proof = Proof::kProven;
+    loaded.info.claim.revision = claimed_revision;
+    loaded.digest = Step(0, 1).after.digest;
+    loaded.entries.Add({.key = "k", .value = "1"});
+    EXPECT_TRUE(internal::ApplyJournal(journal, &loaded).ok());
+    return std::pair(loaded.entries.ToEntries().at(0).value, loaded.info.claim.proof);
+  };
+  ASSERT_TRUE(journal.Append(Step(1, 3)).ok());
+  EXPECT_EQ(start(2), std::pair(std::string("3"), Proof::kProven));
+  EXPECT_EQ(start(4), std::pair(std::string("1"), Proof::kProven));
+
+  // The withdrawal must stay, but the records that it names are older than the claim.
+  const internal::JournalPosition at = Step(1, 3).after;
+  ASSERT_TRUE(
+      journal.Append({.before = at.digest, .after = at, .rejected_revision = 5, .withdrawn = {"w"}})
+          .ok());
+  EXPECT_EQ(start(4), std::pair(std::string("3"), Proof::kUnknown));
+
+  ASSERT_TRUE(journal.Append(Step(3, 6)).ok());
+  EXPECT_EQ(start(4), std::pair(std::string("6"), Proof::kProven));
 }
 
 }  // namespace

@@ -72,9 +72,9 @@ TEST_F(LastGoodTest, WhatWasWrittenIsReadBackWithItsAge) {
   const auto loaded = Load();
   ASSERT_TRUE(loaded.ok()) << loaded.status();
   EXPECT_EQ(RecordsOf(*loaded), kNew);
-  EXPECT_EQ(loaded->entries[0].mod_revision, 20U);
-  EXPECT_EQ(loaded->entries[0].create_revision, 1U);
-  EXPECT_EQ(loaded->entries[0].version, 3U);
+  EXPECT_EQ(loaded->entries.ToEntries().at(0).mod_revision, 20U);
+  EXPECT_EQ(loaded->entries.ToEntries().at(0).create_revision, 1U);
+  EXPECT_EQ(loaded->entries.ToEntries().at(0).version, 3U);
   EXPECT_EQ(loaded->info.store.cluster_id, 7U);
   EXPECT_EQ(loaded->info.store.incarnation, 9U);
   EXPECT_EQ(loaded->info.revision, 20U);
@@ -94,7 +94,7 @@ TEST_F(LastGoodTest, AnEmptyPrefixIsACopyToo) {
   }
   const auto loaded = Load();
   ASSERT_TRUE(loaded.ok()) << loaded.status();
-  EXPECT_THAT(loaded->entries, IsEmpty());
+  EXPECT_TRUE(loaded->entries.empty());
   EXPECT_EQ(loaded->info.revision, 10U);
 }
 

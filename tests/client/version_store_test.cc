@@ -15,6 +15,7 @@
 #include <utility>
 #include <vector>
 
+#include <gmock/gmock.h>
 #include <gtest/gtest.h>
 
 #include "base/rng.h"
@@ -471,7 +472,7 @@ TEST(VersionStore, MemoryFollowsWhatCanBeSeen) {
     if (revision % 2 == 0) store.Clear();
     fill(revision);
   }
-  EXPECT_GT(store.memory().retired, 5 * full.total);
+  EXPECT_EQ(store.memory().retired, full.total) << "a snapshot keeps only what it shows";
   kept = MirrorSnapshot();
   EXPECT_EQ(store.memory().retired, 0u);
   EXPECT_EQ(store.memory().total, full.total);
@@ -487,6 +488,103 @@ TEST(VersionStore, MemoryFollowsWhatCanBeSeen) {
   for (int n = 0; n < 5000; ++n) store.Delete(KeyOf(n));
   store.Publish(store.Build(10), {.revision = 10});
   EXPECT_LT(store.memory().total, 4096u);
+}
+
+TEST(VersionStore, SnapshotsThatAreReleasedInAnyOrderKeepOnlyWhatTheyShow) {
+  base::Rng rng(TestSeed());
+  VersionStore store;
+  const size_t empty = store.memory().total;
+  size_t largest = 0;
+  std::vector<std::pair<MirrorSnapshot, protocol::RecordDigest>> kept;
+  for (uint64_t revision = 1; revision <= 1500; ++revision) {
+    if (rng.OneIn(100)) store.Clear();
+    for (uint64_t changes = rng.Below(40); changes > 0; --changes) {
+      const std::string key = KeyOf(static_cast<int>(rng.Below(400)));
+      rng.OneIn(4) ? store.Delete(key) : store.Put(ViewOf(Record(key, "value", revision)));
+    }
+    const MirrorSnapshot head = store.Build(revision);
+    store.Publish(head, {});
+    // The number of snapshots swings between few and many.
+    if (rng.OneIn(3)) kept.emplace_back(head, VersionStore::RecordsDigest(head));
+    while (kept.size() > (revision / 250 % 2 == 0 ? 2U : 40U)) {
+      std::swap(kept[rng.Below(kept.size())], kept.back());
+      const auto& [snapshot, digest] = kept.back();
+      RecordBatch copy;
+      snapshot.Scan("", [&](const EntryView& entry) {
+        EXPECT_EQ(snapshot.Find(entry.key).value_or(EntryView()).mod_revision, entry.mod_revision);
+        copy.Add(entry);
+        return true;
+      });
+      ASSERT_EQ(copy.records_digest(), digest) << revision;
+      kept.pop_back();
+    }
+    if (!rng.OneIn(20)) continue;
+    const VersionStore::Memory memory = store.memory();
+    largest = std::max(largest, memory.total - memory.retired);
+    ASSERT_LE(memory.retired, 2 * largest * kept.size()) << revision;
+  }
+  kept.clear();
+  store.Clear();
+  store.Publish(store.Build(0), {});
+  EXPECT_EQ(store.memory().total, empty);
+}
+
+TEST(VersionStore, ReturnsMemoryAfterAPeakAndWhileABatchIsReplacedButNotUnderSteadyChanges) {
+  constexpr int kKeys = 320;
+  const std::string value(size_t{64} << 10, 'v');
+  VersionStore store;
+  uint64_t revision = 1;
+  const auto trims_of_a_rewrite = [&] {
+    int trims = 0;
+    for (int n = 0; n < kKeys; ++n) {
+      store.Put({.key = KeyOf(n), .value = value, .mod_revision = ++revision});
+      store.Publish(store.Build(revision), {});
+      trims += store.ReturnFreedMemory() ? 1 : 0;
+    }
+    return trims;
+  };
+  RecordBatch batch;
+  for (int n = 0; n < kKeys; ++n) batch.Add({.key = KeyOf(n), .value = value});
+  store.Replace(std::move(batch));
+  store.Publish(store.Build(revision), {});
+  EXPECT_THAT(trims_of_a_rewrite(), ::testing::AllOf(::testing::Ge(3), ::testing::Le(10)));
+  EXPECT_EQ(trims_of_a_rewrite(), 0);
+
+  MirrorSnapshot kept = store.Current();
+  EXPECT_EQ(trims_of_a_rewrite(), 0);
+  kept = MirrorSnapshot();
+  EXPECT_EQ(trims_of_a_rewrite(), 1);
+}
+
+TEST(RecordBatchEditor, GivesTheBatchOfTheChangedRecords) {
+  base::Rng rng(TestSeed());
+  std::map<std::string, std::string> model;
+  RecordBatch edited;
+  for (int round = 0; round < 50; ++round) {
+    {
+      RecordBatch::Editor editor(&edited);
+      for (int change = 0; change < 100; ++change) {
+        const std::string key = KeyOf(static_cast<int>(rng.Below(60)));
+        if (rng.OneIn(2)) {
+          model.erase(key);
+          editor.Delete(key);
+        } else {
+          model[key] = std::string(rng.Below(20), 'v');
+          editor.Put({.key = key, .value = model[key]});
+        }
+      }
+    }
+    RecordBatch expected;
+    for (const auto& [key, value] : model) {
+      expected.Add({.key = key, .value = value});
+      ASSERT_EQ(edited.Find(key).value_or(EntryView{.value = "none"}).value, value);
+    }
+    ASSERT_EQ(edited.size(), expected.size());
+    ASSERT_EQ(edited.bytes(), expected.bytes());
+    ASSERT_EQ(edited.content_digest(), expected.content_digest());
+    ASSERT_EQ(RecordBatch(edited).records_digest(), expected.records_digest());
+    ASSERT_EQ(edited.records_digest(), expected.records_digest());
+  }
 }
 
 TEST(VersionStore, MemoryFollowsTheNumberOfKeys) {

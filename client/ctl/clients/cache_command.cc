@@ -436,7 +436,7 @@ ExitCode CacheExport(const Common& common, const CacheArgs& args, const Surround
     io.out << GetJson(range, fresh, {});
     return kOk;
   }
-  for (const EntryView& entry : loaded->entries) io.out << EntryJson(entry.ToEntry());
+  loaded->entries.ForEach([&io](const EntryView& entry) { io.out << EntryJson(entry.ToEntry()); });
   return kOk;
 }
 

@@ -513,7 +513,7 @@ HF_API hf_code hf_mirror_visit(const hf_mirror* mirror, hf_bytes key,
                                hf_freshness* fresh, hf_error** error);
 
 /* All records at one revision, for several reads that must fit together; costs no copy. While it is
- * kept, so is everything that was replaced since: one per request, not one per process. */
+ * kept, so are its records that were replaced since: one per request, not one per process. */
 HF_API hf_code hf_mirror_snapshot(const hf_mirror* mirror, hf_snapshot** out, hf_error** error);
 HF_API size_t hf_snapshot_size(const hf_snapshot* snapshot);
 HF_API size_t hf_snapshot_bytes(const hf_snapshot* snapshot);

@@ -20,8 +20,8 @@ class VersionStore;
 
 // A counted reference to one version of a mirror's data; cheap to copy (one atomic increment).
 // Threads: all methods from any thread. May outlive the Client.
-// Memory: while it is kept, whatever was replaced since is kept too: take one per request, not one
-// per process.
+// Memory: while it is kept, so are those of its records that were replaced since: take one per
+// request, not one per process.
 class MirrorSnapshot {
  public:
   MirrorSnapshot() = default;  // without records, at revision 0

@@ -32,7 +32,7 @@ void MirrorCore::OnClusterUnavailable() {
   if (!skipped_file_.has_value()) return;
   // A mirror without data accepts any update, so it has to wait here.
   if (!has_records() && CrashesOn(*skipped_file_) > 0) return;
-  const Loaded file = *std::move(skipped_file_);
+  Loaded file = *std::move(skipped_file_);
   quarantine_.BlameContentOf(file);
   v1::LoadHead load;
   load.set_revision(file.info.revision);
@@ -40,7 +40,7 @@ void MirrorCore::OnClusterUnavailable() {
   load.set_incarnation(file.info.store.incarnation);
   Build();
   guards_.OnLoaded(load.revision());
-  versions_.ReplaceRecords(load, file);
+  versions_.ReplaceByCached(load, std::move(file.entries));
   UpdatePosition(load);
   Build();
   versions_.Advance(file.info.claim.revision, /*epoch=*/0);
@@ -50,8 +50,8 @@ void MirrorCore::OnClusterUnavailable() {
   Review();
 }
 
-void MirrorCore::TryCacheFile(const Loaded& copy) {
-  versions_.BeginWith(copy);
+void MirrorCore::TryCacheFile(const Loaded& copy, RecordBatch records) {
+  versions_.BeginWith(copy, std::move(records));
   guards_.ForgetApprovals();
   ServeHead();
 }

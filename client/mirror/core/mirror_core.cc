@@ -440,7 +440,7 @@ void MirrorCore::DropRecords() {
   const Version before = served();
   const std::shared_ptr<const OverrideLayer> newest = head().layer;
   // An override is not the store's data. The one in force stays, and a newer one is still examined.
-  TryCacheFile(Loaded());
+  TryCacheFile(Loaded(), {});
   if (before.layer != nullptr) ApplyOverride(before.layer->file);
   ServeHead();
   if (newest != before.layer) ApplyOverride(newest != nullptr ? newest->file : Override());
@@ -474,24 +474,7 @@ void MirrorCore::Tick() {
     if (probation_.NoteHang(served(), env_.misses_heartbeat, env_.heartbeat)) RecordProbation();
     if (const auto good = probation_.Advance(served(), AliveAt())) OnGood(*good);
   }
-  if (rejection_.is_active() &&
-      versions_.memory().retired > std::max(kRetiredBytesMax, served().records.bytes())) {
-    FreeOldVersions();
-  }
   if (cache_.MayRetry(env_.now)) cache_.RequestWrite();
-}
-
-void MirrorCore::FreeOldVersions() {
-  if (!validation_.is_idle() || !probation_.IsBest(served().records)) return;
-  const uint64_t head_build = head().build;
-  const uint64_t served_build = served().build;
-  const bool was_examined = validation_.HasExamined(head());
-  versions_.Compact();
-  proofs_.RenumberHead(head_build, head().build);
-  cache_.Renumber(served_build, served().build);
-  if (was_examined) validation_.NoteExamined(head());
-  probation_.ReplaceBest(served());
-  Publish();
 }
 
 }  // namespace holdfast::internal

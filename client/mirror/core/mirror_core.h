@@ -57,9 +57,6 @@
 
 namespace holdfast::internal {
 
-// While an update is rejected, the versions after the served one stay in memory. They are freed
-// once they exceed both this size and the size of the served records.
-inline constexpr size_t kRetiredBytesMax = size_t{64} << 20;
 // A trial that no member renews ends after this time (Rollout S7).
 inline constexpr absl::Duration kTrialLeaseMax = absl::Seconds(60);
 
@@ -147,9 +144,9 @@ class MirrorCore {
   int CrashesOn(const Loaded& file) const { return quarantine_.CrashesOn(file, env_.now); }
   // Keeps the newest of the files that the start skips because of a quarantine.
   void NoteSkippedCacheFile(const Loaded& file);
-  // Makes the cache file's data the head and the served version, but does not publish it. An empty
-  // `copy` clears both.
-  void TryCacheFile(const Loaded& copy);
+  // Makes `records`, which were the entries of the cache file `copy`, the head and the served
+  // version, but does not publish them. Empty arguments clear both.
+  void TryCacheFile(const Loaded& copy, RecordBatch records);
   // Applies the override to the head. Returns false if there is none.
   bool TryOverride();
   // Makes the head the served version, without checking or publishing it.
@@ -390,7 +387,6 @@ class MirrorCore {
   // Returns the keys of an override that waits behind a rejected update of a fail-closed prefix.
   std::shared_ptr<const WithdrawnKeys> BlockedOverride() const;
   void DropRecords();
-  void FreeOldVersions();
 
   // Trials and going back, in core_trials.cc. None of these reviews the head afterwards.
   std::string WhyNoTrial() const;  // Empty if it can begin a trial, or can test a fix.

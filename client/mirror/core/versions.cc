@@ -7,15 +7,6 @@
 #include "client/mirror/rollout_participant.h"
 
 namespace holdfast::internal {
-namespace {
-
-RecordBatch BatchOf(const Loaded& copy) {
-  RecordBatch batch;
-  for (const EntryView& entry : copy.entries) batch.Add(entry);
-  return batch;
-}
-
-}  // namespace
 
 EntryView ToView(const mvccpb::KeyValue& kv) {
   return {kv.key(),
@@ -34,9 +25,9 @@ Versions::Versions(VersionStore* store, const std::vector<Entry>* defaults)
   served_.records = head_.records;
 }
 
-void Versions::BeginWith(const Loaded& copy) {
+void Versions::BeginWith(const Loaded& copy, RecordBatch records) {
   overlay_.SetOverride({}, head_.records);
-  overlay_.Replace(BatchOf(copy));
+  overlay_.Replace(std::move(records));
   head_ = {.records = store_->Build(copy.info.revision),
            .build = head_.build + 1,
            .revision = std::max(copy.info.revision, copy.info.claim.revision),
@@ -51,8 +42,8 @@ void Versions::ReplaceRecords(const v1::LoadHead& load, RecordBatch records) {
   head_.last_change = head_.change_before_last = load.revision();
 }
 
-void Versions::ReplaceRecords(const v1::LoadHead& load, const Loaded& copy) {
-  ReplaceRecords(load, BatchOf(copy));
+void Versions::ReplaceByCached(const v1::LoadHead& load, RecordBatch records) {
+  ReplaceRecords(load, std::move(records));
   head_.from_disk = true;
 }
 
@@ -214,23 +205,6 @@ void Versions::ServeInstead(const StoreRecords& older, uint64_t revision) {
   served_.hidden = nullptr;
   served_.trial = nullptr;
   ++head_.build;
-}
-
-// Versions are freed in the order of their chain, so the served one keeps all later ones.
-void Versions::Compact() {
-  CHECK(!has_unbuilt_changes_);
-  const auto copy = [this](const MirrorSnapshot& from) {
-    store_->Clear();
-    from.Scan("", [this](const EntryView& entry) {
-      store_->Put(entry);
-      return true;
-    });
-    ++head_.build;
-    return store_->Build(from.revision());
-  };
-  served_.records = copy(served_.records);
-  served_.build = head_.build;
-  head_.records = copy(head_.records);
 }
 
 }  // namespace holdfast::internal

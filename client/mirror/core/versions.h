@@ -46,19 +46,17 @@ class Versions {
   bool ServesHead() const { return served_.build == head_.build; }
   // Returns the keys of the override that is in the head, and of the previous override.
   const std::set<std::string, std::less<>>& overridden_keys() const { return overlay_.keys(); }
-  // Returns the memory that all versions use, including old ones that are not freed yet.
-  VersionStore::Memory memory() const { return store_->memory(); }
 
   // The following methods change the head. Its records include the changes after the next Build.
 
-  // Replaces the head with the data of a cache file, without an override. An empty `copy` clears
+  // Replaces the head with the data of a cache file, without an override. Empty arguments clear
   // it. Unlike the others, it builds the head at once.
-  void BeginWith(const Loaded& copy);
+  void BeginWith(const Loaded& copy, RecordBatch records);
   // Replaces all records with those of a full sync. An override or a trial stays applied.
   // Call UpdatePosition with the same `load` before the next Build.
   void ReplaceRecords(const v1::LoadHead& load, RecordBatch records);
   // The same with the records of a cache file.
-  void ReplaceRecords(const v1::LoadHead& load, const Loaded& copy);
+  void ReplaceByCached(const v1::LoadHead& load, RecordBatch records);
   // Moves the head to the revision and the history of `load`. Returns true if that is another
   // history than before.
   bool UpdatePosition(const v1::LoadHead& load);
@@ -102,8 +100,6 @@ class Versions {
   void GoBackTo(const MirrorSnapshot& older, uint64_t revision);
   // Serves an earlier served version that has no trial. REQUIRES: the head is built.
   void ServeAgain(const Version& earlier);
-  // Copies both versions, which frees all versions between them. REQUIRES: the head is built.
-  void Compact();
 
  private:
   MirrorSnapshot BuildBeforeHead(const StoreRecords& older, uint64_t revision);
