@@ -18,6 +18,14 @@ STEPS: list[Step] = [
     Step("`--retry`", "docs/run/ci.md", "once without --refuse-reversal", "once with --retry"),
     Step("`--show-secrets`", "docs/run/files.md",
          "web --prune --yes --why", "web --prune --yes --show-secrets --why"),
+    Step("a notice about the cluster version", "docs/run/prefix-limits.md",
+         "holdfastctl: this was the cluster's first limit, so its members can no longer go back "
+         "...\n", ""),
+    Step("a notice about the cluster version", "docs/run/prefix-limits.md",
+         "holdfastctl: this was the cluster's first rate in bytes, so its members can no longer go "
+         "back ...\n", ""),
+    Step("`store undo` names no release", "docs/run/two-stores.md",
+         "Start this member with release 0.15.0 or later.", "Start this member."),
     Step("`--show-secrets`", "docs/run/rollback.md",
          "diff 3 4 /config/", "diff 3 4 /config/ --show-secrets"),
     Step("name `fail-static`", "docs/run/rollback.md",
