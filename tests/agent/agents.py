@@ -22,7 +22,7 @@ os.environ["GRPC_ENABLE_FORK_SUPPORT"] = "0"  # Child processes only call exec.
 
 from agent.calls import NOT_SENT, Client, Refusal, fetch, load_api  # noqa: E402
 from agent.stand_ins import CuttableProxy, Relay  # noqa: E402
-from harness.flags import with_defaults
+from harness.flags import with_defaults  # noqa: E402
 from harness.members import Cluster  # noqa: E402
 from harness.scratch import open_log  # noqa: E402
 from harness.seed import SEED  # noqa: E402

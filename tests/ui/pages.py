@@ -72,6 +72,8 @@ class UiMember(Member):
     def report(self, client: int, name: str, prefix: Text, revision: int, refused: int = 0, why: str = "",
                link: str = "live", token: str = "", more: tuple = ()) -> None:
         """Sends a mirror's report with any contents. It uses gRPC, as the gateway lacks it."""
+        if refused and not more:
+            more = (0, 0, 0, "", "", "guard", 1)  # The last two fields are hold and awaits_accept.
         request = message(f"{client:016x}", name, "test", message(prefix, link, revision, refused, why, "mirror", *more))
         self._grpc("Mirror/Report", request, token)
 
