@@ -42,11 +42,11 @@ add_library(holdfast_client STATIC
   disk/cache_directory.cc disk/disk_file.cc disk/disk_keeper.cc
   disk/generation_file.cc disk/last_good.cc disk/cache_reader.cc mirror/cache_endpoints.cc
   mirror/endpoint_aliases.cc
-  disk/override_file.cc disk/cache_tip.cc disk/cache_writer.cc disk/claim_file.cc
+  disk/override_file.cc disk/cache_tip.cc disk/cache_writer.cc disk/old_cache.cc
   disk/probation_record.cc disk/retention.cc disk/write_turn.cc
   disk/change_log.cc disk/changed_keys.cc
   disk/scheduler.cc disk/slot_file.cc disk/stored_claim.cc disk/surroundings.cc
-  disk/termination.cc disk/trial_file.cc disk/journal.cc disk/record_log.cc
+  disk/termination.cc disk/trial_file.cc disk/log_file.cc disk/record_log.cc
   mirror/reconnect_schedule.cc mirror/guards.cc mirror/snapshot_history.cc mirror/judge.cc mirror/live_keys.cc
   mirror/mirror_disk.cc mirror/mirror_impl.cc mirror/mirror_live.cc mirror/mirror_read.cc
   mirror/mirror_set.cc mirror/override_layer.cc mirror/probation.cc mirror/published.cc

@@ -110,7 +110,7 @@ class AgentMirror final : public internal::MirrorTap {
   // update. That holds for a Cloudflare Workers KV prefix without guards and validators.
   bool KeepsDeletions() const override { return keeps_deletions_; }
   // With a guard or a check, only reads of Workers KV are kept from a deleted key (Agent R10).
-  bool JournalsDeletions() const override { return settings_.workers_kv; }
+  bool LogsDeletions() const override { return settings_.workers_kv; }
   // Makes the mirror validate a rejected update again later. The result of a check of files also
   // depends on the machine, for example on DNS or a certificate, so it may change.
   bool RepeatsValidation() const override {

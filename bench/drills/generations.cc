@@ -5,6 +5,7 @@
 #include "absl/strings/numbers.h"
 #include "base/strings.h"
 #include "client/disk/last_good.h"
+#include "client/versions/store_records.h"
 
 namespace holdfast::bench {
 namespace {
@@ -59,19 +60,15 @@ int WriteGenerations(const std::string& dir, const std::function<void(const std:
   while (true) {
     ++number;
     const std::vector<Entry> records = GenerationRecords(number);
-    internal::GenerationInfo info;
-    info.store.cluster_id = 1;
-    info.store.incarnation = 1;
-    info.revision = number;
-    const absl::Status written = (*disk)->WriteRecords(
-        [&](internal::RecordVisitor visit) {
-          for (const Entry& entry : records) {
-            const EntryView view = {entry.key,          entry.value,   entry.create_revision,
-                                    entry.mod_revision, entry.version, entry.lease};
-            if (!visit(view)) return;
-          }
-        },
-        info, false, {.urgency = internal::Urgency::kLastChance});
+    internal::CacheUpdate update = {.info = {.store = {1, 1}, .revision = number}};
+    for (const Entry& entry : records)
+      update.digest.Add(internal::DigestOfEntry(internal::ToView(entry)));
+    update.scan = [&records](internal::RecordVisitor visit) {
+      for (const Entry& entry : records) {
+        if (!visit(internal::ToView(entry))) return;
+      }
+    };
+    const absl::Status written = (*disk)->WriteRecords(update, internal::Urgency::kLastChance);
     if (!written.ok()) return 1;
     tell(fmt::format("V {}", number));
   }

@@ -1,7 +1,7 @@
 // holdfast-bench mirror --cache-writes: what small changes make a mirror write to its disk.
 //
 // At one change a second, a large cache file is replaced only after hours. So the benchmark first
-// measures single changes, and then finds out with a flood of changes how far the change log grows
+// measures single changes, and then finds out with a flood of changes how far the log grows
 // before a new cache file is written. Each change is charged its share of that file.
 #include <algorithm>
 #include <atomic>
@@ -113,10 +113,11 @@ class CacheWriteRun {
     const uint64_t bytes = std::filesystem::file_size(path, error);
     return error ? 0 : bytes;
   }
-  // Returns the size of the newest change log and of the journal.
+  // Returns the size of the newest log.
   uint64_t AppendedBytes() const {
     const internal::CachePlace place = {dir_, internal::CacheStem(options_.key_prefix)};
-    return BytesOf(internal::ChangeLogPathOf(NewestFile())) + BytesOf(place.PathOf("journal"));
+    const auto files = internal::ListCacheFiles(dir_, "").value_or(internal::CacheFiles());
+    return BytesOf(place.PathOfLog(files.NewestNumber()));
   }
 
   std::string NewestFile() const {

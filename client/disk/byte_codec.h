@@ -71,6 +71,7 @@ class ByteDecoder {
     return b.empty() ? 0 : base::ReadBigEndian64(b);
   }
   int64_t I64() { return static_cast<int64_t>(U64()); }
+  std::string_view Rest() { return Raw(in_.size()); }
   std::string_view Text() { return Raw(U32()); }
   protocol::RecordDigest Digest() {
     const uint64_t high = U64();

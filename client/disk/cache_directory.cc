@@ -19,7 +19,8 @@ namespace holdfast::internal {
 namespace {
 
 constexpr size_t kReadableBytes = 40;
-constexpr std::string_view kChangeLogEnding = ".changes";
+constexpr std::string_view kLayout = "v3.";
+constexpr std::string_view kLogEnding = ".log";
 // Numbers beyond are nobody's: there must be room for the next one.
 constexpr uint64_t kNumberMax = uint64_t{1} << 62;
 
@@ -28,13 +29,33 @@ bool Readable(char c) {
 }
 
 std::optional<GenerationName> ParseGeneration(std::string_view stem, std::string_view rest) {
-  GenerationName name{.stem = std::string(stem)};
-  const auto [end, error] = std::from_chars(rest.data(), rest.data() + rest.size(), name.number);
+  GenerationName name{.stem = std::string(stem), .has_old_format = !rest.starts_with(kLayout)};
+  const std::string_view digits = rest.substr(name.has_old_format ? 0 : kLayout.size());
+  const auto [end, error] =
+      std::from_chars(digits.data(), digits.data() + digits.size(), name.number);
   if (error != std::errc() || name.number == 0 || name.number > kNumberMax) return std::nullopt;
   name.good = rest.ends_with(".good");
   // Only the one way to write it: two names of one number would be two generations.
   if (FileNameOf(name) != fmt::format("{}.{}", stem, rest)) return std::nullopt;
   return name;
+}
+
+void RemoveFile(const std::string& path, absl::Status* status) {
+  if (unlink(path.c_str()) != 0 && errno != ENOENT)
+    status->Update(DiskError("remove", path, errno));
+}
+
+absl::Status RemoveCacheFiles(const std::string& dir, const CacheFiles& files, bool old_format) {
+  absl::Status status;
+  for (GenerationName name : files.generations) {
+    if (name.has_old_format != old_format) continue;
+    // Another process may end its probation meanwhile.
+    for (const bool good : {false, true}) {
+      name.good = good;
+      RemoveFile(dir + "/" + FileNameOf(name), &status);
+    }
+  }
+  return status;
 }
 
 }  // namespace
@@ -55,11 +76,16 @@ std::string CacheStem(std::string_view prefix) {
 }
 
 std::string FileNameOf(const GenerationName& name) {
-  return fmt::format("{}.{:012}.{}", name.stem, name.number, name.good ? "good" : "unproven");
+  return fmt::format("{}.{}{:012}.{}", name.stem, name.has_old_format ? "" : kLayout, name.number,
+                     name.good ? "good" : "unproven");
 }
 
-std::string ChangeLogPathOf(const std::string& file_path) {
-  return file_path.substr(0, file_path.rfind('.')).append(kChangeLogEnding);
+std::string CachePlace::PathOfLog(uint64_t number) const {
+  return fmt::format("{}/{}.{}{:012}{}", dir, stem, kLayout, number, kLogEnding);
+}
+
+std::string CachePlace::NewPathOfPart() const {
+  return UniqueName(fmt::format("{}/{}.{}part", dir, stem, kLayout));
 }
 
 absl::StatusOr<CacheFiles> ListCacheFiles(const std::string& dir, std::string_view stem) {
@@ -82,43 +108,47 @@ absl::StatusOr<CacheFiles> ListCacheFiles(const std::string& dir, std::string_vi
       files.beginnings.emplace_back(name);
     } else if (rest.starts_with("live-")) {
       files.live_values.emplace_back(name);
-    } else if (rest == "part" || rest.starts_with("part-")) {
+    } else if (rest.starts_with(kLayout) && rest.contains("part-")) {
       files.parts.emplace_back(name);
-    } else if (rest.ends_with(kChangeLogEnding)) {
-      const std::string_view number = rest.substr(0, rest.size() - kChangeLogEnding.size());
-      if (auto file = ParseGeneration(name.substr(0, dot), fmt::format("{}.good", number)))
-        files.change_logs.push_back(*std::move(file));
+    } else if (rest.starts_with("part") || rest.starts_with("journal") || rest == "claim" ||
+               rest.ends_with(".changes")) {
+      files.old_others.emplace_back(name);
+    } else if (rest.starts_with(kLayout) && rest.ends_with(kLogEnding)) {
+      const std::string_view start = rest.substr(0, rest.size() - kLogEnding.size());
+      if (const auto file = ParseGeneration(name.substr(0, dot), fmt::format("{}.good", start)))
+        files.logs.push_back(file->number);
     } else if (auto generation = ParseGeneration(name.substr(0, dot), rest)) {
       files.generations.push_back(*std::move(generation));
     }
   }
   std::sort(files.generations.begin(), files.generations.end(), [](const auto& a, const auto& b) {
-    return std::tie(a.stem, b.number, b.good) < std::tie(b.stem, a.number, a.good);
+    return std::tie(a.stem, a.has_old_format, b.number, b.good) <
+           std::tie(b.stem, b.has_old_format, a.number, a.good);
   });
+  std::ranges::sort(files.logs);
   return files;
+}
+
+// A file that is left must keep its changes.
+absl::Status RemoveOldFiles(const std::string& dir, const CacheFiles& files) {
+  absl::Status status = RemoveCacheFiles(dir, files, /*old_format=*/true);
+  for (const std::string& name : files.old_others) {
+    if (status.ok()) RemoveFile(fmt::format("{}/{}", dir, name), &status);
+  }
+  return status;
 }
 
 absl::Status RemoveGenerations(const std::string& dir, std::string_view stem) {
   const auto files = ListCacheFiles(dir, stem);
   if (!files.ok()) return files.status();
-  absl::Status status;
-  const auto remove = [&](std::string_view name) {
-    const std::string path = fmt::format("{}/{}", dir, name);
-    if (unlink(path.c_str()) != 0 && errno != ENOENT)
-      status.Update(DiskError("remove", path, errno));
-  };
-  for (const std::string& name : files->parts) remove(name);
-  for (const std::string& name : files->live_values) remove(name);
-  for (GenerationName name : files->generations) {
-    // Another process may end its probation meanwhile.
-    for (const bool good : {false, true}) {
-      name.good = good;
-      remove(FileNameOf(name));
-    }
+  absl::Status status = RemoveOldFiles(dir, *files);
+  for (const auto* const names : {&files->parts, &files->live_values}) {
+    for (const std::string& name : *names) RemoveFile(fmt::format("{}/{}", dir, name), &status);
   }
-  // A file that is left must keep its changes.
-  for (const GenerationName& name : files->change_logs) {
-    if (status.ok()) remove(ChangeLogPathOf(FileNameOf(name)));
+  status.Update(RemoveCacheFiles(dir, *files, /*old_format=*/false));
+  const CachePlace place = {dir, std::string(stem)};
+  for (const uint64_t number : files->logs) {
+    if (status.ok()) RemoveFile(place.PathOfLog(number), &status);
   }
   status.Update(SyncDirectory(dir));
   return status;

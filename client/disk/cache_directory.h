@@ -1,15 +1,16 @@
 // The names of the files in a cache directory. STEM is of the prefix:
 //
-//   STEM.000000000012.good       a generation; .unproven until its probation is over
-//   STEM.000000000012.changes    its change log
-//   STEM.claim                   the newest claim for the newest generation
+//   STEM.v3.000000000012.good    a generation; .unproven until its probation is over
+//   STEM.v3.000000000012.log     its log
+//   STEM.v3.part-TOKEN           a generation that is being written
 //   STEM.live-HASH               the last valid record of one live value
-//   STEM.lock                    locked during each write
-//   STEM.part-TOKEN              a generation that is being written
+//   STEM.lock                    locked while a generation is being written
 //   STEM.time                    the cluster's time, if keys of the prefix expire
 //   STEM.trial-TOKEN             what the process TOKEN has on trial; locked while it lives
 //   STEM.begin-TOKEN             the same, on its way to that name
 //   STEM.override.json           the operator's
+//
+// The generations of releases up to 1.0.0 have no "v3", and those releases ignore these names.
 #pragma once
 
 #include <cstdint>
@@ -28,11 +29,9 @@ struct GenerationName {
   std::string stem;
   uint64_t number = 0;
   bool good = false;
+  bool has_old_format = false;  // See old_cache.h.
 };
 std::string FileNameOf(const GenerationName& name);
-
-// Returns the path of the change log that belongs to the cache file at `file_path`.
-std::string ChangeLogPathOf(const std::string& file_path);
 
 // Where the files of one prefix are.
 struct CachePlace {
@@ -40,20 +39,35 @@ struct CachePlace {
   std::string stem;
   std::string PathOf(const GenerationName& name) const { return dir + "/" + FileNameOf(name); }
   std::string PathOf(const char* ending) const { return dir + "/" + stem + "." + ending; }
+  std::string PathOfLog(uint64_t number) const;
+  std::string NewPathOfPart() const;
 };
 
 struct CacheFiles {
-  std::vector<GenerationName> generations;  // newest first; by stem before that
-  std::vector<std::string> trials;          // file names
+  // By stem, then those of the old format last, then the newest first.
+  std::vector<GenerationName> generations;
+  std::vector<uint64_t> logs;       // Ascending numbers.
+  std::vector<std::string> trials;  // file names
   std::vector<std::string> beginnings;
   std::vector<std::string> live_values;
-  std::vector<GenerationName> change_logs;  // The cache files that they belong to, if those exist.
-  std::vector<std::string> parts;  // Includes STEM.part, which releases up to 0.15.0 write.
+  std::vector<std::string> parts;
+  std::vector<std::string> old_others;  // All that belongs to the generations of the old format.
+
+  // These are for the files of one prefix. The number is 0 if all have the old format.
+  uint64_t NewestNumber() const {
+    return generations.empty() || generations.front().has_old_format ? 0
+                                                                     : generations.front().number;
+  }
+  bool HasOldFormat() const {
+    return !old_others.empty() || (!generations.empty() && generations.back().has_old_format);
+  }
 };
 // `stem` empty: of all prefixes. Errors: the directory's.
 absl::StatusOr<CacheFiles> ListCacheFiles(const std::string& dir, std::string_view stem);
-// Removes all cache files, even damaged or incomplete ones, their change logs, and the files of
-// live values. Returns an error if one is left.
+// Removes all cache files, even damaged or incomplete ones, their logs, and the files of live
+// values. Returns an error if one is left.
 absl::Status RemoveGenerations(const std::string& dir, std::string_view stem);
+// Removes those of `files` that have the old format.
+absl::Status RemoveOldFiles(const std::string& dir, const CacheFiles& files);
 
 }  // namespace holdfast::internal

@@ -2,41 +2,118 @@
 
 #include <algorithm>
 #include <deque>
+#include <memory>
+#include <optional>
+#include <ranges>
 #include <utility>
 
+#include "client/disk/change_log.h"
 #include "client/disk/live_value_file.h"
+#include "client/disk/old_cache.h"
 
 namespace holdfast::internal {
-
 namespace {
 
-// A live value tries this many of its records in each change log.
+// A live value tries this many of its records in the logs of each cache file.
 constexpr size_t kLoggedRecordsMax = 3;
+
+// Returns the logs that continue the cache file of `data`, which gets their state.
+std::vector<ChangeLog> ReadLogs(const CachePlace& place, uint32_t last_step, uint64_t end_number,
+                                CachedData* data) {
+  std::vector<ChangeLog> logs;
+  for (uint64_t number = data->state.id.number;
+       number != 0 && data->health.ok() && (logs.empty() || data->steps < last_step) &&
+       (logs.empty() || number < end_number);
+       number = logs.back().next()) {
+    absl::StatusOr<ChangeLog> log = ChangeLog::Open(place, number);
+    if (!log.ok() && !absl::IsNotFound(log.status())) data->health = log.status();
+    if (!log.ok() || !log->Continue(data->state)) break;
+    data->health = log->ReadOn(last_step - data->steps);
+    if (log->is_damaged()) data->health = absl::DataLossError("its log is damaged");
+    for (const auto& [index, step] : std::views::enumerate(log->steps())) {
+      if (step.is_good) data->newest_good = data->steps + static_cast<uint32_t>(index);
+    }
+    data->steps += log->state().id.step;
+    data->state = log->state();
+    logs.push_back(*std::move(log));
+  }
+  if (logs.empty() && data->content.header.needs_log) {
+    data->state.may_revoke = true;
+    data->health.Update(absl::DataLossError("its log is missing"));
+  }
+  return logs;
+}
+
+// A step that does not begin exactly at the one before it also removes the records that were
+// created and deleted while its writer saw neither. Those are left out from the start.
+absl::Status ApplyLogs(const std::vector<ChangeLog>& logs, const ChangeObserver& observe,
+                       RecordBatch* entries) {
+  std::vector<uint64_t> kept_up_to;  // For the records of the cache file, and of each step.
+  for (const ChangeLog& log : logs) {
+    for (const ChangeLog::Step& step : log.steps() | std::views::drop(1))
+      kept_up_to.push_back(step.keeps_up_to);
+  }
+  if (kept_up_to.empty()) return absl::OkStatus();
+  kept_up_to.push_back(ChangedKeys::kNoRevision);
+  for (size_t i = kept_up_to.size() - 1; i > 0; --i)
+    kept_up_to[i - 1] = std::min(kept_up_to[i - 1], kept_up_to[i]);
+  std::vector<std::string> removed;
+  if (kept_up_to.front() != ChangedKeys::kNoRevision) {
+    entries->ForEach([&](const EntryView& record) {
+      if (record.mod_revision > kept_up_to.front()) removed.emplace_back(record.key);
+    });
+  }
+  RecordBatch::Editor editor(entries);
+  for (const std::string& key : removed) editor.Delete(key);
+  absl::Status status;
+  size_t earlier_steps = 0;
+  for (const ChangeLog& log : logs) {
+    status.Update(log.VisitChanges([&](uint32_t step, auto key, const EntryView* record) {
+      if (record != nullptr && observe) observe(*record);
+      const bool stays =
+          record != nullptr && record->mod_revision <= kept_up_to[earlier_steps + step];
+      stays ? editor.Put(*record) : editor.Delete(key);
+    }));
+    earlier_steps += log.state().id.step;
+  }
+  return status;
+}
+
+// `observe` may be null. It receives each record that a step puts.
+absl::StatusOr<CachedData> WithSteps(GenerationContent file, const std::string& dir,
+                                     const GenerationName& name, uint32_t last_step,
+                                     uint64_t end_number, const ChangeObserver& observe) {
+  const CachePlace place = {dir, name.stem};
+  CachedData data = {std::move(file)};
+  data.state.is_good = name.good;
+  if (name.has_old_format) return WithOldChanges(std::move(data), place, last_step, observe);
+  const std::vector<ChangeLog> logs = ReadLogs(place, last_step, end_number, &data);
+  if (absl::Status status = ApplyLogs(logs, observe, &data.content.entries); !status.ok())
+    return status;
+  data.content.DescribeEntries();
+  if (data.content.digest != data.state.id.digest)
+    return absl::DataLossError("damaged: its changes do not lead to their digest");
+  return data;
+}
+
+Withdrawals::Keys Shared(WithdrawnKeys keys) {
+  return keys.empty() ? nullptr : std::make_shared<const WithdrawnKeys>(std::move(keys));
+}
 
 }  // namespace
 
-absl::StatusOr<CachedData> ReadCachedData(const std::string& path, uint32_t last_step) {
-  absl::StatusOr<GenerationContent> file = ReadGenerationContent(path, /*with_entries=*/true);
+absl::StatusOr<CachedData> ReadCachedData(const std::string& dir, const GenerationName& name,
+                                          uint32_t last_step, uint64_t end_number) {
+  auto file = ReadGenerationContent(dir + "/" + FileNameOf(name), /*with_entries=*/true);
   if (!file.ok()) return file.status();
-  auto log = std::make_unique<ChangeLog>(path, *file);
-  {
-    RecordBatch::Editor editor(&file->entries);
-    log->ReadOn(last_step, [&editor](std::string_view key, const EntryView* record) {
-      record != nullptr ? editor.Put(*record) : editor.Delete(key);
-    });
-  }
-  file->DescribeEntries();
-  if (file->digest != log->newest().id.digest)
-    return absl::DataLossError("damaged: its changes do not lead to their digest");
-  return CachedData{*std::move(file), std::move(log)};
+  return WithSteps(*std::move(file), dir, name, last_step, end_number, nullptr);
 }
 
 // Trying every step would let a service crash on each of them in turn.
-std::vector<uint32_t> CachedData::FallbackSteps() const {
-  const uint32_t newest = log->newest().id.step;
+std::vector<uint32_t> FallbackSteps(const CachedData& data) {
   std::vector<uint32_t> steps;
-  for (const uint32_t step : {newest - 1, log->newest_good(), 0U}) {
-    if (step < (steps.empty() ? newest : steps.back())) steps.push_back(step);
+  for (const uint32_t step : {data.steps - 1, data.newest_good, 0U}) {
+    if (step < (steps.empty() ? data.steps : steps.back())) steps.push_back(step);
   }
   return steps;
 }
@@ -44,64 +121,44 @@ std::vector<uint32_t> CachedData::FallbackSteps() const {
 CacheReader::CacheReader(const std::string& dir, const std::vector<GenerationName>& files,
                          Surroundings surroundings, double max_clock_slow)
     : surroundings_(std::move(surroundings)), max_clock_slow_(max_clock_slow) {
-  if (!files.empty()) side_ = ReadClaimFile({dir, files.front().stem});
-  if (side_.has_value()) latest_wall_ = side_->claim.wall.now;
   for (const GenerationName& name : files) {
     const auto header = ReadGenerationHeader(dir + "/" + FileNameOf(name));
     if (header.ok()) latest_wall_ = std::max(latest_wall_, header->claim.wall.now);
-    if (!header.ok() || !header->claim.wall.synchronized || dated_.has_value()) continue;
-    dated_ = *header;
-    dated_path_ = dir + "/" + FileNameOf(name);
   }
 }
 
-// Data that was written just after a boot has no usable time, but is as fresh as earlier data.
-std::optional<StoredClaim> CacheReader::EarlierDatedClaim(const CachedData& data) const {
-  const CachedStep& own = data.log->newest();
-  if (own.claim.wall.synchronized) return std::nullopt;
-  const auto applies = [&own](const StoredClaim* claim, uint64_t revision) {
-    return claim != nullptr && std::max(revision, claim->claim.revision) <= own.revision;
-  };
-  if (applies(data.log->dated_claim(), own.revision)) return *data.log->dated_claim();
-  if (!dated_.has_value() || dated_->store != data.content.header.store ||
-      dated_->number >= own.id.number || !applies(&dated_->claim, dated_->revision)) {
-    return std::nullopt;
-  }
-  const absl::StatusOr<GenerationContent> file = ReadGenerationOutline(dated_path_);
-  if (!file.ok()) return dated_->claim;
-  ChangeLog log(dated_path_, *file);
-  log.ReadOn();
-  return applies(log.dated_claim(), log.newest().revision) ? *log.dated_claim() : dated_->claim;
-}
-
-Loaded CacheReader::Describe(CachedData data, bool is_file_good) {
-  GenerationContent& content = data.content;
-  const CachedStep& own = data.log->newest();
-  const bool has_side = side_ && side_->generation == own.id.InClaimFile();
-  latest_wall_ = std::max(latest_wall_, data.log->latest_wall());
+Loaded CacheReader::Describe(CachedData data, const GenerationName& name) {
+  CachedState& state = data.state;
+  latest_wall_ = std::max(latest_wall_, state.latest_wall);
   Loaded loaded;
-  const StoredClaim& side = has_side ? side_->claim : own.claim;
   // Either claim shows that the store still had these records at its revision.
-  const uint64_t revision = std::max({own.revision, own.claim.claim.revision, side.claim.revision});
-  loaded.claim_now = [*this, dated = EarlierDatedClaim(data), written = own.claim, side, revision] {
+  const uint64_t revision =
+      std::max({state.revision, state.claim.claim.revision, state.last_claim().claim.revision});
+  loaded.claim_now = [*this, dated = state.dated, written = state.claim, last = state.last_claim(),
+                      revision] {
     const Claim older = ClaimNow(written, surroundings_, max_clock_slow_, latest_wall_);
-    const Claim newer = ClaimNow(side, surroundings_, max_clock_slow_, latest_wall_);
+    const Claim newer = ClaimNow(last, surroundings_, max_clock_slow_, latest_wall_);
     Claim claim = Better(newer, older, surroundings_.clock->Sample(), max_clock_slow_);
+    // Data that was written just after a boot has no usable time, but is as fresh as earlier data.
     if (claim.proof == Proof::kUnknown && dated.has_value())
       claim = ClaimNow(*dated, surroundings_, max_clock_slow_, latest_wall_);
     claim.revision = std::max(claim.revision, revision);
-    claim.superseded = side.claim.superseded;
+    claim.superseded = last.claim.superseded;
     return claim;
   };
-  loaded.info = {content.header.store, own.revision, loaded.claim_now(), own.held_before};
-  const absl::Duration since = SinceWritten(own.claim, surroundings_, max_clock_slow_);
+  loaded.info = {state.store, state.revision, loaded.claim_now(), std::move(state.held_before)};
+  const absl::Duration since = SinceWritten(state.held_at, surroundings_, max_clock_slow_);
   for (SnapshotSummary& set : loaded.info.held_before) set.ago += since;
-  loaded.generation = own.id.number;
-  loaded.step = own.id.step;
-  loaded.good = loaded.step == 0 ? is_file_good : data.log->IsGood(loaded.step);
-  loaded.digest = content.digest;
-  loaded.content = content.content;
-  loaded.entries = std::move(content.entries);
+  loaded.generation = state.id.number;
+  loaded.step = state.id.step;
+  loaded.good = state.is_good;
+  loaded.digest = data.content.digest;
+  loaded.content = data.content.content;
+  loaded.may_revoke = state.may_revoke;
+  loaded.has_old_format = name.has_old_format;
+  loaded.withdrawals = {Shared(std::move(state.withdrawn)), Shared(std::move(state.enforced)),
+                        state.withdrawn_until};
+  loaded.entries = std::move(data.content.entries);
   return loaded;
 }
 
@@ -109,18 +166,19 @@ std::vector<Entry> CachedRecordsOf(const std::string& dir, const std::string& pr
                                    const protocol::StoreId& store, std::string_view key) {
   std::vector<Entry> records;
   const CacheFiles files = ListCacheFiles(dir, CacheStem(prefix)).value_or(CacheFiles());
+  uint64_t end_number = kAllLogs;
   for (const GenerationName& name : files.generations) {
-    const std::string path = dir + "/" + FileNameOf(name);
-    const auto file = ReadGenerationContent(path, /*with_entries=*/true);
+    auto file = ReadGenerationContent(dir + "/" + FileNameOf(name), /*with_entries=*/true);
     if (!file.ok() || file->header.store != store) continue;
-    std::deque<Entry> logged;  // The newest comes first.
-    ChangeLog(path, *file).ReadOn(ChangeLog::kAllSteps, [&](auto changed, const EntryView* record) {
-      if (changed != key || record == nullptr) return;
-      logged.push_front(record->ToEntry());
-      if (logged.size() > kLoggedRecordsMax) logged.pop_back();
-    });
-    records.insert(records.end(), logged.begin(), logged.end());
-    if (const auto found = file->entries.Find(key)) records.push_back(found->ToEntry());
+    std::deque<Entry> found;  // The newest comes first.
+    const std::optional<Entry> first = file->entries.Find(key).transform(&EntryView::ToEntry);
+    const auto data = WithSteps(*std::move(file), dir, name, kAllSteps,
+                                std::exchange(end_number, name.number), [&](const EntryView& one) {
+                                  if (one.key == key) found.push_front(one.ToEntry());
+                                  if (found.size() > kLoggedRecordsMax) found.pop_back();
+                                });
+    if (data.ok() && data->state.store == store) records.append_range(found);
+    if (first.has_value()) records.push_back(*first);
   }
   if (std::optional<Entry> saved = LiveValueFile(dir, CacheStem(prefix), key).Read(store))
     InsertByRevision(*std::move(saved), &records);
@@ -132,43 +190,6 @@ void InsertByRevision(Entry record, std::vector<Entry>* records) {
     return other.mod_revision <= record.mod_revision;
   });
   records->insert(at, std::move(record));
-}
-
-absl::Status ApplyJournal(Journal& journal, Loaded* loaded) {
-  const auto changes =
-      journal.ChangesAfter({loaded->digest, loaded->info.store, loaded->info.revision});
-  if (!changes.ok() || changes->empty()) return changes.status();
-  GenerationInfo& info = loaded->info;
-  const JournalChange& last = changes->back();
-  const bool leaves_history = std::ranges::any_of(*changes, &JournalChange::other_history);
-  // The claim may be from a process that has missed these changes and the ones that undid them.
-  // The cached records are then newer than the journal's.
-  const auto is_undone = [&info](const JournalChange& change) {
-    return std::max(change.after.revision, change.rejected_revision) <= info.claim.revision;
-  };
-  if (!leaves_history && std::ranges::all_of(*changes, is_undone)) return absl::OkStatus();
-  // An age holds for the records of its revision and for later ones, but not for earlier ones.
-  if (leaves_history ||
-      (last.after.revision < info.claim.revision && last.after.digest != loaded->digest)) {
-    info.claim = {.source = Source::kDisk};
-    loaded->claim_now = nullptr;
-  }
-  ApplyChanges(*changes, &loaded->entries);
-  for (const JournalChange& change : *changes) {
-    if (change.other_history || change.after.revision >= loaded->withdrawn_until) {
-      loaded->withdrawn.clear();
-      loaded->enforced.clear();
-    }
-    loaded->withdrawn.insert(loaded->withdrawn.end(), change.withdrawn.begin(),
-                             change.withdrawn.end());
-    loaded->enforced.insert(loaded->enforced.end(), change.enforced.begin(), change.enforced.end());
-    if (change.rejected_revision != 0) loaded->withdrawn_until = change.rejected_revision;
-    info.store = change.after.store;
-    info.revision = change.after.revision;
-  }
-  info.claim.revision = std::max(info.claim.revision, info.revision);
-  loaded->has_journal = true;
-  return absl::OkStatus();
 }
 
 }  // namespace holdfast::internal

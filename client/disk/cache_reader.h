@@ -1,52 +1,40 @@
-// Completes the content of a cache file with its change log, with its age, from the claim file, and
-// with the changes of the journal (docs/internals/disk-cache.md). A claim is a bound on the age of
-// some data.
+// Reads a cache file with its logs, and works out the age of that data
+// (docs/internals/disk-cache.md).
 #pragma once
 
 #include <cstdint>
-#include <memory>
-#include <optional>
+#include <limits>
 #include <string>
+#include <string_view>
 #include <vector>
 
+#include "absl/status/statusor.h"
 #include "client/disk/cache_directory.h"
-#include "client/disk/change_log.h"
-#include "client/disk/claim_file.h"
-#include "client/disk/generation_file.h"
+#include "client/disk/cached_state.h"
 #include "client/disk/last_good.h"
-#include "client/disk/stored_claim.h"
 
 namespace holdfast::internal {
 
-// A cache file after some steps of its change log.
-struct CachedData {
-  GenerationContent content;       // All but the header are those of the last step.
-  std::unique_ptr<ChangeLog> log;  // Not null. Its newest() is that step.
+inline constexpr uint64_t kAllLogs = std::numeric_limits<uint64_t>::max();
 
-  // Returns the earlier steps that a start falls back to, the newest first.
-  std::vector<uint32_t> FallbackSteps() const;
-};
-// Reads the file at `path`, and applies its change log up to `last_step`. The errors are those of
-// ReadGenerationContent. A damaged log applies as far as it is intact.
-absl::StatusOr<CachedData> ReadCachedData(const std::string& path,
-                                          uint32_t last_step = ChangeLog::kAllSteps);
+// Reads a cache file, and applies the steps up to `last_step` of its log and of those that continue
+// it, below the number `end_number`. The errors are those of ReadGenerationContent.
+absl::StatusOr<CachedData> ReadCachedData(const std::string& dir, const GenerationName& name,
+                                          uint32_t last_step = kAllSteps,
+                                          uint64_t end_number = kAllLogs);
+// Returns the earlier steps that a start falls back to, the newest first.
+std::vector<uint32_t> FallbackSteps(const CachedData& data);
 
 class CacheReader {
  public:
   // `files` are all cache files of one prefix in `dir`.
   CacheReader(const std::string& dir, const std::vector<GenerationName>& files,
               Surroundings surroundings, double max_clock_slow);
-  // `is_file_good` says whether the name of the file ends in ".good".
-  Loaded Describe(CachedData data, bool is_file_good);
+  Loaded Describe(CachedData data, const GenerationName& name);
 
  private:
-  std::optional<StoredClaim> EarlierDatedClaim(const CachedData& data) const;
-
   Surroundings surroundings_;
   double max_clock_slow_;
-  std::optional<SideRecord> side_;
-  std::optional<GenerationHeader> dated_;  // The newest one with a synchronized wall clock.
-  std::string dated_path_;
   // A wall clock that is earlier than this was set back (Freshness 7).
   absl::Time latest_wall_ = absl::InfinitePast();
 };
@@ -57,8 +45,5 @@ std::vector<Entry> CachedRecordsOf(const std::string& dir, const std::string& pr
                                    const protocol::StoreId& store, std::string_view key);
 // Adds `record` to such a list of one key's records, before the first that is not newer.
 void InsertByRevision(Entry record, std::vector<Entry>* records);
-
-// Brings `loaded` up to the journal's newest snapshot, unless its claim shows that it is newer.
-absl::Status ApplyJournal(Journal& journal, Loaded* loaded);
 
 }  // namespace holdfast::internal

@@ -2,45 +2,220 @@
 
 #include <unistd.h>
 
+#include <algorithm>
+#include <utility>
+
+#include "absl/cleanup/cleanup.h"
+#include "absl/time/clock.h"
+
 namespace holdfast::internal {
+namespace {
+
+// The pause between two tries for the lock grows from the first of these to the second.
+constexpr absl::Duration kLockPauseMin = absl::Microseconds(20);
+constexpr absl::Duration kLockPauseMax = absl::Milliseconds(5);
+// An append takes more than one record only if other processes end logs in between.
+constexpr int kRecordsPerAppendMax = 32;
+// Allows for the wall clock, by which a claim of another boot or time namespace is compared.
+constexpr absl::Duration kClearlyLater = absl::Seconds(5);
+
+}  // namespace
 
 absl::Status CacheTip::Refresh() {
+  if (log_.has_value() && !log_->file().IsGone()) {
+    if (absl::Status status = log_->ReadOn(); !status.ok() || log_->next() == 0) return status;
+  }
+  return List().status();
+}
+
+absl::StatusOr<CacheFiles> CacheTip::List() {
+  if (log_.has_value() && log_->file().IsGone()) log_.reset();
+  if (absl::Status status = log_.has_value() ? log_->ReadOn() : absl::OkStatus(); !status.ok())
+    return status;
   absl::StatusOr<CacheFiles> files = ListCacheFiles(place_.dir, place_.stem);
-  if (!files.ok()) return files.status();
-  parts_ = std::move(files->parts);
-  name_ = files->generations.empty() ? GenerationName() : files->generations.front();
-  ReadNewest();
-  return absl::OkStatus();
+  if (!files.ok()) return files;
+  newest_file_ = files->NewestNumber();
+  if (log_.has_value() && log_->state().id.number < newest_file_) log_.reset();
+  // A reader takes the same way. It leaves out a log whose predecessor lost its end in a power cut.
+  for (const uint64_t number : files->logs) {
+    if (log_.has_value() ? number != log_->next() : number < newest_file_) continue;
+    absl::StatusOr<ChangeLog> next = ChangeLog::Open(place_, number);
+    if (absl::IsNotFound(next.status())) continue;
+    if (!next.ok()) return next.status();
+    if (!log_.has_value() || log_->is_damaged() ||
+        !next->HasBase(log_->state().store, log_->state().id.digest)) {
+      chain_.clear();
+    }
+    std::erase_if(chain_, [this](uint64_t earlier) { return earlier < newest_file_; });
+    chain_.push_back(number);
+    log_ = *std::move(next);
+    if (absl::Status status = log_->ReadOn(); !status.ok()) return status;
+  }
+  return files;
 }
 
-absl::Status CacheTip::RefreshQuickly() {
-  const auto exists = [this](uint64_t number, bool good) {
-    const GenerationName name = {.stem = place_.stem, .number = number, .good = good};
-    return access(place_.PathOf(name).c_str(), F_OK) == 0;
+bool CacheTip::IsProvenAfter(const Claim& claim, const StoredClaim& stored) const {
+  const Surroundings& machine = options_.surroundings;
+  const double slow = options_.max_clock_slow;
+  return claim.proof == Proof::kProven &&
+         SinceWritten(stored, machine, slow) >
+             claim.extra + base::Elapsed(claim.at, machine.clock->Sample(), slow) + kClearlyLater;
+}
+
+// Decides about cached data of a later revision. In doubt, data that may have a revocation stays,
+// and other data is replaced.
+bool CacheTip::IsBehind(const Offer& offer, uint64_t revision, const StoredClaim& written) const {
+  const GenerationInfo& info = offer.update.info;
+  if (revision <= info.revision) return false;
+  if (offer.update.may_revoke || log_->state().may_revoke)
+    return !IsProvenAfter(info.claim, written);
+  return revision > info.received_revision && info.claim.proof == Proof::kProven &&
+         WasWrittenAfter(written, info.claim, options_.surroundings);
+}
+
+CacheTip::Relation CacheTip::RelationTo(const Offer& offer) const {
+  if (!log_.has_value() || log_->is_damaged()) return Relation::kUnrelated;
+  const CachedState& tip = log_->state();
+  const GenerationInfo& info = offer.update.info;
+  const ChangedKeys& changed = offer.changed;
+  const bool has_keys = changed.after() == offer.update.digest;
+  const bool is_exact = has_keys && changed.before() == tip.id.digest;
+  const bool is_forward = changed.order() == ChangedKeys::Order::kForward;
+  const bool has_records = tip.store == info.store && tip.id.digest == offer.update.digest;
+  if (has_records && tip.revision == info.revision) return Relation::kSame;
+  if (!is_forward && is_exact && offer.update.may_revoke) return Relation::kOneStepBefore;
+  if (tip.store != info.store) return Relation::kUnrelated;
+  if (IsBehind(offer, tip.revision, tip.claim))
+    return has_records ? Relation::kSame : Relation::kNewer;
+  // The store has returned to the cached records, and this process has yet to see that.
+  if (!has_records && IsBehind(offer, tip.last_claim().claim.revision, tip.last_claim()))
+    return Relation::kNewer;
+  const bool leads_there = is_forward && has_keys && (is_exact || changed.since() <= tip.revision);
+  return tip.revision < info.revision && (has_records || leads_there) ? Relation::kOneStepBefore
+                                                                      : Relation::kUnrelated;
+}
+
+// The lock only keeps processes from writing the same change. Its holder may have been stopped.
+absl::StatusOr<CacheTip::Relation> CacheTip::Repeat(Attempt attempt) {
+  const absl::Cleanup unlock = [this] {
+    if (log_.has_value()) log_->file().Unlock();
   };
-  if (!file_.has_value() || !exists(name_.number, name_.good) || exists(name_.number + 1, false) ||
-      exists(name_.number + 1, true)) {
-    return Refresh();
+  absl::Duration waited;
+  bool has_tried_lock = false;
+  for (int records = 0; records < kRecordsPerAppendMax;) {
+    if (absl::Status status = Refresh(); !status.ok()) return status;
+    const bool may_write =
+        !log_.has_value() || log_->file().is_locked() || (is_lock_stuck_ && has_tried_lock);
+    const absl::StatusOr<std::optional<Relation>> result = attempt(may_write);
+    if (!result.ok()) return result.status();
+    if (result->has_value()) return **result;
+    if (may_write) {
+      ++records;
+      continue;
+    }
+    has_tried_lock = true;
+    const bool has_lock = log_->file().TryLock();
+    is_lock_stuck_ = !has_lock && (is_lock_stuck_ || waited >= kLockPatience);
+    if (has_lock || is_lock_stuck_) continue;
+    const absl::Duration pause = std::clamp(waited / 2, kLockPauseMin, kLockPauseMax);
+    absl::SleepFor(pause);
+    waited += pause;
   }
-  ReadNewest();
-  return absl::OkStatus();
+  return absl::InternalError("the log of the disk cache does not keep what is appended to it");
 }
 
-void CacheTip::ReadNewest() {
-  const std::optional<GenerationContent> before = std::exchange(file_, std::nullopt);
-  if (name_.number == 0) return;
-  absl::StatusOr<GenerationContent> file = ReadGenerationOutline(place_.PathOf(name_));
-  if (absl::IsNotFound(file.status()) && !name_.good) {
-    name_.good = true;  // Its probation has ended in between.
-    file = ReadGenerationOutline(place_.PathOf(name_));
+absl::StatusOr<CacheTip::Relation> CacheTip::Append(const Offer& offer, uint64_t bytes_max) {
+  return Repeat([&](bool may_write) -> absl::StatusOr<std::optional<Relation>> {
+    const Relation relation = RelationTo(offer);
+    const bool is_step = relation == Relation::kOneStepBefore;
+    if (relation == Relation::kUnrelated || (!is_step && !log_->LacksWithdrawalsOf(offer.update)))
+      return relation;
+    if (!may_write) return std::nullopt;
+    absl::Status status;
+    if (log_->next() != 0) {
+      CachedState base = log_->state();
+      base.dated = base.DatedFor(ChangedKeys::kNoRevision);
+      base.claim = log_->state().last_claim();
+      status = CreateNextLog(std::move(base));
+    } else {
+      const ChangedKeys none(offer.update.digest);
+      const bool needs_keys = log_->state().id.digest != offer.update.digest ||
+                              offer.changed.before() == offer.update.digest;
+      const ChangedKeys* const changed = needs_keys ? &offer.changed : &none;
+      const std::optional<std::string> record =
+          log_->EncodeStep(offer.update, offer.claim, is_step ? changed : nullptr, bytes_max);
+      if (!record.has_value()) return Relation::kUnrelated;
+      status = log_->Append(*record);
+    }
+    if (!status.ok()) return status;
+    return std::nullopt;
+  });
+}
+
+absl::StatusOr<CacheTip::Relation> CacheTip::BeginLog(const Offer& offer, bool may_reuse) {
+  return Repeat([&](bool may_write) -> absl::StatusOr<std::optional<Relation>> {
+    const Relation relation = RelationTo(offer);
+    if (may_reuse && (relation == Relation::kSame || relation == Relation::kNewer) &&
+        log_->HasBase(offer.update.info.store, offer.update.digest)) {
+      return Relation::kSame;
+    }
+    if (relation == Relation::kNewer) return relation;
+    if (!may_write) return std::nullopt;
+    // A step of another process may come before the end, so the base is chosen after it.
+    const bool has_ended = !log_.has_value() || log_->next() != 0;
+    const absl::Status status = has_ended ? CreateNextLog(BaseOf(offer)) : EndLog();
+    if (!status.ok()) return status;
+    may_reuse = has_ended;
+    return std::nullopt;
+  });
+}
+
+CachedState CacheTip::BaseOf(const Offer& offer) const {
+  const CacheUpdate& update = offer.update;
+  CachedState base = {.id = {.digest = update.digest},
+                      .store = update.info.store,
+                      .revision = update.info.revision,
+                      .is_good = !update.on_trial,
+                      .may_revoke = update.may_revoke,
+                      .claim = offer.claim,
+                      .dated = offer.dated};
+  if (log_.has_value() && log_->state().store == base.store &&
+      offer.changed.order() != ChangedKeys::Order::kOtherHistory) {
+    const CachedState& tip = log_->state();
+    if (RelationTo(offer) == Relation::kSame) base.revision = tip.revision;
+    if (!base.dated.has_value()) base.dated = tip.DatedFor(base.revision);
+    base.withdrawn = tip.withdrawn;
+    base.enforced = tip.enforced;
+    base.withdrawn_until = tip.withdrawn_until;
+    if (base.withdrawn_until <= base.revision) base.EndWithdrawals();
   }
-  if (!file.ok() || file->header.prefix != prefix_ || file->header.number != name_.number) return;
-  file_ = *std::move(file);
-  if (!before.has_value() || before->header.number != name_.number ||
-      before->header_crc != file_->header_crc) {
-    log_.emplace(place_.PathOf(name_), *file_);
+  if (const Withdrawals& own = update.withdrawals; own.until > base.revision) {
+    if (own.withdrawn != nullptr) base.withdrawn.insert_range(*own.withdrawn);
+    if (own.enforced != nullptr) base.enforced.insert_range(*own.enforced);
+    base.withdrawn_until = std::max(base.withdrawn_until, own.until);
   }
-  log_->ReadOn();
+  return base;
+}
+
+absl::Status CacheTip::CreateNextLog(CachedState base) const {
+  base.id.number = log_.has_value() ? log_->next() : newest_file_ + 1;
+  return ChangeLog::Create(place_, base);
+}
+
+absl::Status CacheTip::EndLog() const {
+  const absl::StatusOr<CacheFiles> files = ListCacheFiles(place_.dir, place_.stem);
+  if (!files.ok()) return files.status();
+  const uint64_t newest_log = files->logs.empty() ? 0 : files->logs.back();
+  return log_->End(std::max(newest_log, files->NewestNumber()) + 1);
+}
+
+void CacheTip::RemoveLogs() {
+  const uint64_t known = chain_.empty() ? newest_file_ : chain_.back();
+  const auto remove = [this](uint64_t number) {
+    return unlink(place_.PathOfLog(number).c_str()) == 0;
+  };
+  for (uint64_t number = std::min(known, newest_file_); number <= known; ++number) remove(number);
+  for (uint64_t number = known + 1; remove(number);) ++number;
 }
 
 }  // namespace holdfast::internal

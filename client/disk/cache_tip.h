@@ -1,54 +1,82 @@
-// Finds out cheaply which data is the newest in the cache of one prefix, whichever process wrote
-// it. It reads no records of a cache file, and each step of a change log once. Only one thread at a
-// time may use it.
+// The end of the logs of one prefix: it finds the newest data, whichever process wrote it, and adds
+// to it (docs/internals/disk-cache.md, "Sharing a directory"). It reads each record once, and lists
+// the directory only when a log has ended.
+//
+// Only one thread at a time may use it.
 #pragma once
 
 #include <cstdint>
 #include <optional>
-#include <string>
-#include <utility>
 #include <vector>
 
+#include "absl/functional/function_ref.h"
 #include "absl/status/status.h"
+#include "absl/status/statusor.h"
+#include "absl/time/time.h"
 #include "client/disk/cache_directory.h"
 #include "client/disk/change_log.h"
-#include "client/disk/generation_file.h"
+#include "client/disk/last_good.h"
 
 namespace holdfast::internal {
 
 class CacheTip {
  public:
-  CacheTip(CachePlace place, std::string prefix)
-      : place_(std::move(place)), prefix_(std::move(prefix)) {}
+  // A process waits this long for another one's append. It then writes without the lock, and does
+  // not wait again before it has had the lock.
+  static constexpr absl::Duration kLockPatience = absl::Milliseconds(250);
 
-  // Looks at the directory. The other methods return what the last call has found.
+  // The data of this process.
+  struct Offer {
+    const CacheUpdate& update;  // Its own `changed` is not used.
+    const ChangedKeys& changed;
+    StoredClaim claim;
+    std::optional<StoredClaim> dated = std::nullopt;  // See CachedState.
+  };
+  // What the newest data is, compared with an offer.
+  enum class Relation { kSame, kNewer, kOneStepBefore, kUnrelated };
+
+  // Both arguments must outlive the tip.
+  CacheTip(const CachePlace* place, const LastGood::Options* options)
+      : place_(*place), options_(*options) {}
+
+  // Reads on. The const methods describe what the last call has found.
   absl::Status Refresh();
-  // The same, but parts() may be outdated. It lists the directory, whose size grows with the number
-  // of prefixes, only if the known file is gone or has a direct successor.
-  absl::Status RefreshQuickly();
+  // The same, but it always lists the directory.
+  absl::StatusOr<CacheFiles> List();
+  // Returns the log with the newest data, or null if there is none.
+  const ChangeLog* log() const { return log_.has_value() ? &*log_ : nullptr; }
+  // Returns the ascending numbers of the logs that lead to the newest data without a gap.
+  const std::vector<uint64_t>& chain() const { return chain_; }
+  Relation RelationTo(const Offer& offer) const;
+  // Returns true if the proof of `claim` is clearly later than the writing of `stored`. It would
+  // include that revision, unless the store has lost it.
+  bool IsProvenAfter(const Claim& claim, const StoredClaim& stored) const;
 
-  // Returns the name of the newest cache file, whose number is 0 if there is none.
-  const GenerationName& name() const { return name_; }
-  // Returns the header and the end of that file, or nullopt if they are not usable.
-  const std::optional<GenerationContent>& file() const { return file_; }
-  // REQUIRES: file() has a value.
-  const ChangeLog& log() const { return *log_; }
-  // Identifies the newest data. The digest is zero if the file is not usable.
-  CachedId id() const { return file_.has_value() ? log_->newest().id : CachedId{name_.number}; }
-  // Returns true if that data has passed its probation.
-  bool IsGood() const { return id().step == 0 ? name_.good : log_->IsGood(id().step); }
-  // Returns the names of the temporary files, which are being written or are left over.
-  const std::vector<std::string>& parts() const { return parts_; }
+  // These make the offer the newest data, unless there is newer data, and return kSame or kNewer.
+  // Append returns kUnrelated if no step of at most `bytes_max` leads there. If BeginLog returns
+  // kSame, the offer is the base of log(), which is a new one unless `may_reuse` is true.
+  absl::StatusOr<Relation> Append(const Offer& offer, uint64_t bytes_max);
+  absl::StatusOr<Relation> BeginLog(const Offer& offer, bool may_reuse);
+
+  // Removes the logs around the newest known one, which needs neither space nor a descriptor.
+  void RemoveLogs();
 
  private:
-  void ReadNewest();
+  // Writes a record if `may_write` is true. Returns the result, or nullopt to be called again.
+  using Attempt = absl::FunctionRef<absl::StatusOr<std::optional<Relation>>(bool may_write)>;
 
-  const CachePlace place_;
-  const std::string prefix_;
-  GenerationName name_;
-  std::optional<GenerationContent> file_;
+  absl::StatusOr<Relation> Repeat(Attempt attempt);
+  bool IsBehind(const Offer& offer, uint64_t revision, const StoredClaim& written) const;
+  CachedState BaseOf(const Offer& offer) const;
+  absl::Status CreateNextLog(CachedState base) const;
+  absl::Status EndLog() const;
+
+  const CachePlace& place_;
+  const LastGood::Options& options_;
   std::optional<ChangeLog> log_;
-  std::vector<std::string> parts_;
+  std::vector<uint64_t> chain_;
+  uint64_t newest_file_ = 0;  // The number of the newest cache file at the last listing.
+  bool is_lock_stuck_ = false;
 };
 
 }  // namespace holdfast::internal

@@ -4,19 +4,20 @@
 #include <cerrno>
 #include <cstdio>
 #include <iterator>
+#include <memory>
 #include <set>
 #include <string>
-#include <utility>
 
 #include "base/atomic_file.h"
-#include "client/disk/claim_file.h"
 #include "client/disk/generation_file.h"
+#include "client/disk/record_log.h"
 #include "client/disk/stored_claim.h"
 
 namespace holdfast::internal {
 namespace {
 
-constexpr absl::Duration kClaimEvery = absl::Seconds(1);
+// All processes together sync a log, and renew its claim, about this often.
+constexpr absl::Duration kSharedWriteEvery = absl::Seconds(1);
 // After a cache file, the next one waits this many times as long as the writing took.
 constexpr int kFilePauseFactor = 20;
 // The writing may have taken so long only because the process was suspended.
@@ -24,15 +25,13 @@ constexpr absl::Duration kFilePauseMax = absl::Minutes(1);
 // Beyond this many writes in probation, only the newest of the further ones is remembered.
 constexpr size_t kUnprovenMax = 1024;
 // A cache file with fewer bytes of keys and values is rewritten, which costs hardly more than an
-// append.
+// append. That does not apply to changes that the log has anyway.
 constexpr uint64_t kAppendableBytesMin = uint64_t{16} << 10;
-// A new cache file is due when the change log and the journal exceed the size of the old one,
-// divided by this. That bounds what a start has to read, and what the rewrites add to each change.
+// A new cache file is due when the log exceeds the size of the old one, divided by this. That
+// bounds what a start has to read, and what the rewrites add to each change.
 constexpr uint64_t kFileBytesPerLogByte = 4;
-// It is also due at this size of the journal, which leaves room for the time of the writing.
-constexpr uint64_t kJournalBytesDue = kRecordLogBytesMax / 2;
-// A process that has written the cache within this time is probably going to write it again.
-constexpr absl::Duration kRecentWrite = absl::Seconds(2);
+// The log of a prefix with revocations may always grow to this size.
+constexpr uint64_t kRevocationLogBytesMin = uint64_t{256} << 10;
 // A step is built in memory.
 constexpr uint64_t kStepBytesMax = uint64_t{64} << 20;
 
@@ -40,17 +39,24 @@ absl::Status WritePostponed() {
   return absl::AbortedError("the write of the disk cache is postponed");
 }
 
-}  // namespace
+absl::Status CacheIsNewer() { return absl::AlreadyExistsError("the disk cache has newer data"); }
 
-CacheWriter::CacheWriter(const LastGood::Options* options, ProbationRecord* probation,
-                         Journal* journal)
-    : options_(*options), probation_(*probation), journal_(*journal) {
-  const CacheFiles files = ListCacheFiles(place_.dir, place_.stem).value_or(CacheFiles());
-  if (!files.generations.empty()) seen_.number = files.generations.front().number;
+// Returns by how much `log`, which continues `file`, may grow before a new cache file is due.
+uint64_t RoomInLog(const ChangeLog& log, const GenerationContent& file, bool may_revoke,
+                   bool is_pause) {
+  // During the pause after a cache file, the log may grow to the size of the file.
+  uint64_t limit = file.file_bytes / (is_pause ? 1 : kFileBytesPerLogByte);
+  if (may_revoke) limit = std::max(limit, kRevocationLogBytesMin);
+  // If the file of this log is being written or has failed, the next attempt is soon.
+  if (log.state().id.number != file.header.number) limit /= kFileBytesPerLogByte;
+  return limit - std::min(limit, log.bytes());
 }
 
+}  // namespace
+
 CacheWriter::~CacheWriter() {
-  if (getpid() == pid_ && pending_claim_.has_value()) WriteClaim(*pending_claim_).IgnoreError();
+  if (getpid() == pid_ && pending_claim_.has_value())
+    WriteClaim(*std::exchange(pending_claim_, std::nullopt), /*is_last=*/true).IgnoreError();
 }
 
 absl::Duration CacheWriter::Now() const {
@@ -64,30 +70,56 @@ absl::Status CacheWriter::Step(std::string_view name) const {
 
 void CacheWriter::Hold(const Mine& mine, bool is_unproven) {
   held_ = mine;
-  last_held_ = mine.id;
   store_ = mine.store;
   pending_claim_.reset();
   next_claim_at_ = -absl::InfiniteDuration();
+  has_good_data_ = has_good_data_ || !is_unproven;
   if (!is_unproven) return;
   if (unproven_.size() == kUnprovenMax) unproven_.pop_back();
   unproven_.push_back(mine);
 }
 
-void CacheWriter::NoteLoaded(const Loaded& loaded) {
-  const CachedId id = {loaded.generation, loaded.step, loaded.digest};
-  retention_.NoteIntact(id.number);
-  Hold({id, loaded.info.store, loaded.info.revision}, !loaded.good);
-  if (loaded.has_journal) held_.reset();
-  if (!loaded.passed_over.empty()) return;
-  seen_ = id;
-  knows_step_ = true;
+std::optional<CachedState> CacheWriter::Newest() {
+  const Lock lock(mutex_);
+  if (!tip_.Refresh().ok() || tip_.log() == nullptr) return std::nullopt;
+  own_sync_ = {tip_.log()->state().id.number, tip_.log()->synced_changes()};
+  return tip_.log()->state();
 }
 
-void CacheWriter::Forget() {
-  held_.reset();
+absl::Status CacheWriter::TakeOver(const CachedData& old) {
+  const CachedState& state = old.state;
+  const auto scan = [&old](RecordVisitor visit) {
+    bool goes_on = true;
+    old.content.entries.ForEach([&](const EntryView& one) { goes_on = goes_on && visit(one); });
+  };
+  CacheUpdate update = {
+      .info = {.store = state.store, .revision = state.revision},
+      .digest = state.id.digest,
+      .scan = scan,
+      .on_trial = !state.is_good,
+      .may_revoke = state.may_revoke,
+      .withdrawals = {std::make_shared<WithdrawnKeys>(state.withdrawn),
+                      std::make_shared<WithdrawnKeys>(state.enforced), state.withdrawn_until}};
+  update.info.held_before = state.held_before;
+  const ChangedKeys none;
+  const CacheTip::Offer offer = {update, none, state.last_claim(),
+                                 state.DatedFor(ChangedKeys::kNoRevision)};
+  Lock lock(mutex_);
+  const absl::StatusOr<Relation> relation = tip_.BeginLog(offer, /*may_reuse=*/false);
+  if (relation != absl::StatusOr<Relation>(Relation::kSame)) return relation.status();
+  absl::Status status = WriteFile(offer, lock);
+  if (!status.ok()) RemoveUnusedLog();
+  held_.reset();  // The process may start from other data.
   unproven_.clear();
-  retention_.Reset();
-  if (tip_.Refresh().ok()) skipped_file_ = tip_.name().number;  // Its removal may fail.
+  probation_.NoteCached(std::nullopt).IgnoreError();
+  return status;
+}
+
+void CacheWriter::NoteLoaded(const Loaded& loaded) {
+  if (loaded.has_old_format) return;
+  retention_.NoteIntact(loaded.generation);
+  const CachedId id = {loaded.generation, loaded.step, loaded.digest};
+  Hold({id, loaded.info.store, loaded.info.revision, loaded.may_revoke}, !loaded.good);
 }
 
 void CacheWriter::FollowFork() {
@@ -106,254 +138,351 @@ void CacheWriter::StartOverIfRemoved() {
   probation_.WriteAgain();
 }
 
-absl::Status CacheWriter::Look(bool quickly) {
-  if (absl::Status status = quickly ? tip_.RefreshQuickly() : tip_.Refresh(); !status.ok())
-    return status;
-  const CachedId id = tip_.id();
-  const bool has_moved = std::exchange(knows_step_, true) ? seen_ != id : seen_.number != id.number;
-  seen_ = id;
-  if (has_moved && id != last_held_ && tip_.file().has_value()) turn_.NoteProgress();
-  return absl::OkStatus();
+CacheTip::Offer CacheWriter::OfferOf(const CacheUpdate& update) const {
+  return {update, unwritten_, StoreClaim(update.info.claim, options_.surroundings)};
 }
 
-// A freshness proof from after the tip was written would include the tip's revision. If there is
-// one, the store has therefore lost that revision, and the tip has to be replaced.
-bool CacheWriter::IsBehindTip(const GenerationInfo& info) const {
-  if (!tip_.file().has_value() || info.claim.proof != Proof::kProven) return false;
-  const CachedStep& tip = tip_.log().newest();
-  return tip_.file()->header.store == info.store &&
-         tip.revision > std::max(info.revision, info.received_revision) &&
-         WasWrittenAfter(tip.claim, info.claim, options_.surroundings);
-}
-
-// Returns true if another process has already written these records.
-bool CacheWriter::TipHolds(const GenerationInfo& info, const WriteHints& hints) {
-  if (!tip_.file().has_value() || tip_.id() == last_held_ || tip_.name().number == skipped_file_)
-    return false;
-  // The writer of a step may have ended before its fsync.
-  return hints.digest == seen_.digest && tip_.file()->header.store == info.store &&
-         tip_.log().health().ok() &&
-         (tip_.log().newest().revision == info.revision || IsBehindTip(info)) &&
-         (seen_.step == 0 || tip_.log().Sync().ok());
-}
-
-bool CacheWriter::LeavesWriteToOthers(bool has_lock, const WriteHints& hints) {
-  if (!has_lock) turn_.WatchParts(tip_.parts());
-  if (!turn_.AreOthersActive()) return false;
-  const bool has_other_data = tip_.file().has_value() && seen_.digest != last_held_.digest;
-  if (hints.urgency != Urgency::kLastChance) return !has_lock || has_other_data;
-  // Each worker that exits would otherwise write a large file, to gain a second of changes.
-  return has_other_data && !hints.is_journaled && tip_.file()->bytes >= kAppendableBytesMin &&
-         SinceWritten(tip_.log().newest().claim, options_.surroundings, options_.max_clock_slow) <
-             kRecentWrite;
-}
-
-// Removes the temporary files of other writers, so that none of them can rename its file later.
-// Returns Aborted if the tip has changed since the last look.
-absl::Status CacheWriter::Fence(std::string_view own_part) {
-  const CachedId expected = seen_;
-  journal_.StopTrims();
-  if (absl::Status status = Look(); !status.ok()) return status;
-  if (seen_ != expected) return WritePostponed();
-  for (const std::string& name : tip_.parts()) {
-    const std::string path = place_.dir + "/" + name;
-    if (path != own_part) unlink(path.c_str());
+// Forgets the changed keys once the logs have reached the revision of `update`.
+absl::StatusOr<CacheTip::Relation> CacheWriter::Settle(const CacheUpdate& update,
+                                                       absl::StatusOr<Relation> relation) {
+  if (relation.ok() && *relation != Relation::kUnrelated &&
+      tip_.log()->state().revision >= update.info.revision) {
+    unwritten_ = ChangedKeys(update.digest, update.info.revision);
   }
-  // One of those writers may have been faster, and a listing may miss a file that is being renamed.
-  if (absl::Status status = Look(); !status.ok()) return status;
-  return seen_ == expected ? absl::OkStatus() : WritePostponed();
+  return relation;
 }
 
-absl::Status CacheWriter::Write(RecordScan records, const GenerationInfo& info, bool on_trial,
-                                const WriteHints& hints) {
+// A log that does not continue the one before makes the cache unusable until its file is written.
+absl::StatusOr<CacheTip::Relation> CacheWriter::AppendOrBegin(const CacheUpdate& update) {
+  if (absl::Status status = Step("append"); !status.ok()) return status;
+  const CacheTip::Offer offer = OfferOf(update);
+  absl::StatusOr<Relation> relation = tip_.Append(offer, kStepBytesMax);
+  if (relation.ok() && *relation == Relation::kUnrelated) {
+    relation = tip_.BeginLog(offer, /*may_reuse=*/false);
+    // The base may be that of another process, without the withdrawals of this one.
+    if (relation.ok()) relation = tip_.Append(offer, kStepBytesMax);
+  }
+  return Settle(update, std::move(relation));
+}
+
+absl::Status CacheWriter::Invalidate() {
+  absl::Status status = RemoveGenerations(place_.dir, place_.stem);
+  if (!status.ok()) tip_.RemoveLogs();
+  return status;
+}
+
+absl::Status CacheWriter::NoteChange(CacheUpdate update) {
+  const Lock lock(mutex_);
+  unwritten_.Extend(std::exchange(update.changed, {}));
+  noted_ = std::move(update);
+  absl::Status status = AppendOrBegin(*noted_).status();
+  if (status.ok()) return status;
+  // A later revision of the same records is not worth the cache.
+  if (const ChangeLog* const log = tip_.Refresh().ok() ? tip_.log() : nullptr;
+      log != nullptr && log->state().id.digest == noted_->digest &&
+      log->state().store == noted_->info.store && !log->LacksWithdrawalsOf(*noted_)) {
+    return absl::OkStatus();
+  }
+  Invalidate().IgnoreError();
+  return status;
+}
+
+absl::Status CacheWriter::RemoveAll() {
+  held_.reset();
+  unproven_.clear();
+  retention_.Reset();
+  const Lock lock(mutex_);
+  noted_.reset();
+  unwritten_ = {};
+  tip_.Refresh().IgnoreError();
+  return Invalidate();
+}
+
+// Root may have left a log that this process may not read.
+absl::StatusOr<CacheFiles> CacheWriter::Look() {
+  absl::StatusOr<CacheFiles> files = tip_.List();
+  if (!absl::IsPermissionDenied(files.status())) return files;
+  tip_.RemoveLogs();
+  return tip_.List();
+}
+
+// Returns the outline of the cache file from which the logs lead to the newest data.
+std::optional<GenerationContent> CacheWriter::FileOfTip(const CacheFiles& files) const {
+  const uint64_t number = files.NewestNumber();
+  if (tip_.log() == nullptr || number == skipped_file_ ||
+      !std::ranges::contains(tip_.chain(), number)) {
+    return std::nullopt;
+  }
+  GenerationName name = files.generations.front();
+  absl::StatusOr<GenerationContent> file = ReadGenerationOutline(place_.PathOf(name));
+  // Its probation may have ended in between.
+  if (absl::IsNotFound(file.status()) && !std::exchange(name.good, true))
+    file = ReadGenerationOutline(place_.PathOf(name));
+  if (!file.ok() || file->header.prefix != options_.prefix || file->header.number != number)
+    return std::nullopt;
+  return *std::move(file);
+}
+
+bool CacheWriter::HasAnotherJustWritten() const {
+  const ChangeLog& log = *tip_.log();
+  const absl::Duration since = Now() - absl::Nanoseconds(log.synced_at_ns());
+  return own_sync_.has_value() &&
+         *own_sync_ != std::pair(log.state().id.number, log.synced_changes()) &&
+         since >= absl::ZeroDuration() && since < kSharedWriteEvery;
+}
+
+absl::Status CacheWriter::Write(CacheUpdate update, Urgency urgency) {
   FollowFork();
   StartOverIfRemoved();
   // Whatever comes of this write, the cached data is no longer what is served.
   pending_claim_.reset();
   held_.reset();
   probation_.NoteCached(std::nullopt).IgnoreError();
-  store_ = info.store;
-  const absl::StatusOr<Fd> lock = turn_.TryLock();
-  if (absl::Status status = lock.ok() ? Look() : lock.status(); !status.ok()) return status;
-  // Only a new cache file replaces a journal that this process may not read.
-  if (hints.is_journaled && journal_.IsForbidden()) skipped_file_ = seen_.number;
-  if (TipHolds(info, hints)) {
-    const bool is_unproven = !tip_.IsGood();
-    Hold({seen_, info.store, info.revision}, is_unproven);
-    if (!is_unproven) return absl::OkStatus();
-    return on_trial ? probation_.NoteCached(seen_.InProbationFile()) : MarkGood(info.revision);
+  store_ = update.info.store;
+  Lock lock(mutex_);
+  const bool is_replaced = noted_.has_value() && (noted_->digest != update.digest ||
+                                                  noted_->info.store != update.info.store);
+  if (is_replaced) {
+    std::vector<SnapshotSummary> held_before = std::move(update.info.held_before);
+    update = *noted_;
+    update.info.held_before = std::move(held_before);
+  } else if (noted_.has_value()) {
+    update.withdrawals = noted_->withdrawals;
+  } else {
+    unwritten_.Extend(std::exchange(update.changed, {}));
   }
-  if (IsBehindTip(info)) return absl::AlreadyExistsError("the disk cache has newer data");
-  if (LeavesWriteToOthers(lock->valid(), hints)) return WritePostponed();
+  const absl::Status status = Save(update, urgency, lock);
+  if (lock.owns_lock()) lock.unlock();
+  if (is_replaced) held_.reset();  // The caller's claims are for its own data.
+  if (status.ok()) RemoveOldFormat();
+  return status;
+}
+
+absl::Status CacheWriter::Save(const CacheUpdate& update, Urgency urgency, Lock& lock) {
+  const absl::StatusOr<CacheFiles> files = Look();
+  if (!files.ok()) return files.status();
+  may_have_old_format_ = files->HasOldFormat();
+  const absl::StatusOr<Relation> relation =
+      update.may_revoke ? AppendOrBegin(update) : tip_.RelationTo(OfferOf(update));
+  if (!relation.ok()) return relation.status();
+  if (*relation == Relation::kNewer) return CacheIsNewer();
+  const std::optional<GenerationContent> file = FileOfTip(*files);
+  const ChangeLog* const log = tip_.log();
+  const bool is_same = file.has_value() && *relation == Relation::kSame;
+  const bool is_saved = is_same && log->synced_changes() >= log->changes();
+  if (file.has_value() && !is_saved && urgency == Urgency::kNormal && HasAnotherJustWritten()) {
+    turn_.NoteWait();
+    return WritePostponed();
+  }
+  const uint64_t number = files->NewestNumber();
+  const bool is_pause = urgency == Urgency::kNormal && Now() < next_file_at_;
+  const uint64_t room = file.has_value() ? RoomInLog(*log, *file, update.may_revoke, is_pause) : 0;
+  // Revocations are appended whatever the room is, so their file is due once there is none.
+  const bool is_file_due = update.may_revoke && room == 0 && urgency == Urgency::kNormal;
+  const bool takes_step = room > 0 && *relation == Relation::kOneStepBefore && file.has_value() &&
+                          file->bytes >= kAppendableBytesMin;
+  if (takes_step || (is_same && !is_file_due)) {
+    const absl::Status status = AppendAndSync(update, number, std::min(room, kStepBytesMax), lock);
+    if (!absl::IsOutOfRange(status)) return status;
+  }
+  if (is_pause && !update.may_revoke) return WritePostponed();
+  const absl::Status status = SaveAsFile(update, *files, urgency, lock);
+  if (status.ok() || absl::IsAlreadyExists(status)) return status;
+  // The logs may lead to the data without the new file.
+  if (is_same) return AppendAndSync(update, number, 0, lock);
+  if (absl::IsAborted(status)) return status;
+  // With revocations, the files are unusable now, and take the space that the next one needs.
+  update.may_revoke ? Invalidate().IgnoreError() : RemoveUnusedLog();
+  return status;
+}
+
+absl::Status CacheWriter::SaveAsFile(const CacheUpdate& update, const CacheFiles& files,
+                                     Urgency urgency, Lock& lock) {
+  const absl::StatusOr<Fd> turn = turn_.TryLock();
+  if (!turn.ok()) return turn.status();
+  if (turn->valid()) {
+    // Leftovers may take the space that the new file needs.
+    for (const std::string& name : files.parts) unlink((place_.dir + "/" + name).c_str());
+  } else if (urgency != Urgency::kLastChance && turn_.IsAnotherWriting(files.parts)) {
+    return WritePostponed();
+  }
   const absl::Duration begun = Now();
-  const bool may_write_file = begun >= next_file_at_ || hints.urgency != Urgency::kNormal;
-  if (const auto record = EncodeStep(info, on_trial, hints, may_write_file)) {
-    const CachedId id = {seen_.number, seen_.step + 1, *hints.digest};
-    return AppendStep(*record, {id, info.store, info.revision}, on_trial);
-  }
-  if (!may_write_file) return WritePostponed();
-  // Leftovers may take the space that the new file needs. Without the lock, the file of another
-  // writer stays until this one is complete, so that two slow writers cannot undo each other's work
-  // for ever.
-  absl::Status status = lock->valid() ? Fence("") : absl::OkStatus();
-  if (status.ok()) status = WriteFile(records, info, on_trial);
+  const CacheTip::Offer offer = OfferOf(update);
+  const bool lacks_file =
+      tip_.log() != nullptr && tip_.log()->state().id.number > files.NewestNumber();
+  const absl::StatusOr<Relation> relation = Settle(update, tip_.BeginLog(offer, lacks_file));
+  if (!relation.ok()) return relation.status();
+  if (*relation == Relation::kNewer) return CacheIsNewer();
+  absl::Status status = WriteFile(offer, lock);
   next_file_at_ = Now() + std::min((Now() - begun) * kFilePauseFactor, kFilePauseMax);
   return status;
 }
 
-// Returns nullopt if the records need a new cache file, or if one is due.
-std::optional<std::string> CacheWriter::EncodeStep(const GenerationInfo& info, bool on_trial,
-                                                   const WriteHints& hints,
-                                                   bool may_write_file) const {
-  if (!tip_.file().has_value() || seen_.number == skipped_file_ || hints.changed == nullptr ||
-      hints.changed->before() != seen_.digest || hints.digest != hints.changed->after()) {
-    return std::nullopt;
+// `file` is the number of the cache file that the logs continue. Returns OutOfRange if the data
+// needs a step of more than `bytes_max`.
+absl::Status CacheWriter::AppendAndSync(const CacheUpdate& update, uint64_t file,
+                                        uint64_t bytes_max, Lock& lock) {
+  absl::Status status;
+  if (tip_.RelationTo(OfferOf(update)) == Relation::kOneStepBefore) {
+    // Whoever finds the step must also find that it is in probation.
+    const TrialGeneration named = {tip_.log()->state().id.number, update.digest};
+    if (update.on_trial) status = probation_.NoteCached(named);
+    if (status.ok()) status = Step("append");
+    if (!status.ok()) return status;
   }
-  const GenerationContent& file = *tip_.file();
-  const ChangeLog& log = tip_.log();
-  if (file.bytes < kAppendableBytesMin || file.header.store != info.store || !log.can_append() ||
-      log.newest().revision > info.revision) {
-    return std::nullopt;
+  const absl::StatusOr<Relation> relation = Settle(update, tip_.Append(OfferOf(update), bytes_max));
+  if (!relation.ok()) return relation.status();
+  if (*relation == Relation::kUnrelated) return absl::OutOfRangeError("the step is too large");
+  if (*relation == Relation::kNewer) return CacheIsNewer();
+  std::vector<uint64_t> chain = tip_.chain();
+  if (!std::ranges::contains(chain, file)) return WritePostponed();
+  std::erase_if(chain, [file](uint64_t number) { return number < file; });
+  const Mine mine = {tip_.log()->state().id, update.info.store, update.info.revision,
+                     update.may_revoke};
+  const bool is_unproven = !tip_.log()->state().is_good;
+  const uint32_t changes = tip_.log()->changes();
+  if (tip_.log()->synced_changes() < changes || chain.size() > 1) {
+    lock.unlock();
+    status = Step("sync log");
+    for (const uint64_t number : chain) status.Update(RecordLog(place_.PathOfLog(number)).Sync());
+    lock.lock();
+    // After a failed fsync, the kernel may have dropped the pages that later steps would build on.
+    if (!status.ok()) skipped_file_ = file;
+    if (status.ok()) status = tip_.Refresh();
+    if (!status.ok()) return status;
+    if (const ChangeLog* const log = tip_.log(); log != nullptr &&
+                                                 log->state().id.number == mine.id.number &&
+                                                 log->synced_changes() < changes) {
+      const int64_t now_ns = absl::ToInt64Nanoseconds(Now());
+      log->NoteSynced(changes, now_ns, update.info.held_before).IgnoreError();
+    }
   }
-  // During the pause after a cache file, the log may grow to the size of the file.
-  const uint64_t limit = file.file_bytes / (may_write_file ? kFileBytesPerLogByte : 1);
-  const uint64_t journal_bytes = journal_.Bytes();
-  const uint64_t used = log.bytes() + journal_bytes;
-  if (used >= limit || (may_write_file && journal_bytes >= kJournalBytesDue)) return std::nullopt;
-  const CachedStep step = {.id = {seen_.number, seen_.step + 1, *hints.digest},
-                           .revision = info.revision,
-                           .claim = StoreClaim(info.claim, options_.surroundings),
-                           .held_before = info.held_before};
-  return log.Encode(step, !on_trial, *hints.changed, hints.find,
-                    std::min(limit - used, kStepBytesMax));
+  lock.unlock();
+  own_sync_ = {mine.id.number, changes};
+  Hold(mine, is_unproven);
+  if (!is_unproven) return absl::OkStatus();
+  return update.on_trial ? probation_.NoteCached(mine.id.InProbationFile())
+                         : MarkGood(update.info.revision);
 }
 
-absl::Status CacheWriter::AppendStep(std::string_view record, const Mine& mine, bool on_trial) {
-  // Whoever finds the step must also find that it is in probation.
-  absl::Status status =
-      on_trial ? probation_.NoteCached(mine.id.InProbationFile()) : absl::OkStatus();
-  if (status.ok()) status = Step("append");
-  if (status.ok()) status = tip_.log().Append(record);
-  if (!status.ok()) return status;
-  last_held_ = seen_ = mine.id;
-  status = Step("sync log");
-  if (status.ok()) status = tip_.log().Sync();
-  // After a failed fsync, the kernel may have dropped the pages that later steps would build on.
-  if (!status.ok()) skipped_file_ = mine.id.number;
-  // This fails if another process was faster. If none was, no cache file that lacks the step can
-  // replace it later.
-  if (status.ok()) status = Fence("");
-  if (status.ok()) Hold(mine, on_trial);
-  return status;
+// Writes the cache file for the base of the newest log, to which every process can append
+// meanwhile. After an error, `lock` is held again.
+absl::Status CacheWriter::WriteFile(const CacheTip::Offer& offer, Lock& lock) {
+  const CacheUpdate& update = offer.update;
+  const CachedId id = {tip_.log()->state().id.number, 0, update.digest};
+  const Mine mine = {id, update.info.store, update.info.revision, update.may_revoke};
+  const bool is_good = !update.on_trial || tip_.log()->steps().front().is_good;
+  lock.unlock();
+  // Whoever finds the file must also find that it is in probation.
+  absl::Status status = is_good ? absl::OkStatus() : probation_.NoteCached(id.InProbationFile());
+  if (status.ok()) status = WriteRecords(offer, {place_.stem, id.number, is_good});
+  if (!status.ok()) {
+    lock.lock();
+    return status;
+  }
+  own_sync_ = {mine.id.number, 0};
+  Hold(mine, !is_good);
+  skipped_file_ = 0;
+  retention_.NoteIntact(mine.id.number);
+  std::set<uint64_t> in_probation;
+  for (const Mine& one : unproven_) in_probation.insert(one.id.number);
+  retention_.Prune(in_probation);
+  return absl::OkStatus();
 }
 
-absl::Status CacheWriter::WriteFile(RecordScan records, const GenerationInfo& info, bool on_trial) {
-  const GenerationName name{.stem = place_.stem, .number = seen_.number + 1, .good = !on_trial};
+// Each failed cache file would otherwise leave its log.
+void CacheWriter::RemoveUnusedLog() {
+  const absl::StatusOr<CacheFiles> files = tip_.List();
+  if (!files.ok() || tip_.log() == nullptr) return;
+  const CachedId id = tip_.log()->state().id;
+  if (id.step == 0 && id.number > files->NewestNumber())
+    unlink(place_.PathOfLog(id.number).c_str());
+}
+
+absl::Status CacheWriter::WriteRecords(const CacheTip::Offer& offer,
+                                       const GenerationName& name) const {
+  const GenerationInfo& info = offer.update.info;
   const GenerationHeader header{.number = name.number,
                                 .store = info.store,
                                 .revision = info.revision,
                                 .prefix = options_.prefix,
-                                .claim = StoreClaim(info.claim, options_.surroundings),
-                                .held_before = info.held_before};
+                                .claim = offer.claim,
+                                .held_before = info.held_before,
+                                .needs_log = offer.update.may_revoke};
   base::AtomicFileOptions file_options = LibraryFileOptions();
   file_options.before_step = options_.before_step;
-  auto file = base::AtomicFile::Create(UniqueName(place_.PathOf("part")), std::move(file_options));
+  auto file = base::AtomicFile::Create(place_.NewPathOfPart(), std::move(file_options));
   if (!file.ok()) return file.status();
   GiveToService(file->fd(), place_.PathOf(name));
-  const auto content = WriteGeneration(header, records, *file);
-  if (!content.ok()) return content.status();
-  const Mine mine{{name.number, 0, content->digest}, info.store, info.revision};
-  absl::Status status = file->Sync();
-  if (status.ok()) status = Fence(file->temporary());
-  // Whoever finds the file must also find that it is in probation.
-  if (status.ok() && on_trial) status = probation_.NoteCached(mine.id.InProbationFile());
-  if (!status.ok()) return status;
-  status = file->Commit(place_.PathOf(name));
-  // The file may have its name even after an error.
-  if (!absl::IsAborted(status)) last_held_ = mine.id;
-  if (!status.ok()) return status;
-  Hold(mine, on_trial);
-  Tidy(mine);
-  return absl::OkStatus();
+  absl::Status status = WriteGeneration(header, offer.update.scan, *file).status();
+  if (status.ok()) status = RecordLog(place_.PathOfLog(name.number)).Sync();
+  return status.ok() ? file->Commit(place_.PathOf(name)) : status;
 }
 
-void CacheWriter::Tidy(const Mine& written) {
-  skipped_file_ = 0;
-  retention_.NoteIntact(written.id.number);
-  const auto is_newest = [&] {
-    return Look().ok() && seen_.number == written.id.number && Step("trim").ok();
-  };
-  // If this fails, the next file tries again.
-  journal_.Trim({written.id.digest, written.store, written.revision}, is_newest).IgnoreError();
-  std::set<uint64_t> in_probation;
-  for (const Mine& mine : unproven_) in_probation.insert(mine.id.number);
-  retention_.Prune(in_probation);
+// Those files would get no further revocation. They are the fallback until newer data is good.
+void CacheWriter::RemoveOldFormat() {
+  if (!may_have_old_format_ || !has_good_data_) return;
+  const absl::StatusOr<CacheFiles> files = ListCacheFiles(place_.dir, place_.stem);
+  if (!files.ok() || (files->HasOldFormat() && IsEarlierReleaseRunning(place_.dir, *files))) return;
+  may_have_old_format_ = files->HasOldFormat() && !RemoveOldFiles(place_.dir, *files).ok();
 }
 
 absl::Status CacheWriter::NoteClaim(const GenerationInfo& info) {
   FollowFork();
   if (!held_.has_value() || info.store != held_->store || info.revision != held_->revision)
     return absl::OkStatus();
-  if (Now() < next_claim_at_) {
-    pending_claim_ = info;
-    return absl::OkStatus();
-  }
-  pending_claim_.reset();
-  next_claim_at_ = Now() + kClaimEvery;
-  const Mine held = *held_;
-  const absl::Status status = WriteClaim(info);
-  if (!NeedsRepair(held, info.is_journaled)) return status;
-  return absl::DataLossError("the disk cache has to be written again");
+  pending_claim_ = info;
+  if (Now() < next_claim_at_) return absl::OkStatus();
+  next_claim_at_ = Now() + kSharedWriteEvery;
+  const absl::Status status = WriteClaim(info, /*is_last=*/false);
+  if (status.ok()) RemoveOldFormat();
+  return status;
 }
 
-bool CacheWriter::NeedsRepair(const Mine& held, bool is_journaled) {
-  if (!tip_.file().has_value() || tip_.file()->header.store != held.store) return false;
-  if (is_journaled && journal_.IsForbidden()) return true;
-  // A process that lags and has no proof may have written older data, which would lose a
-  // revocation.
-  if (seen_.digest != held.id.digest)
-    return is_journaled && tip_.log().newest().revision < held.revision;
-  // No mark could be read behind a truncated record.
-  return !tip_.log().can_append() && !tip_.IsGood();
-}
-
-// The claim applies to the tip if that has the same records, whichever process wrote it.
-absl::Status CacheWriter::WriteClaim(const GenerationInfo& info) {
-  const std::optional<SideRecord> known = ReadClaimFile(place_);
-  const bool names_later_file = known.has_value() && known->generation.number > seen_.number;
-  if (absl::Status status = Look(/*quickly=*/!names_later_file); !status.ok()) return status;
-  if (!held_.has_value() || !tip_.file().has_value() || seen_.digest != held_->id.digest ||
-      tip_.file()->header.store != held_->store) {
-    return absl::OkStatus();
+// The claim applies to the newest data if that has the same records, whichever process wrote it.
+absl::Status CacheWriter::WriteClaim(const GenerationInfo& info, bool is_last) {
+  const Lock lock(mutex_);
+  const absl::Status outdated = absl::DataLossError("the disk cache has to be written again");
+  const absl::Status status = tip_.Refresh();
+  if (!held_.has_value() || (!status.ok() && !absl::IsPermissionDenied(status))) return status;
+  if (!status.ok() || tip_.log() == nullptr) return held_->may_revoke ? outdated : status;
+  const CachedState& tip = tip_.log()->state();
+  if (tip.store != held_->store) return absl::OkStatus();
+  if (tip.id.digest != held_->id.digest) {
+    // Another process has written a change, and not the later one that undid it.
+    const bool is_undone = tip.revision > held_->revision && tip.revision <= info.claim.revision;
+    const bool is_older =
+        tip.revision <= info.claim.revision || tip_.IsProvenAfter(info.claim, tip.claim);
+    return is_undone || (held_->may_revoke && is_older) ? outdated : absl::OkStatus();
   }
   const Surroundings& machine = options_.surroundings;
-  const SideRecord side{.generation = seen_.InClaimFile(),
-                        .claim = StoreClaim(info.claim, machine)};
-  if (known.has_value() && known->generation == side.generation &&
-      known->claim.claim.superseded == info.claim.superseded) {
+  const StoredClaim stored = StoreClaim(info.claim, machine);
+  if (tip.renewed.has_value() && tip.renewed->claim.superseded == info.claim.superseded) {
     const double slow = options_.max_clock_slow;
-    const Claim own = ClaimNow(side.claim, machine, slow, absl::InfinitePast());
-    const Claim other = ClaimNow(known->claim, machine, slow, absl::InfinitePast());
+    Claim own = ClaimNow(stored, machine, slow, absl::InfinitePast());
+    const Claim other = ClaimNow(*tip.renewed, machine, slow, absl::InfinitePast());
+    // Another process has just renewed it, and a slightly better one is not worth a write.
+    if (!is_last && SinceWritten(*tip.renewed, machine, slow) < kSharedWriteEvery)
+      own.extra += kSharedWriteEvery;
     if (&Better(own, other, machine.clock->Sample(), slow) == &other) return absl::OkStatus();
   }
-  const absl::Status status = Step("claim");
-  return status.ok() ? WriteClaimFile(place_, side) : status;
+  pending_claim_.reset();
+  const absl::Status step = Step("claim");
+  return step.ok() ? tip_.log()->RenewClaim(stored) : step;
 }
 
 absl::Status CacheWriter::MarkGood(const Mine& mine) {
-  GenerationName name{.stem = place_.stem, .number = mine.id.number};
-  const std::string from = place_.PathOf(name);
-  name.good = true;
   if (absl::Status status = Step("mark"); !status.ok()) return status;
-  if (mine.id.step != 0) {
-    auto file = ReadGenerationOutline(from);
-    if (absl::IsNotFound(file.status())) file = ReadGenerationOutline(place_.PathOf(name));
-    if (absl::IsNotFound(file.status())) return absl::OkStatus();
-    return file.ok() ? ChangeLog(from, *file).MarkGood(mine.id) : file.status();
+  if (mine.id.step == 0) {
+    const std::string from = place_.PathOf({place_.stem, mine.id.number, /*good=*/false});
+    const std::string to = place_.PathOf({place_.stem, mine.id.number, /*good=*/true});
+    if (rename(from.c_str(), to.c_str()) == 0) return SyncDirectory(place_.dir);
+    // It was pruned, marked by another process, or is not written yet.
+    if (errno != ENOENT) return DiskError("rename", from, errno);
   }
-  if (rename(from.c_str(), place_.PathOf(name).c_str()) == 0) return SyncDirectory(place_.dir);
-  // It was pruned, or marked by another process.
-  return errno == ENOENT ? absl::OkStatus() : DiskError("rename", from, errno);
+  const absl::StatusOr<ChangeLog> log = ChangeLog::Open(place_, mine.id.number);
+  if (absl::IsNotFound(log.status())) return absl::OkStatus();
+  return log.ok() ? log->MarkGood(mine.id) : log.status();
 }
 
 absl::Status CacheWriter::MarkGood(uint64_t revision) {
@@ -363,13 +492,14 @@ absl::Status CacheWriter::MarkGood(uint64_t revision) {
   };
   for (auto mine = unproven_.begin(); mine != unproven_.end(); ++mine) {
     if (!has_passed(*mine)) continue;
-    // A start needs only the newest good step of a change log.
+    // A start needs only the newest good step of a log.
     const auto next = std::next(mine);
     const bool is_replaced = mine->id.step != 0 && next != unproven_.end() &&
                              next->id.number == mine->id.number && has_passed(*next);
     absl::Status status = is_replaced ? absl::OkStatus() : MarkGood(*mine);
     if (status.ok()) status = probation_.ForgetCached(mine->id.InProbationFile());
     if (!status.ok()) return status;
+    has_good_data_ = true;
   }
   std::erase_if(unproven_, has_passed);
   return absl::OkStatus();

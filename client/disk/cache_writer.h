@@ -1,25 +1,25 @@
 // Puts the data that one process serves into the cache of its prefix, and keeps the claim and the
-// probation of that data up to date (docs/internals/disk-cache.md, "Writing" and "Sharing a
-// directory").
+// probation of that data up to date (docs/internals/disk-cache.md, "Writing").
 //
-// Only one thread at a time may use it. LastGood documents the methods that it has too.
+// One thread may call NoteChange while another calls the other methods. LastGood documents
+// the methods that it has too.
 #pragma once
 
 #include <sys/types.h>
 #include <unistd.h>
 
 #include <cstdint>
+#include <mutex>
 #include <optional>
-#include <string>
 #include <string_view>
+#include <utility>
 #include <vector>
 
 #include "absl/status/status.h"
+#include "absl/status/statusor.h"
 #include "absl/time/time.h"
 #include "client/disk/cache_directory.h"
 #include "client/disk/cache_tip.h"
-#include "client/disk/change_log.h"
-#include "client/disk/journal.h"
 #include "client/disk/last_good.h"
 #include "client/disk/probation_record.h"
 #include "client/disk/retention.h"
@@ -29,70 +29,87 @@ namespace holdfast::internal {
 
 class CacheWriter {
  public:
-  // The three arguments must outlive the writer.
-  CacheWriter(const LastGood::Options* options, ProbationRecord* probation, Journal* journal);
+  // Both arguments must outlive the writer.
+  CacheWriter(const LastGood::Options* options, ProbationRecord* probation)
+      : options_(*options), probation_(*probation) {}
   // Writes the last claim, except in a forked child.
   ~CacheWriter();
   CacheWriter(const CacheWriter&) = delete;
   CacheWriter& operator=(const CacheWriter&) = delete;
 
+  // Returns the state of the newest data in the logs, if there is any.
+  std::optional<CachedState> Newest();
+  // Writes data of an earlier release as a new cache file, with the age that it had.
+  absl::Status TakeOver(const CachedData& old);
   // Records that the process starts from this data.
   void NoteLoaded(const Loaded& loaded);
   // Records that the process could not start from this file, so that the next write replaces it.
   void NoteSkipped(uint64_t number) { skipped_file_ = number; }
-  // Forgets all cached data, which is about to be removed.
-  void Forget();
   // Drops what belongs to the parent, if this process is a forked child.
   void FollowFork();
 
-  absl::Status Write(RecordScan records, const GenerationInfo& info, bool on_trial,
-                     const WriteHints& hints);
+  absl::Status NoteChange(CacheUpdate update);
+  absl::Status Write(CacheUpdate update, Urgency urgency);
   absl::Status NoteClaim(const GenerationInfo& info);
   absl::Status MarkGood(uint64_t revision);
   void RemoveReplacedFiles() { retention_.RemoveReplaced(); }
+  absl::Status RemoveAll();
 
  private:
+  using Lock = std::unique_lock<std::mutex>;
+  using Relation = CacheTip::Relation;
+
   // Cached data that this process has loaded or written, or found to be what it serves.
   struct Mine {
     CachedId id;
     protocol::StoreId store = {};
     uint64_t revision = 0;
+    bool may_revoke = false;
   };
 
   absl::Duration Now() const;
   absl::Status Step(std::string_view name) const;
   void StartOverIfRemoved();
-  absl::Status Look(bool quickly = false);
-  bool IsBehindTip(const GenerationInfo& info) const;
-  bool TipHolds(const GenerationInfo& info, const WriteHints& hints);
-  bool LeavesWriteToOthers(bool has_lock, const WriteHints& hints);
-  absl::Status Fence(std::string_view own_part);
-  std::optional<std::string> EncodeStep(const GenerationInfo& info, bool on_trial,
-                                        const WriteHints& hints, bool may_write_file) const;
-  absl::Status AppendStep(std::string_view record, const Mine& mine, bool on_trial);
-  absl::Status WriteFile(RecordScan records, const GenerationInfo& info, bool on_trial);
+  CacheTip::Offer OfferOf(const CacheUpdate& update) const;
+  absl::StatusOr<Relation> Settle(const CacheUpdate& update, absl::StatusOr<Relation> relation);
+  absl::StatusOr<Relation> AppendOrBegin(const CacheUpdate& update);
+  absl::Status Invalidate();
+  absl::StatusOr<CacheFiles> Look();
+  std::optional<GenerationContent> FileOfTip(const CacheFiles& files) const;
+  bool HasAnotherJustWritten() const;
+  absl::Status Save(const CacheUpdate& update, Urgency urgency, Lock& lock);
+  absl::Status SaveAsFile(const CacheUpdate& update, const CacheFiles& files, Urgency urgency,
+                          Lock& lock);
+  absl::Status AppendAndSync(const CacheUpdate& update, uint64_t file, uint64_t bytes_max,
+                             Lock& lock);
+  absl::Status WriteFile(const CacheTip::Offer& offer, Lock& lock);
+  void RemoveUnusedLog();
+  absl::Status WriteRecords(const CacheTip::Offer& offer, const GenerationName& name) const;
   void Hold(const Mine& mine, bool is_unproven);
-  void Tidy(const Mine& written);
-  bool NeedsRepair(const Mine& held, bool is_journaled);
-  absl::Status WriteClaim(const GenerationInfo& info);
+  void RemoveOldFormat();
+  absl::Status WriteClaim(const GenerationInfo& info, bool is_last);
   absl::Status MarkGood(const Mine& mine);
 
   const LastGood::Options& options_;
   ProbationRecord& probation_;
-  Journal& journal_;
   const CachePlace place_{options_.dir, CacheStem(options_.prefix)};
-  CacheTip tip_{place_, options_.prefix};
+
+  std::mutex mutex_;  // Guards the next three members. It is released while data is synced.
+  CacheTip tip_{&place_, &options_};
+  std::optional<CacheUpdate> noted_;  // The last argument of NoteChange.
+  ChangedKeys unwritten_;             // Since data that the logs have or have passed.
+
   WriteTurn turn_{place_, options_.surroundings.clock};
   Retention retention_{place_, options_.prefix, options_.keep_generations, options_.before_step};
   pid_t pid_ = getpid();
-
-  CachedId seen_;               // The newest cached data at the last look.
-  CachedId last_held_;          // The last value of `held_`.
   std::optional<Mine> held_;    // The cached data that is being served, if there is any.
   std::vector<Mine> unproven_;  // The oldest comes first.
   protocol::StoreId store_;     // The store whose data is being served.
-  bool knows_step_ = false;     // False while `seen_` has only the number of the file.
-  uint64_t skipped_file_ = 0;   // Nothing is appended to this file.
+  // The number of the log and its synced changes when this process last loaded or saved data.
+  std::optional<std::pair<uint64_t, uint32_t>> own_sync_;
+  uint64_t skipped_file_ = 0;  // No data counts as saved that needs this file.
+  bool has_good_data_ = false;
+  bool may_have_old_format_ = true;
   absl::Duration next_file_at_ = -absl::InfiniteDuration();
   absl::Duration next_claim_at_ = -absl::InfiniteDuration();
   std::optional<GenerationInfo> pending_claim_;

@@ -1,171 +1,325 @@
 #include "client/disk/change_log.h"
 
 #include <algorithm>
-#include <utility>
+#include <iterator>
 
+#include "base/crc32c.h"
+#include "base/rng.h"
 #include "client/disk/byte_codec.h"
-#include "client/disk/cache_directory.h"
 #include "client/disk/entry_codec.h"
 
 namespace holdfast::internal {
 namespace {
 
-// The first byte of a record.
+// The tag of a base, which is "hf-log-1". The other records have the random tag that the base
+// names, so that no value of a user can pass for a record.
+constexpr uint64_t kBaseTag = 0x68662d6c6f672d31;
+// The first byte of those records.
 constexpr uint8_t kStepRecord = 'S';
+constexpr uint8_t kClaimRecord = 'C';
 constexpr uint8_t kGoodRecord = 'G';
-// The first byte of each change in a step.
-constexpr uint8_t kDeletedKey = 0;
-constexpr uint8_t kPlainRecord = 1;
-constexpr uint8_t kRecordWithAttributes = 2;
-// Stands in place of the index of a summary in the step before.
-constexpr uint8_t kNewSummary = 0xff;
+constexpr uint8_t kSyncRecord = 'Y';
+constexpr uint8_t kEndRecord = 'E';
+// The flags of a base or a step.
+constexpr uint8_t kIsGoodFlag = 1;
+constexpr uint8_t kMayRevokeFlag = 2;
+// A write that is interrupted leaves the other one of them.
+constexpr size_t kClaimSlots = 2;
 
-bool VisitStepChanges(ByteDecoder in, const ChangeLog::Visitor& visit) {
-  while (in.ok() && !in.at_end()) {
-    const uint8_t kind = in.U8();
-    if (kind > kRecordWithAttributes) return false;
-    const EntryView record = kind == kDeletedKey ? EntryView{.key = in.Text()}
-                                                 : DecodeEntry(in, kind == kRecordWithAttributes);
-    if (in.ok() && visit) visit(record.key, kind == kDeletedKey ? nullptr : &record);
+// The fields that a base and a step have in common.
+void EncodeData(const CachedState& data, ByteEncoder& out) {
+  out.U8((data.is_good ? kIsGoodFlag : 0) | (data.may_revoke ? kMayRevokeFlag : 0));
+  out.U64(data.store.cluster_id);
+  out.U64(data.store.incarnation);
+  out.U64(data.revision);
+  out.Digest(data.id.digest);
+  Encode(data.claim, out);
+  out.U64(data.withdrawn_until);
+  for (const WithdrawnKeys* const keys : {&data.withdrawn, &data.enforced}) {
+    out.U32(static_cast<uint32_t>(keys->size()));
+    for (const std::string& key : *keys) out.Text(key);
   }
-  return in.ok();
+}
+
+CachedState DecodeData(ByteDecoder& in) {
+  CachedState data;
+  const uint8_t flags = in.U8();
+  data.is_good = (flags & kIsGoodFlag) != 0;
+  data.may_revoke = (flags & kMayRevokeFlag) != 0;
+  data.store = {in.U64(), in.U64()};
+  data.revision = in.U64();
+  data.id.digest = in.Digest();
+  data.claim = DecodeStoredClaim(in);
+  data.withdrawn_until = in.U64();
+  for (WithdrawnKeys* const keys : {&data.withdrawn, &data.enforced}) {
+    for (uint32_t left = in.U32(); left > 0 && in.ok(); --left) keys->emplace(in.Text());
+  }
+  return data;
+}
+
+// The fields of a step before its changed keys.
+struct StepHead {
+  ChangedKeys::Order order;
+  protocol::RecordDigest before;
+  uint64_t since;
+  CachedState data;
+};
+
+StepHead DecodeStepHead(ByteDecoder& in) {
+  return {static_cast<ChangedKeys::Order>(in.U8()), in.Digest(), in.U64(), DecodeData(in)};
+}
+
+WithdrawnKeys KeysMissingIn(const WithdrawnKeys& known, const Withdrawals::Keys& keys) {
+  WithdrawnKeys missing;
+  if (keys != nullptr)
+    std::ranges::set_difference(*keys, known, std::inserter(missing, missing.end()));
+  return missing;
+}
+
+// Identifies a summary, whatever its `ago` is.
+uint32_t ChecksumOf(SnapshotSummary summary) {
+  summary.ago = {};
+  ByteEncoder out;
+  EncodeHeld({std::move(summary)}, out);
+  return base::Crc32c(out.bytes());
 }
 
 }  // namespace
 
-TrialGeneration CachedId::InClaimFile() const {
-  TrialGeneration id = InProbationFile();
-  if (step != 0) id.digest.Add(protocol::DigestOfContent("step", std::to_string(step)));
-  return id;
-}
-
-// A writer keeps the log below the size of the cache file. The rest of the limit is for marks.
-ChangeLog::ChangeLog(const std::string& file_path, const GenerationContent& file)
-    : log_(ChangeLogPathOf(file_path), file.file_bytes + kRecordLogBytesMax),
-      header_crc_(file.header_crc),
-      newest_{{file.header.number, 0, file.digest},
-              file.header.revision,
-              file.header.claim,
-              file.header.held_before},
-      latest_wall_(file.header.claim.wall.now) {}
-
-void ChangeLog::ReadOn(uint32_t last_step, const Visitor& visit) {
-  const absl::StatusOr<RecordLog::End> end = log_.Scan(offset_, [&](std::string_view record) {
-    if (!Take(record, last_step, visit)) return false;
-    offset_ += RecordLog::kHeadBytes + record.size();
-    return true;
+absl::StatusOr<ChangeLog> ChangeLog::Open(const CachePlace& place, uint64_t number) {
+  absl::StatusOr<LogFile> file = LogFile::Open(place.PathOfLog(number), /*create=*/false);
+  if (!file.ok()) return file.status();
+  ChangeLog log(*std::move(file));
+  const absl::Status status = log.file_.Scan(kBaseTag, 0, [&](std::string_view record, auto at) {
+    ByteDecoder in(record);
+    log.tag_ = in.U64();
+    log.state_ = DecodeData(in);
+    if (!in.at_end()) log.state_.dated = DecodeStoredClaim(in);
+    if (in.ok()) log.offset_ = at + LogFile::kHeadBytes + record.size();
+    return false;
   });
-  can_append_ = end.ok() && end->intact;
-  health_ =
-      end.ok() && end->damaged ? absl::DataLossError("its change log is damaged") : end.status();
+  if (!status.ok()) return status;
+  if (log.offset_ == 0) return absl::NotFoundError("its log has no base");
+  log.state_.id.number = number;
+  log.base_store_ = log.state_.store;
+  log.base_digest_ = log.state_.id.digest;
+  log.state_.latest_wall = log.state_.claim.wall.now;
+  log.synced_at_ns_ = log.state_.claim.written.boot_ns;
+  log.steps_ = {{.is_good = log.state_.is_good}};
+  return log;
 }
 
-bool ChangeLog::Take(std::string_view record, uint32_t last_step, const Visitor& visit) {
-  ByteDecoder in(record);
-  const uint8_t kind = in.U8();
-  // The record may be left over from an earlier cache file with the same number.
-  if (in.U32() != header_crc_) return in.ok();
-  const uint32_t step = in.U32();
-  if (kind == kGoodRecord && in.ok() && step > 0 && step <= newest_.id.step) NoteGood(step);
-  // A later release may add other kinds.
-  if (kind != kStepRecord) return in.ok();
-  const protocol::RecordDigest before = in.Digest();
-  if (step != newest_.id.step + 1 || before != newest_.id.digest || step > last_step)
-    return in.ok();
-  CachedStep next{.id = {newest_.id.number, step, in.Digest()}, .revision = in.U64()};
-  const bool is_good = in.U8() != 0;
-  next.claim = DecodeStoredClaim(in);
-  ByteDecoder summaries(in.Text());
-  if (!VisitStepChanges(in, nullptr) || !TakeSummaries(summaries, &next.held_before)) return false;
-  if (visit) VisitStepChanges(in, visit);
-  if (newest_.claim.wall.synchronized) last_dated_ = std::move(newest_.claim);
-  latest_wall_ = std::max(latest_wall_, next.claim.wall.now);
-  newest_ = std::move(next);
-  is_good_.push_back(false);
-  if (is_good) NoteGood(step);
+absl::Status ChangeLog::Create(const CachePlace& place, const CachedState& base) {
+  const auto file = LogFile::Open(place.PathOfLog(base.id.number), /*create=*/true);
+  if (!file.ok()) return file.status();
+  ByteEncoder out;
+  out.U64(base::RandomSeed());
+  EncodeData(base, out);
+  if (base.dated.has_value() && !base.claim.wall.synchronized) Encode(*base.dated, out);
+  return file->Append(kBaseTag, out.bytes());
+}
+
+bool ChangeLog::Continue(const CachedState& before) {
+  if (!HasBase(before.store, before.id.digest)) return false;
+  state_.latest_wall = std::max(state_.latest_wall, before.latest_wall);
+  state_.held_before = before.held_before;
+  state_.held_at = before.held_at;
+  steps_.front().is_good = state_.is_good = state_.is_good || before.is_good;
   return true;
 }
 
-void ChangeLog::NoteGood(uint32_t step) {
-  is_good_[step] = true;
-  newest_good_ = std::max(newest_good_, step);
-}
-
-const StoredClaim* ChangeLog::dated_claim() const {
-  if (newest_.claim.wall.synchronized) return &newest_.claim;
-  return last_dated_.has_value() ? &*last_dated_ : nullptr;
-}
-
-// A summary takes up to 4 KiB and rarely changes, so a step refers to those of the step before.
-void ChangeLog::EncodeSummaries(const std::vector<SnapshotSummary>& summaries,
-                                ByteEncoder& out) const {
-  const std::vector<SnapshotSummary>& known = newest_.held_before;
-  for (const SnapshotSummary& summary : summaries) {
-    const auto same = std::ranges::find_if(known, [&summary](const SnapshotSummary& other) {
-      return other.keys == summary.keys && other.bytes == summary.bytes &&
-             other.trusted == summary.trusted && other.sample == summary.sample;
-    });
-    if (same == known.end()) {
-      out.U8(kNewSummary);
-      EncodeHeld({summary}, out);
-    } else {
-      out.U8(static_cast<uint8_t>(same - known.begin()));
-      out.Length(summary.ago);
+// The claims at the end are read again each time, because they are overwritten in place.
+absl::Status ChangeLog::ReadOn(uint32_t last_step) {
+  claim_slots_.clear();
+  return file_.Scan(tag_, offset_, [&](std::string_view record, uint64_t offset) {
+    ByteDecoder in(record);
+    const uint8_t kind = in.U8();
+    if (kind == kClaimRecord) {
+      TakeClaim(in, {.offset = offset, .bytes = record.size()});
+      return true;
     }
-  }
-}
-
-bool ChangeLog::TakeSummaries(ByteDecoder& in, std::vector<SnapshotSummary>* summaries) const {
-  while (!in.at_end()) {
-    const uint8_t index = in.U8();
-    if (summaries->size() == kSummariesMax) return false;
-    if (index == kNewSummary) {
-      std::vector<SnapshotSummary> one = DecodeHeld(in);
-      if (one.size() != 1) return false;
-      summaries->push_back(std::move(one.front()));
-    } else {
-      if (index >= newest_.held_before.size()) return false;
-      summaries->emplace_back(newest_.held_before[index]).ago = in.Length();
+    claim_slots_.clear();
+    offset_ = offset + LogFile::kHeadBytes + record.size();
+    if (kind == kGoodRecord) {
+      if (const uint32_t step = in.U32(); step < steps_.size()) steps_[step].is_good = true;
+      state_.is_good = steps_.back().is_good;
     }
-  }
-  return in.ok();
+    if (is_past_last_step_) return true;
+    if (kind == kSyncRecord) TakeSync(in);
+    if (next_ != 0) return true;
+    if (kind == kStepRecord && !is_damaged_) TakeStep(in, offset, last_step);
+    // An end does not count if a power cut has taken a change before it.
+    if (kind == kEndRecord && (in.U32() <= changes_ || is_damaged_))
+      next_ = std::max(in.U64(), state_.id.number + 1);
+    return true;
+  });
 }
 
-std::optional<std::string> ChangeLog::Encode(const CachedStep& step, bool is_good,
-                                             const ChangedKeys& changed, const RecordFinder& find,
-                                             uint64_t bytes_max) const {
+void ChangeLog::TakeStep(ByteDecoder& in, uint64_t offset, uint32_t last_step) {
+  auto [order, before, since, data] = DecodeStepHead(in);
+  if (!in.ok()) return;
+  const bool is_exact = before == state_.id.digest;
+  const bool is_forward = order == ChangedKeys::Order::kForward;
+  const bool is_later = data.store == state_.store && data.revision > state_.revision;
+  const bool follows = is_forward ? is_later && (is_exact || since <= state_.revision) : is_exact;
+  if (follows) {
+    is_past_last_step_ = state_.id.step == last_step;
+    if (is_past_last_step_) return;
+    steps_.push_back({offset, is_exact ? ChangedKeys::kNoRevision : since, data.is_good});
+    if (order == ChangedKeys::Order::kOtherHistory || data.revision >= state_.withdrawn_until)
+      state_.EndWithdrawals();
+    // Only a step without a usable time needs it.
+    const bool needs_date = is_forward && !data.claim.wall.synchronized;
+    state_.dated = needs_date ? state_.DatedFor(data.revision) : std::nullopt;
+    state_.id = {state_.id.number, state_.id.step + 1, data.id.digest};
+    state_.store = data.store;
+    state_.revision = data.revision;
+    state_.is_good = data.is_good;
+    state_.may_revoke = data.may_revoke;
+    state_.latest_wall = std::max(state_.latest_wall, data.claim.wall.now);
+    state_.claim = std::move(data.claim);
+    state_.renewed.reset();
+    claim_sequence_ = 0;
+  }
+  // The withdrawals also hold if another process has written later data first.
+  const bool withdraws = data.store == state_.store && data.withdrawn_until > state_.revision;
+  if (withdraws) {
+    state_.withdrawn.merge(data.withdrawn);
+    state_.enforced.merge(data.enforced);
+    state_.withdrawn_until = std::max(state_.withdrawn_until, data.withdrawn_until);
+  }
+  state_.may_revoke = state_.may_revoke || data.may_revoke;
+  if (follows || withdraws) ++changes_;
+}
+
+void ChangeLog::TakeClaim(ByteDecoder& in, ClaimSlot slot) {
+  const CachedId id = {state_.id.number, in.U32(), in.Digest()};
+  slot.sequence = in.U64();
+  StoredClaim claim = DecodeStoredClaim(in);
+  if (!in.ok() || id != state_.id) return;
+  claim_slots_.push_back(slot);
+  if (slot.sequence < claim_sequence_) return;
+  claim_sequence_ = slot.sequence;
+  state_.latest_wall = std::max(state_.latest_wall, claim.wall.now);
+  state_.renewed = std::move(claim);
+}
+
+void ChangeLog::TakeSync(ByteDecoder& in) {
+  synced_changes_ = std::max(synced_changes_, in.U32());
+  is_damaged_ = is_damaged_ || synced_changes_ > changes_;
+  synced_at_ns_ = in.I64();
+  std::vector<SnapshotSummary> held = DecodeHeld(in);
+  while (in.ok() && !in.at_end()) {
+    const auto known = std::ranges::find(state_.held_before, in.U32(), ChecksumOf);
+    const absl::Duration ago = in.Length();
+    if (known != state_.held_before.end()) held.emplace_back(*known).ago = ago;
+  }
+  if (held.size() > kSummariesMax) held.clear();
+  std::ranges::stable_sort(held, std::greater(), &SnapshotSummary::ago);
+  state_.held_before = std::move(held);
+  state_.held_at = state_.claim;
+}
+
+absl::Status ChangeLog::VisitChanges(Visitor visit) const {
+  if (steps_.size() == 1) return absl::OkStatus();
+  uint32_t step = 1;
+  return file_.Scan(tag_, steps_[step].offset, [&](std::string_view record, uint64_t offset) {
+    if (offset != steps_[step].offset) return true;
+    ByteDecoder in(record.substr(1));
+    DecodeStepHead(in);
+    DecodeChanges(in, [&](auto key, const EntryView* entry) { visit(step, key, entry); });
+    return ++step < steps_.size();
+  });
+}
+
+bool ChangeLog::LacksWithdrawalsOf(const CacheUpdate& update) const {
+  if (update.may_revoke && !state_.may_revoke) return true;
+  const Withdrawals& own = update.withdrawals;
+  return own.until > state_.revision && (own.until > state_.withdrawn_until ||
+                                         !KeysMissingIn(state_.withdrawn, own.withdrawn).empty() ||
+                                         !KeysMissingIn(state_.enforced, own.enforced).empty());
+}
+
+std::optional<std::string> ChangeLog::EncodeStep(const CacheUpdate& update,
+                                                 const StoredClaim& claim,
+                                                 const ChangedKeys* changed,
+                                                 uint64_t bytes_max) const {
+  const ChangedKeys none(update.digest);
+  const ChangedKeys& keys = changed != nullptr ? *changed : none;
   ByteEncoder out;
   out.U8(kStepRecord);
-  out.U32(header_crc_);
-  out.U32(step.id.step);
-  out.Digest(newest_.id.digest);
-  out.Digest(step.id.digest);
-  out.U64(step.revision);
-  out.U8(is_good ? 1 : 0);
-  internal::Encode(step.claim, out);
-  ByteEncoder summaries;
-  EncodeSummaries(step.held_before, summaries);
-  out.Text(summaries.bytes());
-  for (const std::string& key : changed.keys()) {
+  out.U8(static_cast<uint8_t>(keys.order()));
+  out.Digest(keys.before());
+  out.U64(keys.since());
+  EncodeData({.id = {.digest = update.digest},
+              .store = update.info.store,
+              .revision = changed != nullptr ? update.info.revision : 0,
+              .is_good = !update.on_trial,
+              .may_revoke = update.may_revoke,
+              .claim = claim,
+              .withdrawn = KeysMissingIn(state_.withdrawn, update.withdrawals.withdrawn),
+              .enforced = KeysMissingIn(state_.enforced, update.withdrawals.enforced),
+              .withdrawn_until = update.withdrawals.until},
+             out);
+  for (const std::string& key : keys.keys()) {
     if (out.size() > bytes_max) break;
-    if (const std::optional<EntryView> record = find(key)) {
-      out.U8(HasAttributes(*record) ? kRecordWithAttributes : kPlainRecord);
-      EncodeEntry(*record, HasAttributes(*record), out);
-    } else {
-      out.U8(kDeletedKey);
-      out.Text(key);
-    }
+    EncodeChange(key, update.find(key), out);
   }
-  if (RecordLog::kHeadBytes + out.size() > bytes_max) return std::nullopt;
+  if (LogFile::kHeadBytes + out.size() > bytes_max) return std::nullopt;
   return out.Take();
+}
+
+// The log of an idle prefix does not grow, because a claim replaces the last but one.
+absl::Status ChangeLog::RenewClaim(const StoredClaim& claim) const {
+  ByteEncoder out;
+  out.U8(kClaimRecord);
+  out.U32(state_.id.step);
+  out.Digest(state_.id.digest);
+  out.U64(claim_sequence_ + 1);
+  Encode(claim, out);
+  std::vector<ClaimSlot> slots = claim_slots_;
+  std::erase_if(slots, [&out](const ClaimSlot& slot) { return slot.bytes != out.size(); });
+  if (slots.size() < kClaimSlots) return Append(out.bytes());
+  const uint64_t oldest = std::ranges::min(slots, {}, &ClaimSlot::sequence).offset;
+  return file_.Overwrite(oldest, tag_, out.bytes());
 }
 
 absl::Status ChangeLog::MarkGood(const CachedId& id) const {
   ByteEncoder out;
   out.U8(kGoodRecord);
-  out.U32(header_crc_);
   out.U32(id.step);
-  return log_.Append(out.bytes());
+  return Append(out.bytes());
+}
+
+// A summary takes up to 4 KiB and rarely changes, so the record refers to those of the last one.
+absl::Status ChangeLog::NoteSynced(uint32_t changes, int64_t now_ns,
+                                   const std::vector<SnapshotSummary>& held_before) const {
+  std::vector<SnapshotSummary> added;
+  ByteEncoder known;
+  for (const SnapshotSummary& summary : held_before) {
+    if (const uint32_t checksum = ChecksumOf(summary);
+        std::ranges::contains(state_.held_before, checksum, ChecksumOf)) {
+      known.U32(checksum);
+      known.Length(summary.ago);
+    } else {
+      added.push_back(summary);
+    }
+  }
+  ByteEncoder out;
+  out.U8(kSyncRecord);
+  out.U32(changes);
+  out.I64(now_ns);
+  EncodeHeld(added, out);
+  out.Raw(known.bytes());
+  return Append(out.bytes());
+}
+
+absl::Status ChangeLog::End(uint64_t next) const {
+  ByteEncoder out;
+  out.U8(kEndRecord);
+  out.U32(changes_);
+  out.U64(next);
+  return Append(out.bytes());
 }
 
 }  // namespace holdfast::internal

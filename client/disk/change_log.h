@@ -1,109 +1,114 @@
-// The change log of one cache file: the file STEM.NUMBER.changes, to which later versions of the
-// data are appended (docs/internals/disk-cache.md, "The change log"). Each step says everything
-// that a new cache file would say, but has only the records that differ from the step before.
+// The log of one cache file (docs/internals/disk-cache.md, "The log"). It begins with its base,
+// which describes the data of the cache file. Each step leads to later data, and carries the claim
+// for that data.
 //
-// Any process may append without a lock. A step names the cache file and the step that it follows,
-// so one that comes too late is ignored. Only one thread at a time may use a ChangeLog.
+// Every record says to which data it applies, and all readers ignore one that has come too late.
+// Any process may therefore append at any time, and then reads what has become of its record.
+// Only one thread at a time may use a ChangeLog.
 #pragma once
 
 #include <cstddef>
 #include <cstdint>
-#include <functional>
-#include <limits>
 #include <optional>
 #include <string>
 #include <string_view>
+#include <utility>
 #include <vector>
 
+#include "absl/functional/function_ref.h"
 #include "absl/status/status.h"
-#include "absl/time/time.h"
+#include "absl/status/statusor.h"
+#include "client/disk/cache_directory.h"
+#include "client/disk/cached_state.h"
 #include "client/disk/changed_keys.h"
-#include "client/disk/generation_file.h"
-#include "client/disk/record_log.h"
-#include "client/disk/snapshot_summary.h"
-#include "client/disk/stored_claim.h"
-#include "client/disk/trial_file.h"
-#include "holdfast/entry.h"
-#include "protocol/record_digest.h"
+#include "client/disk/log_file.h"
 
 namespace holdfast::internal {
 
-// Identifies the data of a cache file after some steps of its change log.
-struct CachedId {
-  uint64_t number = 0;  // The number of the cache file.
-  uint32_t step = 0;    // 0 stands for the file itself.
-  protocol::RecordDigest digest = {};
-  friend bool operator==(const CachedId&, const CachedId&) = default;
-
-  TrialGeneration InProbationFile() const { return {number, digest}; }
-  // For a step, this never equals the id of the file itself, even if the records do. A release that
-  // knows no change log thus never takes the step's claim.
-  TrialGeneration InClaimFile() const;
-};
-
-// What the header of a cache file says about its data, for any step.
-struct CachedStep {
-  CachedId id = {};
-  uint64_t revision = 0;
-  StoredClaim claim = {};
-  std::vector<SnapshotSummary> held_before = {};  // `ago` is as of the time of writing.
-};
-
 class ChangeLog {
  public:
-  static constexpr uint32_t kAllSteps = std::numeric_limits<uint32_t>::max();
-  // Receives a key and its new record, which is null for a deletion. The views last for the call.
-  using Visitor = std::function<void(std::string_view key, const EntryView* record)>;
+  struct Step {
+    uint64_t offset = 0;
+    // The step also removes each record of a later revision than this, unless it lists the key.
+    uint64_t keeps_up_to = ChangedKeys::kNoRevision;
+    bool is_good = false;
+  };
 
-  // `file` is what was read from the cache file at `file_path`. The log is not read yet.
-  ChangeLog(const std::string& file_path, const GenerationContent& file);
+  // Reads the base of the log `number`. Returns NotFound if the file or its base is missing.
+  static absl::StatusOr<ChangeLog> Open(const CachePlace& place, uint64_t number);
+  // Gives the log `base.id.number` this base, unless another process has been faster.
+  static absl::Status Create(const CachePlace& place, const CachedState& base);
 
-  // Reads what was appended since the last call, and gives `visit` the changes up to `last_step`.
-  // Stops at the first record that is truncated or corrupt.
-  void ReadOn(uint32_t last_step = kAllSteps, const Visitor& visit = nullptr);
+  // Returns true if the base has the data of `before`, and then takes over what it does not store.
+  // Call it before ReadOn.
+  bool Continue(const CachedState& before);
+  // Reads what was appended since the last call, but no step after `last_step`.
+  absl::Status ReadOn(uint32_t last_step = kAllSteps);
 
-  // The remaining methods describe what ReadOn has found.
-  const CachedStep& newest() const { return newest_; }
-  // Returns true if the step has passed its probation. For step 0, the name of the file says that.
-  bool IsGood(uint32_t step) const { return is_good_[step]; }
-  // Returns the newest step that has passed its probation, or 0.
-  uint32_t newest_good() const { return newest_good_; }
-  // Returns the newest claim that was written while the wall clock was synchronized.
-  const StoredClaim* dated_claim() const;
-  absl::Time latest_wall() const { return latest_wall_; }
-  // Returns an error if the log is corrupt or unreadable, but not if it is only truncated.
-  const absl::Status& health() const { return health_; }
-  // Returns false if the log does not end with a whole record, so that no further one can be read.
-  bool can_append() const { return can_append_; }
+  // These describe what ReadOn has found.
+  const CachedState& state() const { return state_; }
+  bool HasBase(const protocol::StoreId& store, const protocol::RecordDigest& digest) const {
+    return base_store_ == store && base_digest_ == digest;
+  }
+  const std::vector<Step>& steps() const { return steps_; }  // The base is step 0.
+  // Returns the number of the log that continues this one, or 0 while this one takes steps.
+  uint64_t next() const { return next_; }
+  // Returns true if a record is missing that was synced.
+  bool is_damaged() const { return is_damaged_; }
   uint64_t bytes() const { return offset_; }
+  // These count the steps and withdrawals: all of them, and those that are known to be synced.
+  uint32_t changes() const { return changes_; }
+  uint32_t synced_changes() const { return synced_changes_; }
+  // Returns when the log was last synced or created, by the BOOTTIME of the process that did it.
+  int64_t synced_at_ns() const { return synced_at_ns_; }
+  // Visits each changed key with its new record, which is null for a deletion.
+  using Visitor = absl::FunctionRef<void(uint32_t step, std::string_view key, const EntryView*)>;
+  absl::Status VisitChanges(Visitor visit) const;
+  // Returns true if `update` has withdrawals, or a `may_revoke`, that state() lacks.
+  bool LacksWithdrawalsOf(const CacheUpdate& update) const;
 
-  // Returns the record for a step after newest(), or nullopt if that is larger than `bytes_max`.
-  // `find` returns the step's record of each changed key.
-  std::optional<std::string> Encode(const CachedStep& step, bool is_good,
-                                    const ChangedKeys& changed, const RecordFinder& find,
-                                    uint64_t bytes_max) const;
-  // These do not sync the log, and do not change what the other methods return.
-  absl::Status Append(std::string_view record) const { return log_.Append(record); }
+  // Returns the record that leads to `update`, or nullopt if that is larger than `bytes_max`. If
+  // `changed` is null, it has only what LacksWithdrawalsOf is about.
+  std::optional<std::string> EncodeStep(const CacheUpdate& update, const StoredClaim& claim,
+                                        const ChangedKeys* changed, uint64_t bytes_max) const;
+  // These do not sync, and do not change what the other methods return.
+  absl::Status Append(std::string_view step) const { return file_.Append(tag_, step); }
+  absl::Status RenewClaim(const StoredClaim& claim) const;
   absl::Status MarkGood(const CachedId& id) const;
-  absl::Status Sync() const { return log_.Sync(); }
+  absl::Status NoteSynced(uint32_t changes, int64_t now_ns,
+                          const std::vector<SnapshotSummary>& held_before) const;
+  absl::Status End(uint64_t next) const;
+
+  LogFile& file() { return file_; }
 
  private:
-  // Returns false if the record is malformed.
-  bool Take(std::string_view record, uint32_t last_step, const Visitor& visit);
-  bool TakeSummaries(ByteDecoder& in, std::vector<SnapshotSummary>* summaries) const;
-  void EncodeSummaries(const std::vector<SnapshotSummary>& summaries, ByteEncoder& out) const;
-  void NoteGood(uint32_t step);
+  // A claim that only other claims follow.
+  struct ClaimSlot {
+    uint64_t offset = 0;
+    size_t bytes = 0;
+    uint64_t sequence = 0;
+  };
 
-  const RecordLog log_;
-  const uint32_t header_crc_;
-  CachedStep newest_;
-  std::vector<bool> is_good_ = {false};
-  uint32_t newest_good_ = 0;
-  std::optional<StoredClaim> last_dated_;  // Of a step before newest_.
-  absl::Time latest_wall_;
-  absl::Status health_;
-  bool can_append_ = true;
-  uint64_t offset_ = 0;
+  explicit ChangeLog(LogFile file) : file_(std::move(file)) {}
+  void TakeStep(ByteDecoder& in, uint64_t offset, uint32_t last_step);
+  void TakeClaim(ByteDecoder& in, ClaimSlot slot);
+  void TakeSync(ByteDecoder& in);
+
+  LogFile file_;
+  uint64_t tag_ = 0;
+  uint64_t offset_ = 0;  // Behind the last record that is not a claim.
+  protocol::StoreId base_store_;
+  protocol::RecordDigest base_digest_;
+  CachedState state_;
+  std::vector<Step> steps_;
+  std::vector<ClaimSlot> claim_slots_;
+  uint64_t claim_sequence_ = 0;  // Of `state_.renewed`.
+  uint32_t changes_ = 0;
+  uint32_t synced_changes_ = 0;
+  int64_t synced_at_ns_ = 0;
+  uint64_t next_ = 0;
+  bool is_past_last_step_ = false;
+  bool is_damaged_ = false;
 };
 
 }  // namespace holdfast::internal

@@ -19,8 +19,8 @@ std::vector<std::string> ClusterDirectoriesOf(const std::string& dir);
 
 struct ClusterCache {
   std::string dir;
-  // Of the newest cache file. That cluster's client has also taken over the journal, so an older
-  // file could lack a revocation.
+  // Of the newest cache file. That cluster's client has also taken over the logs, so an older file
+  // could lack a revocation.
   uint64_t incarnation = 0;
 };
 // Returns those of ClusterDirectoriesOf(dir) that have a readable cache file of `prefix`.

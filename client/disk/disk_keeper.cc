@@ -32,7 +32,10 @@ void DiskKeeper::Start() {
 
 void DiskKeeper::Write(size_t slot, Generation generation) {
   std::lock_guard lock(mutex_);
-  slots_[slot]->unwritten.Extend(std::exchange(generation.changed, ChangedKeys()));
+  if (std::optional<Generation>& waiting = slots_[slot]->generation; waiting.has_value()) {
+    waiting->update.changed.Extend(std::move(generation.update.changed));
+    generation.update.changed = std::move(waiting->update.changed);
+  }
   slots_[slot]->generation = std::move(generation);
   work_ = true;
   wake_.notify_one();
@@ -89,7 +92,6 @@ void DiskKeeper::ForgetSuspects(size_t slot) {
 void DiskKeeper::RemoveAll(size_t slot) {
   std::lock_guard lock(mutex_);
   slots_[slot]->generation.reset();
-  slots_[slot]->unwritten = ChangedKeys();
   slots_[slot]->live_values.clear();
   slots_[slot]->remove_all = true;
   work_ = true;
@@ -173,38 +175,28 @@ void DiskKeeper::Serve(Slot& slot, std::unique_lock<std::mutex>& lock, Urgency u
 
 void DiskKeeper::WriteRecords(Slot& slot, std::unique_lock<std::mutex>& lock, Urgency urgency) {
   Generation generation = *std::exchange(slot.generation, std::nullopt);
-  const protocol::RecordDigest digest = generation.records.Digest();
-  ChangedKeys changed = std::exchange(slot.unwritten, ChangedKeys(digest));
   lock.unlock();
-  absl::Status status = slot.files->WriteRecords(
-      [&](RecordVisitor visit) { generation.records.ScanFrom("", visit); }, generation.info,
-      generation.on_trial,
-      {.urgency = urgency,
-       .digest = digest,
-       .changed = &changed,
-       .find = [&](std::string_view key) { return generation.records.Find(key); },
-       .is_journaled = generation.is_journaled});
+  // The files keep the changed keys until they are written.
+  ChangedKeys changed =
+      std::exchange(generation.update.changed, ChangedKeys(generation.update.digest));
+  CacheUpdate update = generation.update;
+  update.changed = std::move(changed);
+  absl::Status status = slot.files->WriteRecords(std::move(update), urgency);
   slot.next_write = scheduler_->Now() + kWriteEvery;
   if (status.ok() && generation.ended_override.present) {
     if (absl::Status ended = slot.files->EndOverride(generation.ended_override); !ended.ok())
       scheduler_->Post([events = slot.events, ended] { events->problem(ended); });
     PollOverride(slot);
   }
-  if (!status.ok()) {
+  if (absl::IsAborted(status)) {
     lock.lock();
-    changed.Extend(std::move(slot.unwritten));
-    slot.unwritten = std::move(changed);
-    if (absl::IsAborted(status)) {
-      if (!slot.generation.has_value() && !slot.remove_all) slot.generation = std::move(generation);
-      return;
-    }
-    lock.unlock();
+    if (!slot.generation.has_value() && !slot.remove_all) slot.generation = std::move(generation);
+    return;
   }
   scheduler_->Post([events = slot.events, build = generation.build,
-                    revision = generation.info.revision,
+                    revision = generation.update.info.revision,
                     status = std::move(status)] { events->written(build, revision, status); });
   generation = {};  // its records go outside the lock
-  changed = ChangedKeys();
   lock.lock();
 }
 

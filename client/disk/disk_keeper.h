@@ -20,7 +20,6 @@
 #include "absl/time/time.h"
 #include "client/disk/last_good.h"
 #include "client/disk/scheduler.h"
-#include "client/versions/store_records.h"
 
 namespace holdfast::internal {
 
@@ -48,11 +47,7 @@ class DiskKeeper {
 
   struct Generation {
     uint64_t build = 0;  // the mirror's own name for the data
-    StoreRecords records;
-    GenerationInfo info;
-    bool on_trial = false;
-    bool is_journaled = false;
-    ChangedKeys changed = ChangedKeys();  // since the previous Write
+    CacheUpdate update;
     // These keys leave the operator's file once the records that make them needless are on disk.
     Override ended_override = {};
   };
@@ -77,7 +72,6 @@ class DiskKeeper {
     LastGood* files = nullptr;
     std::shared_ptr<Events> events;
     std::optional<Generation> generation;
-    ChangedKeys unwritten;  // since the last write that succeeded or is in progress
     std::optional<GenerationInfo> claim;
     std::optional<uint64_t> good;
     std::optional<absl::Time> time_at_boot;

@@ -2,6 +2,11 @@
 // whether the file's format includes the expiry and the metadata.
 #pragma once
 
+#include <cstdint>
+#include <optional>
+#include <string_view>
+
+#include "absl/functional/function_ref.h"
 #include "client/disk/byte_codec.h"
 #include "holdfast/entry.h"
 
@@ -40,6 +45,31 @@ inline EntryView DecodeEntry(ByteDecoder& in, bool attributes) {
   entry.expires = in.I64();
   entry.metadata = in.Text();
   return entry;
+}
+
+// The first byte of a changed key in a step of a log.
+enum class ChangeKind : uint8_t { kDeleted = 0, kPlain = 1, kWithAttributes = 2 };
+
+// Without a record, the key is deleted.
+inline void EncodeChange(std::string_view key, const std::optional<EntryView>& record,
+                         ByteEncoder& out) {
+  const ChangeKind kind = !record.has_value()      ? ChangeKind::kDeleted
+                          : HasAttributes(*record) ? ChangeKind::kWithAttributes
+                                                   : ChangeKind::kPlain;
+  out.U8(static_cast<uint8_t>(kind));
+  record.has_value() ? EncodeEntry(*record, HasAttributes(*record), out) : out.Text(key);
+}
+
+// Visits each changed key up to the end of `in`, with its record, which is null for a deletion.
+inline void DecodeChanges(ByteDecoder& in,
+                          absl::FunctionRef<void(std::string_view, const EntryView*)> visit) {
+  while (in.ok() && !in.at_end()) {
+    const auto kind = static_cast<ChangeKind>(in.U8());
+    const bool is_deleted = kind == ChangeKind::kDeleted;
+    const EntryView record = is_deleted ? EntryView{.key = in.Text()}
+                                        : DecodeEntry(in, kind == ChangeKind::kWithAttributes);
+    if (in.ok()) visit(record.key, is_deleted ? nullptr : &record);
+  }
 }
 
 }  // namespace holdfast::internal

@@ -72,6 +72,7 @@ std::string EncodeHeader(const GenerationHeader& header) {
   out.Text(header.prefix);
   Encode(header.claim, out);
   EncodeHeld(header.held_before, out);
+  if (header.needs_log) out.U8(1);
   return out.Take();
 }
 
@@ -102,6 +103,7 @@ absl::StatusOr<GenerationHeader> DecodeHeader(std::string_view frame) {
   if (!in.ok()) return Damaged("its header is too short");
   // The first versions end here.
   if (!in.at_end()) header.held_before = DecodeHeld(in);
+  header.needs_log = in.U8() != 0;
   // What follows is a later version's addition that changes nothing for this one.
   return header;
 }
@@ -231,7 +233,8 @@ absl::StatusOr<OpenedFile> OpenGeneration(const std::string& path) {
 }  // namespace
 
 absl::StatusOr<GenerationContent> WriteGeneration(const GenerationHeader& header,
-                                                  RecordScan records, base::AtomicFile& file) {
+                                                  const RecordScan& records,
+                                                  base::AtomicFile& file) {
   base::FrameWriter writer([&](std::string_view bytes) { return file.Append(bytes); });
   GenerationContent content;
   content.header = header;

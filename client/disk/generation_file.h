@@ -26,8 +26,7 @@
 namespace holdfast::internal {
 
 inline constexpr uint32_t kGenerationFormat = 1;
-// The newest format. It is written if a record has an expiry or metadata, or if the writer asks for
-// it to keep the file from releases that know no journal.
+// The newest format. It is written if a record has an expiry or metadata.
 inline constexpr uint32_t kGenerationFormatWithAttributes = 2;
 // Of keys and values in one block, which has its own CRC; one record more may come on top.
 inline constexpr size_t kGenerationBlockBytes = size_t{128} << 10;
@@ -39,6 +38,7 @@ struct GenerationHeader {
   std::string prefix = {};
   StoredClaim claim = {};
   std::vector<SnapshotSummary> held_before = {};  // `ago`: when the file was written
+  bool needs_log = false;                         // True if its log may have revocations.
   bool attributes = false;  // kGenerationFormatWithAttributes; WriteGeneration sets it
 };
 
@@ -69,7 +69,8 @@ std::vector<SnapshotSummary> DecodeHeld(ByteDecoder& in);
 // the entries. InvalidArgument: the records are not in key order, not all of the prefix, or one is
 // larger than a block may be.
 absl::StatusOr<GenerationContent> WriteGeneration(const GenerationHeader& header,
-                                                  RecordScan records, base::AtomicFile& file);
+                                                  const RecordScan& records,
+                                                  base::AtomicFile& file);
 
 // NotFound: it is not there (any more).
 absl::StatusOr<GenerationHeader> ReadGenerationHeader(const std::string& path);

@@ -3,6 +3,7 @@
 #include <unistd.h>
 
 #include <algorithm>
+#include <array>
 #include <cerrno>
 #include <iterator>
 #include <set>
@@ -18,7 +19,9 @@
 #include "client/disk/cluster_caches.h"
 #include "client/disk/generation_file.h"
 #include "client/disk/live_value_file.h"
+#include "client/disk/old_cache.h"
 #include "client/disk/probation_record.h"
+#include "client/disk/record_log.h"
 #include "protocol/store_family.h"
 
 namespace holdfast::internal {
@@ -32,9 +35,8 @@ class LastGoodImpl : public LastGood {
   explicit LastGoodImpl(Options options) : options_(std::move(options)) {}
 
   absl::StatusOr<Loaded> Load(const Rejected& rejected) override;
-  absl::Status WriteRecords(RecordScan records, const GenerationInfo& info, bool on_trial,
-                            const WriteHints& hints) override {
-    return writer_.Write(records, info, on_trial, hints);
+  absl::Status WriteRecords(CacheUpdate update, Urgency urgency) override {
+    return writer_.Write(std::move(update), urgency);
   }
   absl::Status NoteClaim(const GenerationInfo& info) override { return writer_.NoteClaim(info); }
   absl::Status MarkGood(uint64_t revision) override { return writer_.MarkGood(revision); }
@@ -58,10 +60,8 @@ class LastGoodImpl : public LastGood {
     return probation_.ForgetCrashes();
   }
 
-  absl::Status NoteChange(const JournalChange& change) override {
-    absl::Status status = journal_.Append(change);
-    if (!status.ok() && !RemoveGenerations(place_.dir, place_.stem).ok()) journal_.Invalidate();
-    return status;
+  absl::Status NoteChange(CacheUpdate update) override {
+    return writer_.NoteChange(std::move(update));
   }
   absl::Status NoteOverrideOfAgent(const std::string& bytes) override {
     return bytes.empty() ? override_of_agent_.Remove() : override_of_agent_.Replace({bytes});
@@ -91,20 +91,28 @@ class LastGoodImpl : public LastGood {
   // The state of one pass over the cache files.
   struct Search {
     CacheReader reader;
+    // If true, only the newest data will do. It is in the log `newest_number`, or a later one.
+    bool is_strict = false;
+    uint64_t newest_number = 0;
+    uint64_t end_number = kAllLogs;  // The logs from this one on have been tried.
     std::vector<std::string> passed_over = {};
     bool has_passed_good = false;
     bool is_file_gone = false;
+    bool is_over = false;
   };
 
   absl::Duration Uptime() const {
     return absl::Nanoseconds(options_.surroundings.clock->Sample().boot_ns);
   }
   // Of the prefix, whole, and sound. NotFound: it is gone.
-  absl::StatusOr<CachedData> ReadOurs(const GenerationName& name, uint32_t last_step) const;
+  absl::StatusOr<CachedData> ReadOurs(const GenerationName& name, uint32_t last_step,
+                                      uint64_t end_number) const;
+  bool TakeOverOldFormat();
   void PassOver(const GenerationName& name, uint32_t step, const absl::Status& why, Search& search);
   std::optional<Loaded> LoadFrom(const GenerationName& name, const Rejected& rejected,
                                  Search& search);
-  absl::Status Take(const Rejected& rejected, Loaded* loaded, Search& search);
+  bool Exists(GenerationName name) const;
+  absl::Status Take(const Rejected& rejected, Loaded* loaded);
 
   const Options options_;
   const CachePlace place_{options_.dir, CacheStem(options_.prefix)};
@@ -112,20 +120,19 @@ class LastGoodImpl : public LastGood {
   OverrideFile override_{OverridePath(top_dir_, options_.prefix), options_.prefix};
   const TimeFile time_{place_.PathOf("time"), options_.surroundings.boot_id,
                        options_.surroundings.time_namespace};
-  Journal journal_{place_.dir, place_.stem};
   const RecordLog override_of_agent_{place_.PathOf("agent")};
   ProbationRecord probation_{place_, options_.surroundings.wall};
-  CacheWriter writer_{&options_, &probation_, &journal_};
+  CacheWriter writer_{&options_, &probation_};
 };
 
-absl::StatusOr<CachedData> LastGoodImpl::ReadOurs(const GenerationName& name,
-                                                  uint32_t last_step) const {
-  auto data = ReadCachedData(place_.PathOf(name), last_step);
+absl::StatusOr<CachedData> LastGoodImpl::ReadOurs(const GenerationName& name, uint32_t last_step,
+                                                  uint64_t end_number) const {
+  auto data = ReadCachedData(place_.dir, name, last_step, end_number);
   if (absl::IsNotFound(data.status()) && !name.good) {
     // Its probation ended in between.
     GenerationName good = name;
     good.good = true;
-    data = ReadCachedData(place_.PathOf(good), last_step);
+    data = ReadCachedData(place_.dir, good, last_step, end_number);
   }
   if (!data.ok()) return data.status();
   const GenerationHeader& header = data->content.header;
@@ -140,20 +147,31 @@ absl::StatusOr<CachedData> LastGoodImpl::ReadOurs(const GenerationName& name,
   return data;
 }
 
-absl::Status LastGoodImpl::Take(const Rejected& rejected, Loaded* loaded, Search& search) {
-  absl::Status status = ApplyJournal(journal_, loaded);
-  // A file is removed before its change log and its journal, which may thus have seemed empty.
-  const auto exists = [&](bool good) {
-    const GenerationName name = {.stem = place_.stem, .number = loaded->generation, .good = good};
+// Returns true if an earlier release has left the newest data, and that could not be copied.
+bool LastGoodImpl::TakeOverOldFormat() {
+  const CacheFiles files = ListCacheFiles(place_.dir, place_.stem).value_or(CacheFiles());
+  const auto name = std::ranges::find(files.generations, true, &GenerationName::has_old_format);
+  if (name == files.generations.end()) return false;
+  const absl::StatusOr<CachedData> old = ReadOurs(*name, kAllSteps, kAllLogs);
+  if (!old.ok() || !old->health.ok()) return false;
+  const std::optional<CachedState> own = writer_.Newest();
+  // Without a file, the logs may be those of a process that was killed during this very step.
+  const bool lacks_file =
+      own.has_value() && files.NewestNumber() == 0 && own->id.digest == old->state.id.digest;
+  if (own.has_value() && !lacks_file && !IsNewer(old->state, *own)) return false;
+  return !writer_.TakeOver(*old).ok();
+}
+
+bool LastGoodImpl::Exists(GenerationName name) const {
+  return std::ranges::any_of(std::array{false, true}, [&](bool good) {
+    name.good = good;
     return access(place_.PathOf(name).c_str(), F_OK) == 0 || errno != ENOENT;
-  };
-  if (!exists(false) && !exists(true)) {
-    search.is_file_gone = true;
-    return absl::NotFoundError("it was removed while it was being read");
-  }
-  if (status.ok() && rejected) status = rejected(*loaded);
-  if (!status.ok()) return status;
-  journal_.DropTornTail().IgnoreError();
+  });
+}
+
+absl::Status LastGoodImpl::Take(const Rejected& rejected, Loaded* loaded) {
+  if (absl::Status status = rejected ? rejected(*loaded) : absl::OkStatus(); !status.ok())
+    return status;
   writer_.NoteLoaded(*loaded);
   if (loaded->good) return absl::OkStatus();
   probation_.ResumeDecision(loaded->info);
@@ -165,7 +183,7 @@ absl::Status LastGoodImpl::Take(const Rejected& rejected, Loaded* loaded, Search
 
 void LastGoodImpl::PassOver(const GenerationName& name, uint32_t step, const absl::Status& why,
                             Search& search) {
-  if (search.passed_over.empty()) writer_.NoteSkipped(name.number);
+  if (search.passed_over.empty() && !name.has_old_format) writer_.NoteSkipped(name.number);
   const std::string at = step == 0 ? "" : fmt::format(" at step {}", step);
   search.passed_over.push_back(fmt::format("{}{}: {}", FileNameOf(name), at, base::Message(why)));
 }
@@ -173,51 +191,71 @@ void LastGoodImpl::PassOver(const GenerationName& name, uint32_t step, const abs
 // Tries the newest step of one cache file, and then those that it falls back to.
 std::optional<Loaded> LastGoodImpl::LoadFrom(const GenerationName& name, const Rejected& rejected,
                                              Search& search) {
-  std::vector<uint32_t> steps = {ChangeLog::kAllSteps};
-  for (size_t i = 0; i < steps.size(); ++i) {
-    absl::StatusOr<CachedData> data = ReadOurs(name, steps[i]);
+  std::vector<uint32_t> steps = {kAllSteps};
+  for (size_t i = 0; i < steps.size() && !search.is_over; ++i) {
+    absl::StatusOr<CachedData> data = ReadOurs(name, steps[i], search.end_number);
+    // A file is removed before its log, which may thus have seemed empty.
+    if (data.ok() && !Exists(name)) data = absl::NotFoundError("it was removed meanwhile");
     if (!data.ok()) {
       search.is_file_gone |= absl::IsNotFound(data.status());
       PassOver(name, 0, data.status(), search);
-      break;
+      // The logs may lead from an older file to the same data.
+      search.is_over = search.is_strict && name.has_old_format;
+      return std::nullopt;
     }
-    if (i == 0 && !data->log->health().ok()) {
-      PassOver(name, data->log->newest().id.step + 1, data->log->health(), search);
-      if (options_.newest_only) break;
+    search.is_over = search.is_strict = search.is_strict || data->state.may_revoke;
+    const bool is_newest =
+        (name.has_old_format ? 0 : data->state.id.number) >= search.newest_number;
+    if (search.is_strict && !is_newest)
+      data->health.Update(absl::DataLossError("it lacks changes that were served"));
+    if (i == 0 && !data->health.ok()) {
+      PassOver(name, data->steps + 1, data->health, search);
+      if (search.is_strict) break;
     }
-    if (i == 0) std::ranges::copy(data->FallbackSteps(), std::back_inserter(steps));
-    Loaded loaded = search.reader.Describe(*std::move(data), name.good);
+    if (i == 0) std::ranges::copy(FallbackSteps(*data), std::back_inserter(steps));
+    const uint32_t step = data->steps;
+    Loaded loaded = search.reader.Describe(*std::move(data), name);
     // A step cannot be removed like a file, once good data has replaced it and its crash is
     // forgotten.
     if (search.has_passed_good && !loaded.good && steps.size() > 1) continue;
     loaded.passed_over = search.passed_over;
-    const absl::Status status = Take(rejected, &loaded, search);
+    const absl::Status status = Take(rejected, &loaded);
     if (status.ok()) return loaded;
-    PassOver(name, loaded.step, status, search);
+    PassOver(name, step, status, search);
     search.has_passed_good |= loaded.good;
-    if (options_.newest_only) break;
   }
+  if (!name.has_old_format) search.end_number = name.number;
   return std::nullopt;
 }
 
 absl::StatusOr<Loaded> LastGoodImpl::Load(const Rejected& rejected) {
   writer_.FollowFork();
+  const bool is_old_format_newest = TakeOverOldFormat();
   std::vector<std::string> passed_over;
   for (int i = 0; i < kListTries; ++i) {
-    const auto files = ListCacheFiles(place_.dir, place_.stem);
+    const CachedState newest = writer_.Newest().value_or(CachedState());
+    auto files = ListCacheFiles(place_.dir, place_.stem);
     if (!files.ok()) return files.status();
+    const uint64_t newest_file = files->NewestNumber();
     Search search = {
-        {place_.dir, files->generations, options_.surroundings, options_.max_clock_slow}};
+        .reader = {place_.dir, files->generations, options_.surroundings, options_.max_clock_slow},
+        .is_strict = options_.newest_only || newest.may_revoke,
+        .newest_number = is_old_format_newest ? 0 : std::max(newest.id.number, newest_file)};
+    if (is_old_format_newest)
+      std::ranges::stable_partition(files->generations, &GenerationName::has_old_format);
     writer_.NoteSkipped(0);
     for (const GenerationName& name : files->generations) {
       if (std::optional<Loaded> loaded = LoadFrom(name, rejected, search))
         return *std::move(loaded);
       // A newer file may have replaced the one that is gone.
-      if (options_.newest_only || (search.is_file_gone && i + 1 < kListTries)) break;
+      if (search.is_over || (search.is_file_gone && i + 1 < kListTries)) break;
     }
     passed_over = std::move(search.passed_over);
     // A directory that is read while a file in it gets another name may show neither of the two.
-    if (!search.is_file_gone && !files->generations.empty()) break;
+    if (!search.is_file_gone && !files->generations.empty() &&
+        ListCacheFiles(place_.dir, place_.stem).value_or(*files).NewestNumber() <= newest_file) {
+      break;
+    }
   }
   std::string text = fmt::format("no usable disk cache of {} in {}",
                                  base::Printable(options_.prefix), options_.dir);
@@ -233,12 +271,9 @@ absl::Status LastGoodImpl::EndOverride(const Override& ended) {
 }
 
 absl::Status LastGoodImpl::RemoveAll() {
-  writer_.Forget();
   probation_.RemoveFiles();
   absl::Status status = probation_.ForgetCrashes();
-  const absl::Status removed = RemoveGenerations(place_.dir, place_.stem);
-  if (!removed.ok()) journal_.Invalidate();
-  status.Update(removed.ok() ? journal_.Remove() : removed);
+  status.Update(writer_.RemoveAll());
   return status;
 }
 

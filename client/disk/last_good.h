@@ -2,9 +2,9 @@
 // is there. Format and rules: docs/internals/disk-cache.md; Freshness 7.
 //
 // A generation is one file with all records at one revision. Later versions are appended to its
-// change log, as steps. Beside it a small side record holds the newest claim for the newest data,
-// and each process's *trial*: what it has begun to serve and has not yet proven good. This class
-// only stores them. client/mirror/quarantine.h decides what a crash means.
+// log, as steps, and so are the claims for the newest data. Beside it, a file holds each process's
+// *trial*: what it has begun to serve and has not yet proven good. This class only stores them.
+// client/mirror/quarantine.h decides what a crash means.
 // A LastGood that is destroyed in an orderly way, or whose process exits with code 0, takes its
 // trial back: that is no crash. Another exit code, kill -9 and a power cut are.
 //
@@ -12,7 +12,7 @@
 // fsynced; a torn or damaged file is never read as data (CRC32C by block, digest of the whole),
 // only passed over. The trial is on disk, in the kernel's cache at least, before the data is
 // served: a crash of the process keeps it, a power cut may lose it. Sharing: any number of
-// processes read and write, and none of them ever waits for another (client/disk/write_turn.h). The
+// processes read and write, and none waits long for another (client/disk/cache_tip.h). The
 // trial is each process's own; what a dead process had on trial is suspect to all.
 //
 // Threads: one at a time, and calls block on the disk: not for the thread that feeds the mirror.
@@ -38,12 +38,12 @@
 #include "client/disk/changed_keys.h"
 #include "client/disk/decision_file.h"
 #include "client/disk/disk_file.h"
-#include "client/disk/journal.h"
 #include "client/disk/override_file.h"
 #include "client/disk/snapshot_summary.h"
 #include "client/disk/time_file.h"
 #include "client/disk/trial_file.h"
 #include "client/versions/record_batch.h"
+#include "client/versions/version_store.h"
 #include "holdfast/entry.h"
 #include "holdfast/snapshot.h"
 #include "protocol/record_digest.h"
@@ -71,13 +71,11 @@ struct GenerationInfo {
   std::vector<SnapshotSummary> held_before = {};  // `ago`: as of now
   // The newest revision that the writing process has received, served or not. It is not stored.
   uint64_t received_revision = 0;
-  // For NoteClaim: whether the process journals its changes. It is not stored.
-  bool is_journaled = false;
 };
 
 // All records, in key order, given to `visit` until it returns false. It may be called twice.
 using RecordVisitor = absl::FunctionRef<bool(const EntryView&)>;
-using RecordScan = absl::FunctionRef<void(RecordVisitor visit)>;
+using RecordScan = std::function<void(RecordVisitor visit)>;
 
 // Returns the record of a key, or nullopt if there is none.
 using RecordFinder = std::function<std::optional<EntryView>(std::string_view key)>;
@@ -89,17 +87,29 @@ enum class Urgency {
   kLastChance,  // Nor does it wait for other processes, because it will not be tried again.
 };
 
-// What a write can use to save work.
-struct WriteHints {
-  Urgency urgency = Urgency::kNormal;
-  // The digest of the records. With it, nothing is written if another process has written them.
-  std::optional<protocol::RecordDigest> digest = std::nullopt;
-  // With these two and the digest, only the changed records are appended, if the cache has the
-  // snapshot that the changes begin with.
-  const ChangedKeys* changed = nullptr;
+// The keys that a mirror does not serve while it rejects an update.
+struct Withdrawals {
+  using Keys = std::shared_ptr<const WithdrawnKeys>;  // Null if there are none.
+  Keys withdrawn = nullptr;
+  // Keys whose rejected change Accounts, or an agent's Workers KV, has enforced. Only those readers
+  // stop serving them.
+  Keys enforced = nullptr;
+  uint64_t until = 0;  // They end with the data of this revision.
+};
+
+// One version of a mirror's data, for the cache.
+struct CacheUpdate {
+  GenerationInfo info = {};
+  protocol::RecordDigest digest = {};  // Of the records.
+  // These keep the records alive. `find` is called only for the changed keys.
+  RecordScan scan = nullptr;
   RecordFinder find = nullptr;
-  // True if the mirror calls NoteChange for its changes, because they may be revocations.
-  bool is_journaled = false;
+  ChangedKeys changed = {};  // Since the update before.
+  bool on_trial = false;
+  // True if any change may be a revocation. The mirror then calls NoteChange for each, and no start
+  // falls back to earlier data.
+  bool may_revoke = false;
+  Withdrawals withdrawals = {};
 };
 
 struct Loaded {
@@ -107,23 +117,21 @@ struct Loaded {
   // revision may be later than info.revision: up to there no record of the prefix changed.
   GenerationInfo info;
   uint64_t generation = 0;         // its number
-  uint32_t step = 0;               // of its change log; 0: the file alone
+  uint32_t step = 0;               // of its log; 0: the file alone
   RecordBatch entries;             // Ascending by key.
   bool good = false;               // past its probation
-  protocol::RecordDigest digest;   // of the records, without the journal
+  protocol::RecordDigest digest;   // of the records
   protocol::RecordDigest content;  // of their keys and values
   // What is wrong with the files that were passed over, for people.
   std::vector<std::string> passed_over;
-  // The journal's changes are in `entries` and `info`, so no generation holds this set.
-  bool has_journal = false;
-  // Keys that are not to be served before this revision is.
-  std::vector<std::string> withdrawn;
-  std::vector<std::string> enforced;  // See JournalChange.
-  uint64_t withdrawn_until = 0;
+  bool may_revoke = false;      // See CacheUpdate.
+  bool has_old_format = false;  // See old_cache.h.
+  Withdrawals withdrawals;
   // Computes info.claim again, which helps once the wall clock is synchronized. May be null.
   std::function<Claim()> claim_now;
 
   bool WasWrittenAfter(const Loaded& other) const {
+    if (has_old_format != other.has_old_format) return other.has_old_format;
     return generation != other.generation ? generation > other.generation : step > other.step;
   }
 };
@@ -137,7 +145,7 @@ class LastGood {
     double max_clock_slow = base::kDefaultMaxClockSlow;
     Surroundings surroundings = Surroundings::OfThisMachine();
     base::FileStep before_step = {};  // for tests
-    // Load takes the newest generation or none.
+    // Load takes the newest data or none.
     bool newest_only = false;
     // The directory that has `dir` as the subdirectory of one cluster, if any. It has the override.
     std::string parent_dir = {};
@@ -157,7 +165,7 @@ class LastGood {
   using Rejected = std::function<absl::Status(Loaded&)>;
   virtual absl::StatusOr<Loaded> Load(const Rejected& rejected) = 0;
 
-  // Appends these records' changes if the hints allow that, or else writes a new generation;
+  // Appends these records' changes if the log can take them, or else writes a new generation;
   // afterwards at most keep_generations sound ones are there. While this one is on trial up to
   // three are, for the newest good one is always among them, and one whose probation ends before
   // this one's. A generation written while `on_trial` counts as good only once MarkGood said so.
@@ -165,8 +173,7 @@ class LastGood {
   // is writing; try again soon. AlreadyExists: another process has written a revision that this one
   // has yet to receive. ResourceExhausted: the disk is full; others: it failed. Older generations
   // are then untouched.
-  virtual absl::Status WriteRecords(RecordScan records, const GenerationInfo& info, bool on_trial,
-                                    const WriteHints& hints) = 0;
+  virtual absl::Status WriteRecords(CacheUpdate update, Urgency urgency) = 0;
 
   // The newest claim for the newest written or loaded generation; info.revision is that
   // generation's, or nothing happens. info.claim.revision may be later, if no record of the prefix
@@ -191,9 +198,10 @@ class LastGood {
   virtual std::vector<DeadTrial> Crashes() = 0;
   // Returns an error if this process cannot create files in the directory.
   virtual absl::Status CheckWritable() = 0;
-  // This change is about to be served, and the next Load shall include it. If that fails, the
-  // generations are removed, which needs no space.
-  virtual absl::Status NoteChange(const JournalChange& change) = 0;
+  // This data is about to be served, and the next Load shall return nothing older. If that fails,
+  // the generations are removed, which needs no space. From now on, WriteRecords writes this data
+  // in place of any other, because it is the newest.
+  virtual absl::Status NoteChange(CacheUpdate update) = 0;
   // The agent's override, as a serialized LoadHead.Override. Empty: there is none. Any one thread.
   virtual absl::Status NoteOverrideOfAgent(const std::string& bytes) = 0;
   virtual absl::StatusOr<std::string> ReadOverrideOfAgent() const = 0;

@@ -111,51 +111,22 @@ absl::Status RecordLog::Append(std::string_view record) const {
 }
 
 absl::Status RecordLog::Replace(const std::vector<std::string>& records) const {
-  return records.empty() ? Remove() : Rewrite([&records] { return records; });
-}
-
-absl::Status RecordLog::Rewrite(
-    absl::FunctionRef<std::optional<std::vector<std::string>>()> choose) const {
+  if (records.empty()) return Remove();
   base::AtomicFileOptions options = LibraryFileOptions();
   options.is_durable = false;
   auto file = base::AtomicFile::Create(path_ + ".part", std::move(options));
   if (!file.ok()) return file.status();
   GiveToService(file->fd(), path_);
-  const std::optional<std::vector<std::string>> records = choose();
-  if (!records.has_value()) return absl::OkStatus();
   ByteEncoder out;
-  for (const std::string& record : *records) AddLogRecord(record, out);
+  for (const std::string& record : records) AddLogRecord(record, out);
   const absl::Status status = file->Append(out.bytes());
   return status.ok() ? file->Commit(path_) : status;
 }
 
-void RecordLog::StopRewrites() const { unlink((path_ + ".part").c_str()); }
-
 absl::Status RecordLog::Remove() const {
-  StopRewrites();
+  unlink((path_ + ".part").c_str());
   if (unlink(path_.c_str()) == 0 || errno == ENOENT) return absl::OkStatus();
   return DiskError("remove", path_, errno);
-}
-
-void RecordLog::Invalidate() const {
-  const std::string part = path_ + ".part";
-  unlink(part.c_str());
-  if (symlink("outdated", part.c_str()) == 0 && rename(part.c_str(), path_.c_str()) != 0)
-    unlink(part.c_str());
-}
-
-uint64_t RecordLog::Bytes() const {
-  struct stat info = {};
-  return lstat(path_.c_str(), &info) == 0 ? static_cast<uint64_t>(info.st_size) : 0;
-}
-
-bool RecordLog::IsInvalidated() const {
-  struct stat info = {};
-  return lstat(path_.c_str(), &info) == 0 && S_ISLNK(info.st_mode);
-}
-
-bool RecordLog::IsForbidden() const {
-  return absl::IsPermissionDenied(OpenFile(path_, O_RDONLY | O_NOFOLLOW | O_NONBLOCK).status());
 }
 
 absl::Status RecordLog::Sync() const {

@@ -11,7 +11,6 @@
 
 #include <cstddef>
 #include <cstdint>
-#include <optional>
 #include <string>
 #include <string_view>
 #include <utility>
@@ -51,26 +50,15 @@ class RecordLog {
   };
   // Returns all that Scan finds in the file.
   absl::StatusOr<Content> Read() const;
-  // Returns the size of the file, which is 0 if it is missing.
-  uint64_t Bytes() const;
   // Creates the file if necessary. `record` must not be empty, because Read stops at an empty one.
   // Returns ResourceExhausted if the file would exceed `bytes_max`.
   absl::Status Append(std::string_view record) const;
   // Replaces the contents atomically. Without records, it removes the file. It does not sync.
+  // Returns Aborted if another process has called Replace or Remove meanwhile.
   absl::Status Replace(const std::vector<std::string>& records) const;
-  // Replaces the contents by what `choose` returns, which may read them, unless that is nullopt.
-  // Returns Aborted if another process has called Rewrite, Replace or StopRewrites since before
-  // `choose` began.
-  absl::Status Rewrite(absl::FunctionRef<std::optional<std::vector<std::string>>()> choose) const;
-  void StopRewrites() const;
   // Both succeed if the file is missing. Sync syncs the file and its directory.
   absl::Status Remove() const;
   absl::Status Sync() const;
-  // Replaces the file by a symbolic link, on which Read and Append fail. This needs no descriptor.
-  void Invalidate() const;
-  bool IsInvalidated() const;
-  // Returns true if this process may not read the file, as after root has created it.
-  bool IsForbidden() const;
 
  private:
   const std::string path_;

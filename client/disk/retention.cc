@@ -26,38 +26,39 @@ Retention::Retention(CachePlace place, std::string prefix, int files_max,
       before_step_(std::move(before_step)) {}
 
 std::vector<GenerationName> Retention::List() const {
-  return ListCacheFiles(place_.dir, place_.stem).value_or(CacheFiles()).generations;
+  CacheFiles files = ListCacheFiles(place_.dir, place_.stem).value_or(CacheFiles());
+  std::erase_if(files.generations, [](const GenerationName& name) { return name.has_old_format; });
+  return std::move(files.generations);
 }
 
 bool Retention::Remove(const GenerationName& name) {
   if (before_step_ && before_step_("remove") != 0) return false;
-  const std::string path = place_.PathOf(name);
-  if (unlink(path.c_str()) != 0) return false;
-  unlink(ChangeLogPathOf(path).c_str());
+  if (unlink(place_.PathOf(name).c_str()) != 0) return false;
+  unlink(place_.PathOfLog(name.number).c_str());
   health_.erase(name.number);
   return true;
 }
 
-// A crash leaves such logs.
+// A log has no file if that was never written, or after a crash. Those after the newest file lead
+// to the newest data.
 void Retention::RemoveOrphanedLogs() const {
   const CacheFiles files = ListCacheFiles(place_.dir, place_.stem).value_or(CacheFiles());
-  for (GenerationName name : files.change_logs) {
+  for (const uint64_t number : files.logs) {
     const auto is_missing = [&](bool good) {
-      name.good = good;
-      return access(place_.PathOf(name).c_str(), F_OK) != 0 && errno == ENOENT;
+      const std::string path = place_.PathOf({place_.stem, number, good});
+      return access(path.c_str(), F_OK) != 0 && errno == ENOENT;
     };
     // In this order, a file whose probation ends meanwhile is found.
-    if (is_missing(false) && is_missing(true)) unlink(ChangeLogPathOf(place_.PathOf(name)).c_str());
+    if (number < files.NewestNumber() && is_missing(false) && is_missing(true))
+      unlink(place_.PathOfLog(number).c_str());
   }
 }
 
 bool Retention::HasGoodData(const GenerationName& name) const {
   if (name.good) return true;
-  const absl::StatusOr<GenerationContent> file = ReadGenerationOutline(place_.PathOf(name));
-  if (!file.ok()) return false;
-  ChangeLog log(place_.PathOf(name), *file);
-  log.ReadOn();
-  return log.newest_good() != 0;
+  absl::StatusOr<ChangeLog> log = ChangeLog::Open(place_, name.number);
+  return log.ok() && log->ReadOn().ok() &&
+         std::ranges::any_of(log->steps(), &ChangeLog::Step::is_good);
 }
 
 Retention::Health Retention::HealthOf(const GenerationName& name) {

@@ -24,7 +24,7 @@ class Retention {
   // Forgets what is known about the files, because their numbers may be used again.
   void Reset() { health_.clear(); }
 
-  // Removes the files beyond the limit, with their change logs. `in_probation` has the numbers of
+  // Removes the files beyond the limit, with their logs. `in_probation` has the numbers of
   // the files that this process is going to mark as good.
   void Prune(const std::set<uint64_t>& in_probation);
   // Removes the unproven files that a good one has replaced.

@@ -79,6 +79,9 @@ std::optional<Trial> DecodeTrial(std::string_view bytes, DeadTrial* dead) {
   return in.ok() ? trial : Trial{};
 }
 
+// Tells the files of this release from those of 1.0.0.
+constexpr std::string_view kTokenEnd = "-v3";
+
 // Nobody holds it: whoever made it is dead. The lock that this takes is shared, so that two readers
 // do not take each other for the owner.
 bool Dead(int fd) { return flock(fd, LOCK_SH | LOCK_NB) == 0; }
@@ -108,7 +111,7 @@ absl::StatusOr<std::unique_ptr<TrialFile>> TrialFile::Create(const std::string& 
                                                              std::string_view stem) {
   absl::Status status;
   for (int i = 0; i < kCreateTries; ++i) {
-    const std::string token = fmt::format("{}-{:016x}", getpid(), base::RandomSeed());
+    const std::string token = fmt::format("{}-{:016x}{}", getpid(), base::RandomSeed(), kTokenEnd);
     // It gets the name under which others look for it only once it is locked.
     const std::string begin = fmt::format("{}/{}.begin-{}", dir, stem, token);
     auto fd = OpenFile(begin, O_RDWR | O_CREAT | O_EXCL | O_NOFOLLOW);
@@ -139,6 +142,14 @@ absl::Status TrialFile::Note(const Trial& trial, const Decision& seen, absl::Tim
       WriteSlot(fd_.get(), path_, kSlotBytes, sequence_ + 1, EncodeTrial(trial, seen, now));
   if (status.ok()) ++sequence_;
   return status;
+}
+
+bool IsEarlierReleaseRunning(const std::string& dir, const CacheFiles& files) {
+  return std::ranges::any_of(files.trials, [&dir](const std::string& name) {
+    if (name.ends_with(kTokenEnd)) return false;
+    const auto fd = OpenFile(dir + "/" + name, O_RDONLY | O_NONBLOCK);
+    return fd.ok() && !Dead(fd->get());
+  });
 }
 
 void NoteFound(const DeadTrial& dead) {

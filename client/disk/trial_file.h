@@ -23,6 +23,7 @@
 #include "absl/status/status.h"
 #include "absl/status/statusor.h"
 #include "absl/time/time.h"
+#include "client/disk/cache_directory.h"
 #include "client/disk/decision_file.h"
 #include "client/disk/disk_file.h"
 #include "client/disk/termination.h"
@@ -105,6 +106,8 @@ struct DeadTrial {
 // Of processes that ended, newest first, at most kDeadTrialsMax. `tidy`: files that say nothing (or
 // are too many) are removed.
 std::vector<DeadTrial> ReadDeadTrials(const std::string& dir, std::string_view stem, bool tidy);
+// Returns true if a process of release 1.0.0 has one of these probation files.
+bool IsEarlierReleaseRunning(const std::string& dir, const CacheFiles& files);
 // Stores `dead.found_at` in the record, if possible.
 void NoteFound(const DeadTrial& dead);
 void RemoveDeadTrials(const std::vector<std::string>& paths);

@@ -17,28 +17,26 @@ absl::StatusOr<Fd> WriteTurn::TryLock() {
   had_lock_file_ = true;
   // Some file systems have no locks.
   const bool is_locked_by_other = flock(fd->get(), LOCK_EX | LOCK_NB) != 0 && errno == EWOULDBLOCK;
-  if (is_locked_by_other && !was_locked_by_other_) NoteProgress();
+  if (is_locked_by_other && !was_locked_by_other_) waits_until_ = Now() + kPatience;
   was_locked_by_other_ = is_locked_by_other;
   if (is_locked_by_other) return Fd();
   return fd;
 }
 
-bool WriteTurn::IsLockFileRemoved() const {
-  return had_lock_file_ && access(place_.PathOf("lock").c_str(), F_OK) != 0 && errno == ENOENT;
+bool WriteTurn::IsLockFileRemoved() {
+  const bool exists = access(place_.PathOf("lock").c_str(), F_OK) == 0 || errno != ENOENT;
+  return std::exchange(had_lock_file_, exists) && !exists;
 }
 
-void WriteTurn::NoteProgress() { waits_until_ = Now() + kPatience; }
-
-void WriteTurn::WatchParts(const std::vector<std::string>& parts) {
+bool WriteTurn::IsAnotherWriting(const std::vector<std::string>& parts) {
   uint64_t bytes = 0;
   for (const std::string& name : parts) {
     struct stat part = {};
     if (lstat((place_.dir + "/" + name).c_str(), &part) == 0)
       bytes += static_cast<uint64_t>(part.st_size);
   }
-  if (bytes > std::exchange(part_bytes_, bytes)) NoteProgress();
+  if (bytes != std::exchange(part_bytes_, bytes) && bytes > 0) waits_until_ = Now() + kPatience;
+  return Now() < waits_until_;
 }
-
-bool WriteTurn::AreOthersActive() const { return Now() < waits_until_; }
 
 }  // namespace holdfast::internal

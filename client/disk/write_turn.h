@@ -1,4 +1,4 @@
-// Decides whether this process writes the cache of a prefix now, or leaves that to another one that
+// Decides whether this process writes a cache file now, or leaves that to another one that
 // shares the directory (docs/internals/disk-cache.md, "Sharing a directory").
 //
 // This only saves duplicate work. A process that is suspended may hold the lock for ever, so the
@@ -24,7 +24,7 @@ namespace holdfast::internal {
 class WriteTurn {
  public:
   // A process waits for the others until they have made no progress for this long.
-  static constexpr absl::Duration kPatience = absl::Seconds(10);
+  static constexpr absl::Duration kPatience = absl::Seconds(1);
 
   WriteTurn(CachePlace place, std::shared_ptr<const base::Clock> clock)
       : place_(std::move(place)), clock_(std::move(clock)) {}
@@ -32,16 +32,13 @@ class WriteTurn {
   // Takes the lock for as long as the result exists. It never blocks: the result is invalid if
   // another process has the lock.
   absl::StatusOr<Fd> TryLock();
+  // Records that this process waits for another already, so that its lock is no reason for more.
+  void NoteWait() { was_locked_by_other_ = true; }
   // Returns true if the lock file existed and is gone, as after a cleanup job.
-  bool IsLockFileRemoved() const;
-
-  // Records that another process has changed the cache.
-  void NoteProgress();
-  // Counts it as progress if these temporary files have appeared or grown since the last call.
-  void WatchParts(const std::vector<std::string>& parts);
-  // Returns true if, within kPatience, another process has made progress or was first found to have
-  // the lock.
-  bool AreOthersActive() const;
+  bool IsLockFileRemoved();
+  // Call this if another process has the lock. Returns true if, within kPatience, it was first
+  // found to have it, or these temporary files have changed their size.
+  bool IsAnotherWriting(const std::vector<std::string>& parts);
 
  private:
   absl::Duration Now() const { return absl::Nanoseconds(clock_->Sample().boot_ns); }

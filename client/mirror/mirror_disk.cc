@@ -61,14 +61,11 @@ void MirrorImpl::TakeOverrideOfAgent(const v1::LoadHead::Override& told) {
   Step([&] { core_.OnAgentOverride(told); });
 }
 
-void MirrorImpl::Run(const effect::AppendToJournal& append) {
+void MirrorImpl::Run(effect::AppendToLog& append) {
   if (keeper_ == nullptr) return;
-  const absl::Status status = files_->NoteChange(append.change);
+  const absl::Status status = files_->NoteChange(std::move(append.update));
   if (status.ok()) return;
-  // A restart must not begin with a copy that lacks this change. NoteChange has removed it, and
-  // this removes one that is being written.
-  keeper_->RemoveAll(slot_);
-  if (append.change.rejected_revision != 0) core_.OnWithdrawalUnrecorded();
+  core_.OnCacheNeedsRepair();
   SetDiskFailure(absl::Status(
       status.code(), fmt::format("{}; the outdated disk cache is removed", base::Message(status))));
 }
@@ -92,11 +89,8 @@ void MirrorImpl::Run(const effect::RemoveCache&) {
 
 void MirrorImpl::WriteCacheFile() {
   if (keeper_ == nullptr) return;
-  if (std::optional<MirrorCore::CacheFile> file = core_.TakeCacheFile()) {
-    keeper_->Write(
-        slot_, {file->build, std::move(file->records), std::move(file->info), file->in_probation,
-                file->is_journaled, std::move(file->changed), std::move(file->ended_override)});
-  }
+  if (std::optional<MirrorCore::CacheFile> file = core_.TakeCacheFile())
+    keeper_->Write(slot_, {file->build, std::move(file->update), std::move(file->ended_override)});
 }
 
 void MirrorImpl::WriteSoon(bool at_served_revision) {

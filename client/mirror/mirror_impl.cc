@@ -27,7 +27,7 @@ MirrorImpl::MirrorImpl(Options options)
              .max_clock_slow = options_.max_clock_slow,
              .serves_other_programs = options_.tap != nullptr,
              .keeps_deletions = options_.tap != nullptr && options_.tap->KeepsDeletions(),
-             .journals_deletions = options_.tap != nullptr && options_.tap->JournalsDeletions(),
+             .logs_deletions = options_.tap != nullptr && options_.tap->LogsDeletions(),
              .repeats_validation = options_.tap != nullptr && options_.tap->RepeatsValidation(),
              .keeps_files = options_.tap != nullptr && options_.tap->KeepsFiles()}),
       callbacks_(&options_.policy, options_.scheduler),

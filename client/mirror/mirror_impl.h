@@ -227,7 +227,7 @@ class MirrorImpl : public MirrorReader, public std::enable_shared_from_this<Mirr
   // The disk: mirror_disk.cc.
   void Run(const effect::RecordProbation& record);
   void Run(const effect::RecordDecision& record);
-  void Run(const effect::AppendToJournal& append);
+  void Run(effect::AppendToLog& append);
   void Run(effect::RecordFreshnessProof& record);
   void Run(const effect::MarkCacheGood& good);
   void Run(const effect::ForgetCrashes&);

@@ -104,16 +104,17 @@ void MirrorImpl::Succeed(const MirrorImpl& predecessor) {
   old.records.hidden = old.info.hidden;
   if (!old.info.usable || old.info.revision == 0) return;
   Loaded copy;
-  predecessor.core_.DescribeWithdrawals(&copy);
+  copy.withdrawals = predecessor.core_.DescribeWithdrawals();
   old.info.claim.source = Source::kDisk;  // The store has not fed this mirror yet.
   if (core_.has_records()) {
     if (core_.head().store == old.info.store && core_.head().revision < old.info.revision &&
-        copy.withdrawn.empty() && copy.enforced.empty())
+        copy.withdrawals.withdrawn == nullptr && copy.withdrawals.enforced == nullptr)
       inherited_ = std::move(old);
     return;
   }
   copy.info = {.store = old.info.store, .revision = old.info.revision, .claim = old.info.claim};
-  copy.has_journal = true;  // No cache file holds this data.
+  // A hold lasts until the cluster sends the update again only if it has enforced keys.
+  copy.info.claim.superseded &= copy.withdrawals.enforced != nullptr;
   old.records.ScanFrom("", [&copy](const EntryView& record) {
     copy.entries.Add(record);
     return true;

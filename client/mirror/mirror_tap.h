@@ -30,13 +30,13 @@ class MirrorTap {
   virtual void OnInitialEvents(uint64_t /*revision*/,
                                const etcdserverpb::WatchResponse& /*events*/) {}
   // Returns true if the mirror must not serve a deleted key again, even during an outage. The
-  // mirror then journals changes in its disk cache, so that a crash does not undo them. While it
+  // mirror then logs changes in its disk cache, so that a crash does not undo them. While it
   // rejects an update, it also stops serving the keys that the update has changed. A mirror with a
   // fail-closed policy, which prefers errors to stale data, does both anyway. It is called once.
   virtual bool KeepsDeletions() const { return false; }
   // Returns true if a restart must not forget a deletion, even behind a rejected update. The mirror
-  // then journals its changes and MirrorReader::EnforcedKeys. It is called once.
-  virtual bool JournalsDeletions() const { return false; }
+  // then logs its changes and MirrorReader::EnforcedKeys. It is called once.
+  virtual bool LogsDeletions() const { return false; }
   // Returns true if a validator may give a different result later. A rejected update is then
   // validated again after a growing pause. It is called once.
   virtual bool RepeatsValidation() const { return false; }

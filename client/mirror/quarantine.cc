@@ -150,8 +150,8 @@ int Quarantine::CrashesOn(const Loaded& file, absl::Duration now) const {
     if (length > absl::ZeroDuration()) ++crashes;
     is_held = is_held || now < incident.began_at + length;
   }
-  // An older file would lack the revocations of the journal.
-  return is_held && !file.has_journal ? crashes : 0;
+  // Older data would lack revocations, and a forked child has its data from a living parent.
+  return is_held && !file.may_revoke && file.generation != 0 ? crashes : 0;
 }
 
 std::vector<std::string> Quarantine::AddCrashes(const std::vector<DeadTrial>& crashes,

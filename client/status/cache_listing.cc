@@ -1,7 +1,6 @@
 #include "client/status/cache_listing.h"
 
 #include <map>
-#include <memory>
 #include <optional>
 #include <utility>
 
@@ -13,35 +12,38 @@ namespace {
 
 // `fallback` receives the step to list next, if there is one.
 GenerationListing ListingOf(const std::string& dir, const GenerationName& name, uint32_t last_step,
-                            CacheReader& reader, const Quarantine& quarantine,
+                            uint64_t end_number, CacheReader& reader, const Quarantine& quarantine,
                             std::optional<uint32_t>* fallback) {
-  GenerationListing listing{
-      .file = dir + "/" + FileNameOf(name), .generation = name.number, .good = name.good};
-  auto data = ReadCachedData(listing.file, last_step);
+  GenerationListing listing{.file = dir + "/" + FileNameOf(name),
+                            .name = name,
+                            .generation = name.number,
+                            .good = name.good};
+  auto data = ReadCachedData(dir, name, last_step, end_number);
   listing.health = data.status();
   if (!data.ok()) {
     const auto header = ReadGenerationHeader(listing.file);
     if (!header.ok()) return listing;
     data.emplace().content.header = *header;
-    data->log = std::make_unique<ChangeLog>(listing.file, data->content);
+    data->state = StateOf(data->content);
+    data->state.is_good = name.good;
   } else if (CacheStem(data->content.header.prefix) != name.stem) {
     listing.health = absl::FailedPreconditionError("its file name belongs to another prefix");
   } else if (data->content.header.number != name.number) {
     listing.health = absl::DataLossError("its file name has the wrong number");
-  } else if (last_step == ChangeLog::kAllSteps) {
-    const uint32_t step = data->log->newest().id.step;
-    const uint32_t good = data->log->newest_good();
-    listing.health = data->log->health();
-    if (good != step && (good != 0 || name.good)) *fallback = good;
-    if (!listing.health.ok()) *fallback = step;
+  } else if (last_step == kAllSteps) {
+    const uint32_t good = data->newest_good;
+    listing.health = data->health;
+    if (good != data->steps && (good != 0 || name.good) && !data->state.may_revoke)
+      *fallback = good;
+    if (!listing.health.ok()) *fallback = data->steps;
   }
   listing.prefix = data->content.header.prefix;
-  listing.written = data->log->newest().claim.wall.now;
+  listing.written = data->state.claim.wall.now;
+  listing.step = data->steps;
   listing.records = data->content.records;
   listing.bytes = data->content.bytes;
-  const Loaded loaded = reader.Describe(*std::move(data), name.good);
+  const Loaded loaded = reader.Describe(*std::move(data), name);
   listing.info = loaded.info;
-  listing.step = loaded.step;
   listing.good = loaded.good;
   if (listing.health.ok()) listing.crashes = quarantine.CrashesOn(loaded, {});
   return listing;
@@ -67,10 +69,12 @@ absl::StatusOr<std::vector<GenerationListing>> ListGenerations(const std::string
     Quarantine quarantine(&with_probation);
     quarantine.AddCrashes(crashes, surroundings.wall().now, {});
     CacheReader reader(dir, names, surroundings, base::kDefaultMaxClockSlow);
+    uint64_t end_number = kAllLogs;
     for (const GenerationName& name : names) {
-      for (std::optional<uint32_t> next = ChangeLog::kAllSteps; next.has_value();) {
+      const uint64_t end = std::exchange(end_number, name.number);
+      for (std::optional<uint32_t> next = kAllSteps; next.has_value();) {
         const uint32_t step = *std::exchange(next, std::nullopt);
-        GenerationListing listing = ListingOf(dir, name, step, reader, quarantine, &next);
+        GenerationListing listing = ListingOf(dir, name, step, end, reader, quarantine, &next);
         if (!absl::IsNotFound(listing.health)) all.push_back(std::move(listing));
       }
     }
@@ -78,15 +82,12 @@ absl::StatusOr<std::vector<GenerationListing>> ListGenerations(const std::string
   return all;
 }
 
-absl::StatusOr<Loaded> ReadGeneration(const std::string& file, const Surroundings& surroundings,
-                                      uint32_t last_step) {
-  auto data = ReadCachedData(file, last_step);
+absl::StatusOr<Loaded> ReadGeneration(const GenerationListing& listing,
+                                      const Surroundings& surroundings) {
+  auto data = ReadCachedData(base::DirectoryOf(listing.file), listing.name, listing.step);
   if (!data.ok()) return data.status();
-  Journal journal(base::DirectoryOf(file), CacheStem(data->content.header.prefix));
   CacheReader reader("", {}, surroundings, base::kDefaultMaxClockSlow);
-  Loaded loaded = reader.Describe(*std::move(data), file.ends_with(".good"));
-  if (absl::Status status = ApplyJournal(journal, &loaded); !status.ok()) return status;
-  return loaded;
+  return reader.Describe(*std::move(data), listing.name);
 }
 
 }  // namespace holdfast::internal

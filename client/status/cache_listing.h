@@ -5,14 +5,15 @@
 #include <string>
 #include <vector>
 
-#include "client/disk/change_log.h"
+#include "client/disk/cache_directory.h"
 #include "client/disk/last_good.h"
 
 namespace holdfast::internal {
 
-// Describes one cache file, after some steps of its change log.
+// Describes one cache file, after some steps of its log.
 struct GenerationListing {
-  std::string file;         // path
+  std::string file;  // path
+  GenerationName name = {};
   std::string prefix = {};  // "" if it cannot be read
   uint64_t generation = 0;
   uint32_t step = 0;
@@ -25,11 +26,11 @@ struct GenerationListing {
   absl::Status health = {};  // not OK: damaged, and how; Unimplemented: of a later version
 };
 // By prefix, newest first. A file is listed with its newest step, and again with the step that a
-// service would fall back to: the newest good one, or the last intact one of a damaged change log.
+// service would fall back to: the newest good one, or the last intact one of a damaged log.
 absl::StatusOr<std::vector<GenerationListing>> ListGenerations(const std::string& dir,
                                                                const Surroundings& surroundings);
-// Reads one file whole, with its change log up to `last_step` and the journal's changes.
-absl::StatusOr<Loaded> ReadGeneration(const std::string& file, const Surroundings& surroundings,
-                                      uint32_t last_step = ChangeLog::kAllSteps);
+// Reads the data that `listing` describes.
+absl::StatusOr<Loaded> ReadGeneration(const GenerationListing& listing,
+                                      const Surroundings& surroundings);
 
 }  // namespace holdfast::internal

@@ -10,7 +10,7 @@ holdfast_test(client_test client PROGRAM client_tests
 # Of its own: its tests fork, which a process with gRPC's threads should not.
 holdfast_test(cache_test client
   DETERMINISTIC cache_append_test.cc cache_ctl_test.cc cache_format_test.cc cache_sharing_test.cc
-    descriptor_test.cc override_file_test.cc
+    cache_revocations_test.cc descriptor_test.cc old_cache_test.cc override_file_test.cc
   REAL_TIME last_good_test.cc
   LIBS holdfast_ctl holdfast_client holdfast_base holdfast_api holdfast_warnings)
 

@@ -49,7 +49,7 @@ class CacheCtlTest : public test::CacheTest {
     err_.str("");
     return common_;
   }
-  std::string Newest() { return dir_.path() + "/" + FilesWith(dir_.path(), ".0000").back(); }
+  std::string Newest() { return dir_.path() + "/" + Generations().back(); }
   internal::Override InForce() {
     const auto content =
         internal::ReadOverride(internal::OverridePath(dir_.path(), kPrefix), kPrefix);
@@ -93,7 +93,7 @@ TEST_F(CacheCtlTest, ShowListsWhatIsThere) {
 TEST_F(CacheCtlTest, TheCacheOfAnotherClusterIsShownButHasNoOverrideOfItsOwn) {
   const std::string other = internal::ClusterSubdirectory(dir_.path(), "staging:2379");
   std::filesystem::create_directory(other);
-  std::filesystem::copy(dir_.path() + "/" + FilesWith(dir_.path(), ".0000").front(), other);
+  std::filesystem::copy(dir_.path() + "/" + Generations().front(), other);
   ASSERT_EQ(Show(), kOk);
   EXPECT_THAT(out_.str(), AllOf(HasSubstr(dir_.path() + ":\n"), HasSubstr(other + ":\n")));
   ASSERT_EQ(Export(), kOk);
@@ -176,12 +176,12 @@ TEST_F(CacheCtlTest, ExportPassesDamageOverAndAsksForAPrefix) {
   auto other = options();
   other.prefix = "/auth/";
   auto records = [](internal::RecordVisitor visit) { visit({.key = "/auth/u"}); };
-  ASSERT_TRUE(Open(other)->WriteRecords(records, InfoAt(5), false, {}).ok());
+  ASSERT_TRUE(WriteScan(*Open(other), records, InfoAt(5)).ok());
   EXPECT_EQ(Export(), kUsage);
   EXPECT_THAT(err_.str(), AllOf(HasSubstr("--prefix"), HasSubstr("/auth/")));
   args_.prefix = "/auth/";
   EXPECT_EQ(Export(), kOk);
-  for (const std::string& name : FilesWith(dir_.path(), ".0000")) {
+  for (const std::string& name : Generations()) {
     WriteFile(dir_.path() + "/" + name, "gone");
   }
   EXPECT_EQ(Export(), kRefused);

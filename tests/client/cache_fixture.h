@@ -145,12 +145,23 @@ class CacheTest : public testing::Test {
         }
       }
     };
-    protocol::RecordDigest digest;
-    scan([&digest](const EntryView& entry) {
-      digest.Add(internal::DigestOfEntry(entry));
+    return WriteScan(last_good, scan, info, on_trial, urgency);
+  }
+  static absl::Status WriteScan(internal::LastGood& last_good, const internal::RecordScan& scan,
+                                const internal::GenerationInfo& info, bool on_trial = false,
+                                internal::Urgency urgency = internal::Urgency::kLastChance) {
+    internal::CacheUpdate update = {.info = info, .scan = scan, .on_trial = on_trial};
+    scan([&update](const EntryView& entry) {
+      update.digest.Add(internal::DigestOfEntry(entry));
       return true;
     });
-    return last_good.WriteRecords(scan, info, on_trial, {.urgency = urgency, .digest = digest});
+    return last_good.WriteRecords(std::move(update), urgency);
+  }
+  // Returns the names of the cache files, the newest last.
+  std::vector<std::string> Generations() const {
+    std::vector<std::string> names = FilesWith(dir_.path(), ".0000");
+    std::erase_if(names, [](const std::string& name) { return name.ends_with(".log"); });
+    return names;
   }
   static Records RecordsOf(const internal::Loaded& loaded) {
     Records records;

@@ -57,7 +57,7 @@ TEST_F(CacheFormatTest, SnapshotSummariesAreRestoredWithTheElapsedTime) {
   const auto one = [](internal::RecordVisitor visit) {
     visit({.key = "/config/edge/limits", .value = "100"});
   };
-  ASSERT_TRUE(Files().WriteRecords(one, info, /*on_trial=*/false, {}).ok());
+  ASSERT_TRUE(WriteScan(Files(), one, info).ok());
   machine_.Advance(absl::Minutes(30));
   const auto loaded = Files().Load(nullptr);
   ASSERT_TRUE(loaded.ok()) << loaded.status();

@@ -31,7 +31,6 @@ class CacheSharingTest : public test::CacheTest {
     return Write(process, At(revision), InfoAt(revision), on_trial, Urgency::kNormal);
   }
   Loaded Cached() const { return Open()->Load(nullptr).value(); }
-  std::vector<std::string> CacheFileNames() const { return FilesWith(dir_.path(), ".0000"); }
   // Takes the lock for good, as a suspended process does.
   Fd HoldLock() const {
     Fd fd = OpenFile(dir_.path() + "/" + CacheStem(kPrefix) + ".lock", O_RDWR | O_CREAT).value();
@@ -55,6 +54,7 @@ TEST_F(CacheSharingTest, WhoeverHasAChangeFirstWritesItAndTheOtherDoesNot) {
 TEST_F(CacheSharingTest, AProcessLeavesABusyPrefixToTheOneThatKeepsWritingIt) {
   auto a = Open();
   auto b = Open();
+  ASSERT_EQ(Offer(*b, 1), absl::OkStatus());
   for (uint64_t revision = 2; revision <= 40; revision += 2) {
     machine_.Advance(absl::Seconds(1));
     ASSERT_EQ(Offer(*a, revision), absl::OkStatus());
@@ -80,12 +80,11 @@ TEST_F(CacheSharingTest, AProcessWaitsForASlowWriterWhileItsFileGrows) {
   const Fd lock = HoldLock();
   auto process = Open();
   for (size_t bytes = 1; bytes <= 3; ++bytes) {
-    test::WriteFile(dir_.path() + "/" + CacheStem(kPrefix) + ".part", std::string(bytes, 'x'));
+    test::WriteFile(dir_.path() + "/" + CacheStem(kPrefix) + ".v3.part-1", std::string(bytes, 'x'));
     EXPECT_TRUE(absl::IsAborted(Offer(*process, 1)));
     machine_.Advance(WriteTurn::kPatience);
   }
   EXPECT_EQ(Offer(*process, 1), absl::OkStatus());
-  EXPECT_THAT(FilesWith(dir_.path(), ".part"), IsEmpty());
 }
 
 TEST_F(CacheSharingTest, AWriterThatIsSuspendedAtAnyStepStopsNobodyAndUndoesNothing) {
@@ -94,8 +93,6 @@ TEST_F(CacheSharingTest, AWriterThatIsSuspendedAtAnyStepStopsNobodyAndUndoesNoth
     const uint64_t revision = 10 * suspended_at;
     auto other = Open();
     ASSERT_EQ(Offer(*other, revision), absl::OkStatus());
-    // This makes the journal exist, so that the writer trims it.
-    ASSERT_EQ(other->NoteChange({.deleted = {"/config/none"}}), absl::OkStatus());
     LastGood::Options suspended = options();
     size_t count = 0;
     suspended.before_step = [&](std::string_view step) {
@@ -104,21 +101,16 @@ TEST_F(CacheSharingTest, AWriterThatIsSuspendedAtAnyStepStopsNobodyAndUndoesNoth
       EXPECT_TRUE(absl::IsAborted(Offer(*other, revision + 2))) << step;
       machine_.Advance(WriteTurn::kPatience);
       EXPECT_EQ(Offer(*other, revision + 2), absl::OkStatus()) << step;
-      const JournalChange revocation = {.before = Cached().digest,
-                                        .after = {.store = {7, 9}, .revision = revision + 3},
-                                        .deleted = {"/config/a"}};
-      EXPECT_EQ(other->NoteChange(revocation), absl::OkStatus());
       return 0;
     };
     const absl::Status resumed = Offer(*Open(suspended), revision + 1);
     ASSERT_TRUE(resumed.ok() || absl::IsAborted(resumed)) << resumed;
     if (steps.size() < suspended_at) break;
-    EXPECT_EQ(Cached().info.revision, revision + 3) << steps.back();
-    EXPECT_TRUE(Cached().entries.empty()) << steps.back();
+    EXPECT_EQ(Cached().info.revision, revision + 2) << steps.back();
     EXPECT_THAT(FilesWith(dir_.path(), ".part"), IsEmpty()) << steps.back();
   }
-  EXPECT_THAT(steps, testing::IsSupersetOf(
-                         {"create", "write", "sync", "rename", "sync directory", "trim"}));
+  EXPECT_THAT(steps,
+              testing::IsSupersetOf({"create", "write", "sync", "rename", "sync directory"}));
 }
 
 TEST_F(CacheSharingTest, AProcessKeepsTheAgeAndTheProbationOfWhatAnotherHasWritten) {
@@ -131,7 +123,7 @@ TEST_F(CacheSharingTest, AProcessKeepsTheAgeAndTheProbationOfWhatAnotherHasWritt
   ASSERT_EQ(b->MarkGood(10), absl::OkStatus());
   EXPECT_LT(AgeOf(Cached().info.claim), absl::Seconds(1));
   EXPECT_TRUE(Cached().good);
-  EXPECT_THAT(CacheFileNames(), SizeIs(1));
+  EXPECT_THAT(Generations(), SizeIs(1));
 }
 
 TEST_F(CacheSharingTest, AWorseClaimDoesNotReplaceABetterOne) {
@@ -147,7 +139,7 @@ TEST_F(CacheSharingTest, AWorseClaimDoesNotReplaceABetterOne) {
 
 TEST_F(CacheSharingTest, AFileThatWasSkippedIsReplacedEvenByTheSameRecords) {
   ASSERT_EQ(Offer(*Open(), 10), absl::OkStatus());
-  const std::string path = dir_.path() + "/" + CacheFileNames().front();
+  const std::string path = dir_.path() + "/" + Generations().front();
   std::string bytes = test::ReadFile(path);
   bytes[bytes.rfind("/config/a")] = '!';
   test::WriteFile(path, bytes);

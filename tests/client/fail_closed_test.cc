@@ -8,7 +8,6 @@
 
 #include "client/disk/cache_directory.h"
 #include "client/disk/cache_reader.h"
-#include "client/disk/journal.h"
 #include "tests/client/guarded_fixture.h"
 
 namespace holdfast::test {
@@ -99,8 +98,6 @@ TEST_F(FailClosedTest, ACrashUndoesNoServedChangeAndBlocksNoLaterOne) {
   EndOutage();
   Commit({{"/a/ann", ""}});
   EXPECT_EQ(Values(), "none disabled none");
-  WriteCopies();
-  EXPECT_EQ(fs::file_size(FileOfPrefix(".journal")), 0U) << "a generation holds it all";
 }
 
 TEST_F(FailClosedTest, ALargeMirrorAppendsItsChangesUnderEveryPolicy) {
@@ -117,8 +114,8 @@ TEST_F(FailClosedTest, ALargeMirrorAppendsItsChangesUnderEveryPolicy) {
     Close();
     const auto files = internal::ListCacheFiles(dir_, "");
     ASSERT_EQ(files->generations.size(), 1U);
-    const auto cached = internal::ReadCachedData(dir_ + "/" + FileNameOf(files->generations[0]));
-    EXPECT_GE(cached->log->newest().id.step, 3U);
+    const auto cached = internal::ReadCachedData(dir_, files->generations[0]);
+    EXPECT_GE(cached->steps, 3U);
     EXPECT_EQ(cached->content.entries.Find("/a/eve")->mod_revision, revision_);
   }
 }
@@ -137,7 +134,7 @@ TEST_F(FailClosedTest, ALargeMirrorKeepsItsRevocationsAndWithdrawalsAcrossCrashe
     EXPECT_EQ(Values(), "error disabled none");
     uplinks_->on_load = on_load_;
   }
-  EXPECT_EQ(internal::ListCacheFiles(dir_, "")->change_logs.size(), 1U);
+  EXPECT_EQ(internal::ListCacheFiles(dir_, "")->logs.size(), 1U);
 }
 
 TEST_F(FailClosedTest, NeitherAnImportNorAMassRevocationIsRejected) {
@@ -270,7 +267,8 @@ TEST_F(FailClosedTest, AnExplicitGuardBlocksOnlyTheMassDeletion) {
 
 TEST_F(FailClosedTest, ACacheFileThatCannotBeKeptCurrentIsRemoved) {
   Start();
-  fs::create_directories(FileOfPrefix(".journal") + "/in the way");
+  fs::remove(FileOfPrefix(".v3.000000000001.log"));
+  fs::create_directories(FileOfPrefix(".v3.000000000002.log") + "/in the way");
   Change({{"/a/eve", ""}});
   // The disk thread may already have written a new file, which ends the failure.
   const bool is_current = !mirror().disk_failing();
@@ -280,13 +278,18 @@ TEST_F(FailClosedTest, ACacheFileThatCannotBeKeptCurrentIsRemoved) {
   EXPECT_TRUE(values == "ok ok none" || (!is_current && values == "error error error")) << values;
 }
 
-TEST_F(FailClosedTest, ADamagedCacheFileIsNotReplacedByAnOlderOne) {
+TEST_F(FailClosedTest, ADamagedCacheFileIsReplacedOnlyByOneWhoseLogsLeadToItsData) {
   Start();
-  Commit({{"/a/eve", ""}});
-  WriteCopies();
-  const auto files = internal::ListCacheFiles(dir_, "");
-  ASSERT_GE(files->generations.size(), 2U);
-  fs::resize_file(dir_ + "/" + FileNameOf(files->generations.front()), 40);
+  Commit({{"/a/large", ValueOfSize(size_t{1} << 20)}, {"/a/eve", ""}});
+  // The disk thread writes the file that the large change has made due.
+  while (!fs::exists(FileOfPrefix(".v3.000000000002.good"))) scheduler_->Advance(absl::Seconds(1));
+  Change({{"/a/bob", ""}});
+  Close();
+  fs::resize_file(FileOfPrefix(".v3.000000000002.good"), 40);
+  on_load_ = std::exchange(uplinks_->on_load, nullptr);
+  Open({{"/a/", policy_}});
+  EXPECT_EQ(Values(), "ok none none");
+  fs::remove(FileOfPrefix(".v3.000000000001.log"));
   CrashInAnOutage();
   EXPECT_EQ(Values(), "error error error");
 }
@@ -313,110 +316,6 @@ TEST_F(FailClosedTest, KeysWithALeaseMayGoInAnyNumberUnlessTheStoreIsReplaced) {
   add_leased();
   ReplaceStore({{"/a/ann", "ok"}, {"/a/new", "ok"}});
   EXPECT_FALSE(ServesNewest());
-}
-
-internal::JournalChange Step(uint64_t from, uint64_t to) {
-  return {.before = {from, 0},
-          .after = {.digest = {to, 0}, .store = {.incarnation = 1}, .revision = to},
-          .put = {{.key = "k", .value = std::to_string(to)}}};
-}
-
-std::string Replayed(internal::Journal& journal, uint64_t cache_file) {
-  const auto changes = journal.ChangesAfter(Step(0, cache_file).after);
-  if (!changes.ok()) return "error";
-  internal::RecordBatch entries;
-  entries.Add({.key = "k", .value = std::to_string(cache_file)});
-  internal::ApplyChanges(*changes, &entries);
-  return entries.ToEntries().at(0).value;
-}
-
-TEST_F(FailClosedTest, TheJournalReplaysToTheNewestDataOfAnyProcess) {
-  internal::Journal journal(dir_, "stem");
-  for (const auto& [from, to] : {std::pair(1, 3), {1, 2}, {3, 6}, {2, 4}, {8, 9}}) {
-    ASSERT_TRUE(journal.Append(Step(from, to)).ok());
-  }
-  EXPECT_EQ(Replayed(journal, 1), "6");
-  EXPECT_EQ(Replayed(journal, 2), "4");
-  EXPECT_EQ(Replayed(journal, 7), "7");
-  // A restored store has the same records. Once a cache file of that store holds them, the change
-  // is not replayed, so the file keeps its age.
-  internal::JournalChange restored = Step(20, 20);
-  restored.other_history = true;
-  ASSERT_TRUE(journal.Append(restored).ok());
-  EXPECT_EQ(journal.ChangesAfter({.digest = {20, 0}, .store = {.incarnation = 9}})->size(), 1U);
-  EXPECT_EQ(journal.ChangesAfter(restored.after)->size(), 0U);
-}
-
-TEST_F(FailClosedTest, AJournalMayBeTruncatedAnywhereButNotDamaged) {
-  internal::Journal journal(dir_, "stem");
-  const std::string path = dir_ + "/stem.journal";
-  ASSERT_TRUE(journal.Append(Step(1, 2)).ok());
-  const auto one = fs::file_size(path);
-  for (auto cut = one; cut < 2 * one; ++cut) {
-    ASSERT_TRUE(journal.Append(Step(2, 3)).ok());
-    ASSERT_EQ(Replayed(journal, 1), "3");
-    fs::resize_file(path, cut);
-    ASSERT_EQ(Replayed(journal, 1), "2");
-    ASSERT_TRUE(journal.DropTornTail().ok());
-  }
-  ASSERT_TRUE(journal.Append(Step(2, 3)).ok());
-  std::fstream(path).seekp(20).put('!');
-  EXPECT_EQ(Replayed(journal, 1), "error");
-}
-
-// A power failure may leave the length of a file without its last pages.
-TEST_F(FailClosedTest, ABadRecordWithNoWholeOneBehindItIsATornEnd) {
-  internal::Journal journal(dir_, "stem");
-  const std::string path = dir_ + "/stem.journal";
-  for (const char garbage : {'\0', '\1', '\xff'}) {
-    ASSERT_TRUE(journal.Append(Step(1, 2)).ok());
-    const auto one = fs::file_size(path);
-    // The last bytes of a record are zeros anyway.
-    for (auto cut = one; cut < 2 * one - 40; ++cut) {
-      for (const uint64_t to : {3, 4, 5}) ASSERT_TRUE(journal.Append(Step(to - 1, to)).ok());
-      fs::resize_file(path, cut);
-      std::ofstream(path, std::ios::app) << std::string(4 * one - cut, garbage);
-      ASSERT_EQ(Replayed(journal, 1), "2") << cut;
-      fs::resize_file(path, one);
-    }
-    fs::remove(path);
-  }
-}
-
-TEST_F(FailClosedTest, AShortenedLengthDoesNotHideTheRecordsBehindIt) {
-  internal::Journal journal(dir_, "stem");
-  for (const uint64_t to : {2, 3}) ASSERT_TRUE(journal.Append(Step(to - 1, to)).ok());
-  std::fstream(dir_ + "/stem.journal").seekp(3).put('\5');
-  EXPECT_EQ(Replayed(journal, 1), "error");
-}
-
-// Another process was disconnected while the key changed and changed back, and has since renewed
-// the claim of the cache file.
-TEST_F(FailClosedTest, AnAgeIsNeverGivenToOlderRecordsOfTheJournal) {
-  internal::Journal journal(dir_, "stem");
-  const auto start = [&journal](uint64_t claimed_revision) {
-    internal::Loaded loaded;
-    loaded.info = {.store = Step(0, 1).after.store, .revision = 1};
-    loaded.info.claim.proof = Proof::kProven;
-    loaded.info.claim.revision = claimed_revision;
-    loaded.digest = Step(0, 1).after.digest;
-    loaded.entries.Add({.key = "k", .value = "1"});
-    EXPECT_TRUE(internal::ApplyJournal(journal, &loaded).ok());
-    return std::pair(loaded.entries.ToEntries().at(0).value, loaded.info.claim.proof);
-  };
-  ASSERT_TRUE(journal.Append(Step(1, 3)).ok());
-  EXPECT_EQ(start(2), std::pair(std::string("3"), Proof::kProven));
-  EXPECT_EQ(start(4), std::pair(std::string("1"), Proof::kProven));
-
-  // The withdrawal must stay, but the records that it names are older than the claim.
-  const internal::JournalPosition at = Step(1, 3).after;
-  ASSERT_TRUE(
-      journal.Append({.before = at.digest, .after = at, .rejected_revision = 5, .withdrawn = {"w"}})
-          .ok());
-  EXPECT_EQ(start(4), std::pair(std::string("3"), Proof::kUnknown));
-
-  ASSERT_TRUE(journal.Append(Step(3, 6)).ok());
-  EXPECT_EQ(start(4), std::pair(std::string("6"), Proof::kProven));
 }
 
 }  // namespace

@@ -58,10 +58,6 @@ class LastGoodTest : public CacheTest {
   }
   absl::StatusOr<Loaded> Load() { return Open()->Load(nullptr); }
   std::string Newest() { return dir_.path() + "/" + Generations().back(); }
-  std::vector<std::string> Generations() {
-    std::vector<std::string> names = FilesWith(dir_.path(), ".0000");
-    return names;
-  }
 };
 
 // ------------------------------------------------------------------------- what is written is read
@@ -130,7 +126,7 @@ TEST_F(LastGoodTest, FilesAreForThisUserAlone) {
   ASSERT_EQ(stat((dir_.path() + "/made").c_str(), &info), 0);
   EXPECT_EQ(info.st_mode & 0777, 0700U);
   const std::vector<std::string> files = FilesWith(deep.dir, "");
-  EXPECT_THAT(files, SizeIs(4));  // generation, claim, lock, trial
+  EXPECT_THAT(files, SizeIs(4));  // generation, log, lock, trial
   for (const std::string& name : files) {
     ASSERT_EQ(stat((deep.dir + "/" + name).c_str(), &info), 0);
     EXPECT_EQ(info.st_mode & 0777, 0600U) << name;
@@ -180,7 +176,7 @@ TEST_F(LastGoodTest, KeysOutOfOrderOrOfAnotherPrefixAreRefused) {
   const auto twice = [](RecordVisitor visit) {
     if (visit({.key = "/config/a"})) visit({.key = "/config/a"});
   };
-  EXPECT_TRUE(absl::IsInvalidArgument(last_good->WriteRecords(twice, InfoAt(10), false, {})));
+  EXPECT_TRUE(absl::IsInvalidArgument(WriteScan(*last_good, twice, InfoAt(10))));
   EXPECT_THAT(Generations(), IsEmpty());
 }
 
@@ -283,11 +279,11 @@ TEST_F(LastGoodTest, ACopyUnderAnothersNameIsNotRead) {
   const std::string sound = ReadFile(Newest());
   LastGood::Options other = options();
   other.prefix = "/other/";
-  WriteFile(dir_.path() + "/" + CacheStem("/other/") + ".000000000005.good", sound);
+  WriteFile(dir_.path() + "/" + CacheStem("/other/") + ".v3.000000000005.good", sound);
   const auto loaded = CacheTest::Open(other)->Load(nullptr);
   EXPECT_TRUE(absl::IsNotFound(loaded.status()));
   EXPECT_THAT(std::string(base::Message(loaded.status())), HasSubstr("to the prefix /config/"));
-  WriteFile(dir_.path() + "/" + CacheStem(kPrefix) + ".000000000009.good", sound);
+  WriteFile(dir_.path() + "/" + CacheStem(kPrefix) + ".v3.000000000009.good", sound);
   EXPECT_EQ(Load()->generation, 2U);
 }
 
@@ -301,7 +297,7 @@ TEST_F(LastGoodTest, AFileOfALaterFormatIsPassedOverAndNeverRemoved) {
   std::string header = "last-good";
   base::AppendBigEndian32(header, kGenerationFormatWithAttributes + 1);
   ASSERT_TRUE(writer.Write(header + "whatever").ok());
-  const std::string path = dir_.path() + "/" + CacheStem(kPrefix) + ".000000000003.good";
+  const std::string path = dir_.path() + "/" + CacheStem(kPrefix) + ".v3.000000000003.good";
   WriteFile(path, later);
   const auto loaded = Load();
   ASSERT_TRUE(loaded.ok());
@@ -315,7 +311,7 @@ TEST_F(LastGoodTest, AFileOfALaterFormatIsPassedOverAndNeverRemoved) {
 
 TEST_F(LastGoodTest, WhatIsNoFileIsPassedOver) {
   WriteTwo();
-  const std::string stem = dir_.path() + "/" + CacheStem(kPrefix);
+  const std::string stem = dir_.path() + "/" + CacheStem(kPrefix) + ".v3";
   fs::create_directory(stem + ".000000000007.good");
   ASSERT_EQ(mkfifo((stem + ".000000000008.good").c_str(), 0600), 0);
   fs::create_symlink("/nowhere", stem + ".000000000009.good");
@@ -333,9 +329,8 @@ TEST_F(LastGoodTest, DamagedFilesPushNoGoodOneOut) {
   auto last_good = Open();
   ASSERT_TRUE(Write(*last_good, kNew, InfoAt(4)).ok());
   EXPECT_THAT(Generations(), SizeIs(4)) << "the two damaged ones are left for people to look at";
-  EXPECT_EQ(
-      ReadGeneration(dir_.path() + "/" + Generations()[0], machine_.surroundings())->info.revision,
-      1U);
+  const GenerationListing oldest = ListGenerations(dir_.path(), machine_.surroundings())->back();
+  EXPECT_EQ(ReadGeneration(oldest, machine_.surroundings())->info.revision, 1U);
   for (uint64_t r = 5; r <= 6; ++r) ASSERT_TRUE(Write(*last_good, kNew, InfoAt(r)).ok());
   EXPECT_THAT(Generations(), SizeIs(3)) << "older than all that are kept";
 }
@@ -496,7 +491,7 @@ TEST_F(KillTest, AtAnyTimeNothingAcknowledgedIsLost) {
     ASSERT_TRUE(Write(*last_good, kNew, InfoAt(shared->begun + 1)).ok());
   }
   EXPECT_THAT(Open()->Crashes(), IsEmpty());
-  EXPECT_LE(FilesWith(dir_.path(), "").size(), 5U)
+  EXPECT_LE(FilesWith(dir_.path(), "").size(), 7U)
       << "piled up: " << testing::PrintToString(FilesWith(dir_.path(), ""));
   EXPECT_GT(shared->done, 0U);
   RecordProperty("kills", kills);
@@ -739,12 +734,13 @@ TEST_F(LastGoodTest, ClaimsReachTheDiskOnceASecondAndTheLastAtTheEnd) {
 TEST_F(LastGoodTest, ADamagedClaimMakesTheAgeLargerNeverSmaller) {
   auto last_good = Open();
   ASSERT_TRUE(Write(*last_good, kOld, InfoAt(10)).ok());
+  const std::string path = dir_.path() + "/" + FilesWith(dir_.path(), ".log").at(0);
+  const size_t base_bytes = fs::file_size(path);
   for (int i = 0; i < 2; ++i) {
     machine_.Advance(absl::Minutes(1));
     ASSERT_TRUE(last_good->NoteClaim(InfoAt(10)).ok());
   }
   machine_.Advance(absl::Minutes(1));
-  const std::string path = dir_.path() + "/" + FilesWith(dir_.path(), ".claim").at(0);
   const std::string sound = ReadFile(path);
   for (size_t bit = 0; bit < 8 * sound.size(); ++bit) {
     std::string flipped = sound;
@@ -753,7 +749,9 @@ TEST_F(LastGoodTest, ADamagedClaimMakesTheAgeLargerNeverSmaller) {
     const auto loaded = last_good->Load(nullptr);
     ASSERT_TRUE(loaded.ok());
     ASSERT_GE(AgeOf(loaded->info.claim), absl::Minutes(1)) << "bit " << bit;
-    ASSERT_LT(AgeOf(loaded->info.claim), absl::Minutes(2) + absl::Seconds(1)) << "bit " << bit;
+    // Without the first of the log's three records, only the claim of the cache file is left.
+    const absl::Duration most = absl::Minutes(bit / 8 < base_bytes ? 3 : 2) + absl::Seconds(1);
+    ASSERT_LT(AgeOf(loaded->info.claim), most) << "bit " << bit;
   }
   for (size_t length = 0; length < sound.size(); ++length) {
     WriteFile(path, sound.substr(0, length));
@@ -1102,8 +1100,8 @@ TEST_F(LastGoodTest, WhereDataChangesAllTheTimeTheGoodOneStillMovesOn) {
     }
     // A last one that is good at once leaves no more than asked for.
     ASSERT_TRUE(Write(*last_good, {}, InfoAt(301)).ok());
-    EXPECT_EQ(FilesWith(dir_.path(), CacheStem(few.prefix) + ".0").size(),
-              static_cast<size_t>(keep));
+    EXPECT_EQ(FilesWith(dir_.path(), CacheStem(few.prefix) + ".v3.").size(), 2U * keep)
+        << "each with its log";
   }
 }
 

@@ -177,12 +177,12 @@ class RandomRun {
       std::visit([this](const auto& one) { OnEffect(one); }, *effect);
     if (const std::optional<MirrorCore::CacheFile> file = core_.TakeCacheFile()) {
       // Neither a trial nor an override reaches the disk.
-      file->records.ScanFrom("", [](const EntryView& entry) {
+      file->update.scan([](const EntryView& entry) {
         EXPECT_EQ(entry.version, 0U) << entry.key;
         EXPECT_NE(entry.mod_revision, 0U) << entry.key;
         return true;
       });
-      core_.OnWritten(file->build, file->info.revision);
+      core_.OnWritten(file->build, file->update.info.revision);
     }
   }
 
@@ -196,17 +196,17 @@ class RandomRun {
   void OnEffect(const effect::BeginTrial& /*trial*/) { has_rollout_record_ = true; }
   void OnEffect(const effect::EndTrial& /*trial*/) { has_rollout_record_ = false; }
   void OnEffect(const effect::RecordProbation& record) { probation_ = record.trial; }
-  void OnEffect(const effect::AppendToJournal& append) { journaled_ = append.change.after.digest; }
+  void OnEffect(const effect::AppendToLog& append) { logged_ = append.update.digest; }
   void OnEffect(const effect::Publish& publish) {
     EXPECT_TRUE(Check({}, publish.records).ok()) << "I4";
     for (const Suspect& blamed : probation_.changes)
       EXPECT_TRUE(ContentOf(publish.records, blamed.key) == blamed.content) << "I5";
     const protocol::RecordDigest digest =
         StoreRecords{publish.records, publish.info.hidden}.Digest();
-    if (!std::exchange(has_published_, true)) journaled_ = digest;
+    if (!std::exchange(has_published_, true)) logged_ = digest;
     const uint64_t before = store_.info().revision;
     if (core_.KeepsRevocations()) {
-      EXPECT_TRUE(digest == journaled_) << "I5";
+      EXPECT_TRUE(digest == logged_) << "I5";
       EXPECT_GE(publish.info.revision, before) << "I3";
     }
     if (publish.info.revision < before) {
@@ -239,7 +239,7 @@ class RandomRun {
   bool has_published_ = false;
   bool has_rollout_record_ = false;
   Trial probation_;
-  protocol::RecordDigest journaled_;
+  protocol::RecordDigest logged_;
 };
 
 TEST(MirrorCore, KeepsItsInvariantsUnderRandomEvents) {

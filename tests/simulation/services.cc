@@ -11,6 +11,7 @@
 
 #include "base/strings.h"
 #include "client/disk/cache_directory.h"
+#include "client/disk/change_log.h"
 #include "client/disk/orderly_exit.h"
 #include "holdfast/client.h"
 #include "tests/simulation/steps.h"
@@ -156,9 +157,12 @@ class ServiceProcess {
     if (first_read_at_ == kNever) {
       first_read_at_ = Now();
       loads_at_first_read_ = mirror.status().loads;
-      const auto files = internal::ListCacheFiles(name_ + "/cache", internal::CacheStem(kConfig));
-      if (read->fresh.source() == Source::kDisk && files.ok() && !files->change_logs.empty())
-        kStartsFromChangeLog.Reach();
+      const internal::CachePlace place = {name_ + "/cache", internal::CacheStem(kConfig)};
+      const auto files = internal::ListCacheFiles(place.dir, place.stem);
+      if (read->fresh.source() == Source::kDisk && files.ok()) {
+        auto log = internal::ChangeLog::Open(place, files->NewestNumber());
+        if (log.ok() && log->ReadOn().ok() && log->steps().size() > 1) kStartsFromChangeLog.Reach();
+      }
     }
     ObservedRead reading = ReadingOf(kConfig, kConfig, read->fresh);
     for (const Entry& entry : read->value.Entries())

@@ -425,7 +425,7 @@ ExitCode CacheExport(const Common& common, const CacheArgs& args, const Surround
                     args.dir, args.dir))),
                 io);
   }
-  auto loaded = internal::ReadGeneration(chosen->file, surroundings, chosen->step);
+  auto loaded = internal::ReadGeneration(*chosen, surroundings);
   if (!loaded.ok()) return Fail(loaded.status(), io);
   const Freshness fresh = FreshnessOf(chosen->info.claim, surroundings);
   io.err << chosen->file << " " << FreshnessText(fresh) << "\n";

@@ -31,12 +31,12 @@ class CacheProgress {
   }
 
   // Records that the mirror has started from the cache. `served` was built from `copy`, the data
-  // that was read. Holds is true for it only if no journal (the log of changes after a cache file)
-  // was applied and no newer file was skipped.
+  // that was read. Holds is true for it only if that is the newest data of today's cache files.
   void NoteLoaded(const Loaded& copy, const Version& served) {
     // A skipped file must not stay the newest, because the crash that excludes it will be
     // forgotten.
-    if (!copy.has_journal && copy.passed_over.empty()) build_ = served.build;
+    if (served.from_disk && !copy.has_old_format && copy.passed_over.empty()) build_ = served.build;
+    changed_ = ChangedKeys(served.store_records().Digest(), copy.info.revision);
     loaded_revision_ = served.revision;
     revision_ = copy.info.revision;
   }
@@ -59,7 +59,11 @@ class CacheProgress {
   void NoteChange(const Version& served, const Version& next) {
     const StoreRecords before = served.store_records();
     const StoreRecords after = next.store_records();
-    ChangedKeys change(next.SameHistory(served) ? before.Digest() : after.Digest(), after.Digest());
+    using Order = ChangedKeys::Order;
+    const Order order = !next.SameHistory(served)         ? Order::kOtherHistory
+                        : next.revision < served.revision ? Order::kBack
+                                                          : Order::kForward;
+    ChangedKeys change(before.Digest(), served.revision, after.Digest(), order);
     if (change.before() != change.after())
       before.ForEachChangedKey(after, [&change](std::string_view key) { change.Add(key); });
     changed_.Extend(std::move(change));
@@ -67,7 +71,7 @@ class CacheProgress {
   // Returns the keys that have changed since the last call. If the mirror has come to `served` in
   // another way than NoteChange, as by going back, the result begins at `served`.
   ChangedKeys TakeChangedKeys(const Version& served) {
-    const ChangedKeys none(served.store_records().Digest());
+    const ChangedKeys none(served.store_records().Digest(), served.revision);
     changed_.Extend(none);
     return std::exchange(changed_, none);
   }

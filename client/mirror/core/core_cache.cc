@@ -1,4 +1,5 @@
 // The part of MirrorCore that handles probation and the disk cache (docs/internals/disk-cache.md).
+#include <algorithm>
 #include <utility>
 
 #include "base/check.h"
@@ -81,12 +82,11 @@ void MirrorCore::StartWithCacheFile(const Loaded& copy, const Version& bare) {
   if (skipped_file_.has_value() && !is_newer(*skipped_file_)) skipped_file_.reset();
   cache_.NoteLoaded(copy, served());
   proofs_.SetFromDisk(copy.info.claim);
-  if (KeepsDeletions()) withdrawal_.Restore(copy.withdrawn, copy.withdrawn_until);
-  enforced_.Restore(copy.enforced, copy.withdrawn_until);
+  if (KeepsDeletions()) withdrawal_.Restore(copy.withdrawals.withdrawn, copy.withdrawals.until);
+  enforced_.Restore(copy.withdrawals.enforced, copy.withdrawals.until);
   guards_.snapshot_history().Restore(env_.now, copy.info.held_before);
   probation_.Begin(copy, bare, env_.now);
-  // Enforced keys show that the journal has not ended the hold.
-  guards_.set_holding(copy.info.claim.superseded && (!copy.has_journal || !copy.enforced.empty()));
+  guards_.set_holding(copy.info.claim.superseded);
   Publish();
 }
 
@@ -128,15 +128,19 @@ void MirrorCore::MarkGood(uint64_t revision) {
   if (served().revision >= revision) EndProbation();
 }
 
-// Returns false if there is no change.
-bool MirrorCore::Journal(std::optional<JournalChange> change) {
-  if (!change.has_value()) return false;
-  Emit(effect::AppendToJournal{*std::move(change)});
-  return true;
+// Call this before the served version is published.
+void MirrorCore::LogServed() {
+  if (MayCacheServed() && LogsChanges()) Emit(effect::AppendToLog{UpdateForCache()});
+}
+
+// This also writes a version that the cache counts as written, which syncs the log.
+void MirrorCore::LogAndSyncServed() {
+  LogServed();
+  OnCacheNeedsRepair();
 }
 
 // The rejected records are only in memory, so a restart would undo the revocations among them.
-void MirrorCore::JournalEnforcedChanges() {
+void MirrorCore::EnforceChanges() {
   if (!has_records() || !head().SameHistory(served())) return;
   std::vector<std::string> keys;
   const StoreRecords before = served().store_records();
@@ -165,15 +169,7 @@ void MirrorCore::EnforceDeletions() {
 }
 
 void MirrorCore::Enforce(uint64_t revision, std::vector<std::string> keys) {
-  std::optional<JournalChange> change = enforced_.Withdraw(served(), revision, std::move(keys));
-  if (!change.has_value() || (TracksDeletions() && !options_.journals_deletions)) return;
-  change->enforced.swap(change->withdrawn);
-  Journal(std::move(change));
-}
-
-bool MirrorCore::JournalChangeTo(const Version& next) {
-  return has_cache_ && has_records() && JournalsChanges() &&
-         Journal(JournalChangeBetween(served(), next));
+  if (enforced_.Withdraw(revision, std::move(keys)) && LogsEnforcedKeys()) LogAndSyncServed();
 }
 
 // A cache file has the records that an override hides, so it is unproven even if the override has
@@ -188,28 +184,38 @@ GenerationInfo MirrorCore::DescribeServed() const {
   return {.store = served().store, .revision = served().revision, .claim = claim};
 }
 
+CacheUpdate MirrorCore::UpdateForCache() {
+  const StoreRecords records = served().store_records();
+  // A trial pauses the probation, but must not start one for a mirror that has none.
+  const bool is_good = ServesGoodRecords() || (served().trial != nullptr && SkipsProbation());
+  CacheUpdate update = {.info = DescribeServed(),
+                        .digest = records.Digest(),
+                        .scan = [records](RecordVisitor visit) { records.ScanFrom("", visit); },
+                        .find = [records](std::string_view key) { return records.Find(key); },
+                        .changed = cache_.TakeChangedKeys(served()),
+                        .on_trial = !LogsChanges() && !is_good,
+                        .may_revoke = LogsChanges()};
+  update.info.received_revision = head().revision;
+  update.withdrawals = {.withdrawn = withdrawal_.keys(), .until = withdrawal_.until_revision()};
+  if (LogsEnforcedKeys()) {
+    update.withdrawals.enforced = enforced_.keys();
+    update.withdrawals.until = std::max(update.withdrawals.until, enforced_.until_revision());
+  }
+  return update;
+}
+
 std::optional<MirrorCore::CacheFile> MirrorCore::TakeCacheFile() {
   CHECK(effects_.empty());
   // An override ends with the write of a cache file, so that a restart cannot lack both.
   if (override_ends_.TakeNews(served())) OnCacheNeedsRepair();
-  if (!cache_.TakeWriteRequest() || !MayCacheServed() || withdrawal_.ForbidsCacheFile() ||
-      enforced_.ForbidsCacheFile() || cache_.Holds(served()) || cache_.WasLoaded(served()) ||
-      startup_.cached.has_value()) {
+  if (!cache_.TakeWriteRequest() || !MayCacheServed() || cache_.Holds(served()) ||
+      cache_.WasLoaded(served()) || startup_.cached.has_value()) {
     return std::nullopt;
   }
   cache_.NoteAttempt(env_.now);
-  GenerationInfo info = DescribeServed();
-  info.received_revision = head().revision;
-  info.held_before = guards_.snapshot_history().Summaries(env_.now);
-  // A trial pauses the probation, but must not start one for a mirror that has none.
-  const bool is_good = ServesGoodRecords() || (served().trial != nullptr && SkipsProbation());
-  return CacheFile{served().build,
-                   served().store_records(),
-                   std::move(info),
-                   !KeepsRevocations() && !is_good,
-                   JournalsChanges(),
-                   cache_.TakeChangedKeys(served()),
-                   override_ends_.EndedIn(served())};
+  CacheFile file = {served().build, UpdateForCache(), override_ends_.EndedIn(served())};
+  file.update.info.held_before = guards_.snapshot_history().Summaries(env_.now);
+  return file;
 }
 
 // The newest freshness proof also applies to the cache file, if that has the served records.
@@ -219,7 +225,6 @@ void MirrorCore::RecordFreshnessProof() {
   GenerationInfo info = DescribeServed();
   info.claim.revision = info.revision;
   info.revision = cache_.revision();
-  info.is_journaled = JournalsChanges();
   Emit(effect::RecordFreshnessProof{std::move(info)});
 }
 

@@ -6,12 +6,10 @@
 
 namespace holdfast::internal {
 
-void MirrorCore::DescribeWithdrawals(Loaded* copy) const {
-  if (const auto keys = withdrawal_.KeysWith(overrides_.withdrawn_by_agent()))
-    copy->withdrawn.assign(keys->begin(), keys->end());
-  if (const auto& keys = enforced_.keys()) copy->enforced.assign(keys->begin(), keys->end());
-  copy->withdrawn_until =
-      std::max({withdrawal_.until_revision(), enforced_.until_revision(), served().revision + 1});
+Withdrawals MirrorCore::DescribeWithdrawals() const {
+  return {
+      withdrawal_.KeysWith(overrides_.withdrawn_by_agent()), enforced_.keys(),
+      std::max({withdrawal_.until_revision(), enforced_.until_revision(), served().revision + 1})};
 }
 
 void MirrorCore::NoteCaughtUp() {
@@ -63,33 +61,26 @@ void MirrorCore::ReturnToCache(std::string_view key) {
   if (cached == nullptr) return;
   Build();
   const Version newer = served();
-  std::optional<JournalChange> withdrawn;
   if (WithdrawsKeys()) {
     // As in a running mirror, only the invalid write itself leaves the old value in use.
     const EntryView invalid = newer.records.Find(key).value_or(EntryView());
     if (invalid.version == cached->records.Find(key).value_or(EntryView()).version + 1)
       withdrawal_.NoteCause(invalid);
-    withdrawn = withdrawal_.WithdrawChanges(*cached, newer, /*cause_keys_max=*/0);
+    withdrawal_.WithdrawChanges(*cached, newer, /*cause_keys_max=*/0);
   }
-  if (auto back = KeepsDeletions() ? JournalChangeBetween(newer, *cached) : std::nullopt) {
-    back->rejected_revision =
-        std::max(newer.revision, enforced_.keys() ? enforced_.until_revision() : 0);
-    back->withdrawn = withdrawn.value_or(JournalChange()).withdrawn;
-    if (const auto& keys = enforced_.keys()) back->enforced.assign(keys->begin(), keys->end());
-    Journal(std::move(back));
-  }
+  if (LogsChanges()) cache_.NoteChange(newer, *cached);
   versions_.ServeAgain(*cached);
   startup_.cached.reset();
   startup_.abandoned = newer;
   proofs_.SetFromDisk(startup_.cached_claim);
   if (served().layer == nullptr) probation_.ReplaceBest(served());
+  if (LogsChanges()) LogAndSyncServed();
   PublishOlder(newer.records);
 }
 
 void MirrorCore::Adopt() {
   guards_.Adopt();
-  if (startup_.cached.has_value() && !KeepsDeletions())
-    Journal(JournalChangeBetween(*startup_.cached, served()));
+  if (startup_.cached.has_value() && !KeepsDeletions()) LogServed();
   if (quarantine_.Clear()) Emit(effect::ForgetCrashes{});
   EndProbation();
   if (rejection_.is_active()) validation_.ExamineAgain();

@@ -15,7 +15,6 @@
 #include <variant>
 
 #include "absl/status/status.h"
-#include "client/disk/journal.h"
 #include "client/disk/last_good.h"
 #include "client/disk/trial_file.h"
 #include "client/mirror/rejected_records.h"
@@ -109,9 +108,9 @@ struct RecordDecision {
 struct RemoveCrashRecords {
   std::vector<std::string> paths;
 };
-// Append to the journal, which keeps the changes since the last cache file across a crash.
-struct AppendToJournal {
-  JournalChange change;
+// Append to the log of the disk cache, so that a crash cannot undo a revocation.
+struct AppendToLog {
+  CacheUpdate update;
 };
 
 // The remaining effects run asynchronously on the disk thread.
@@ -133,7 +132,7 @@ using Effect =
     std::variant<effect::Validate, effect::Publish, effect::Notify, effect::ReportRejection,
                  effect::ReportRejectedRecords, effect::ReportForgotten, effect::ReportTrial,
                  effect::RequestBookmarks, effect::RecordProbation, effect::RecordDecision,
-                 effect::BeginTrial, effect::EndTrial, effect::AppendToJournal,
+                 effect::BeginTrial, effect::EndTrial, effect::AppendToLog,
                  effect::RecordFreshnessProof, effect::MarkCacheGood, effect::ForgetCrashes,
                  effect::RemoveCrashRecords, effect::RemoveCache>;
 

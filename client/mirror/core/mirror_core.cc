@@ -77,8 +77,8 @@ void MirrorCore::NoteResumed(const v1::LoadHead& load) {
 void MirrorCore::OnTooLarge(const v1::LoadHead& load, size_t bytes) {
   if (has_records() && StoreOf(load) == served().store && !load.forked()) {
     if (WithdrawsKeys()) {
-      Journal(withdrawal_.WithdrawAll(served(), load.revision()));
-    } else if (guards_.is_adopted() || (TracksDeletions() && options_.journals_deletions)) {
+      if (withdrawal_.WithdrawAll(load.revision())) LogAndSyncServed();
+    } else if (guards_.is_adopted() || (TracksDeletions() && options_.logs_deletions)) {
       Enforce(load.revision(), {""});  // Any key may have been deleted.
     }
   }
@@ -96,7 +96,13 @@ void MirrorCore::OnUnchanged(const v1::LoadHead& load) {
     LeaveServedHistory();
     cache_.NoteOutdated();
   }
-  JournalChangeTo(head());
+  // Another process may have logged a key whose creation and deletion this one has both missed.
+  if (LogsChanges() && (is_another_history || head().revision > served().revision)) {
+    cache_.NoteChange(served(), head());
+    EndWithdrawals(head());
+    versions_.Serve(head());
+    LogAndSyncServed();
+  }
   ConfirmServed();
 }
 
@@ -245,7 +251,7 @@ void MirrorCore::Reject(const Version& version, const RejectionCause& cause) {
     // A guard rejects a change as a whole. Otherwise any of several keys may be a revocation.
     const bool is_one_fault = cause.reason == RejectionCause::Reason::kGuard || !FailsClosed();
     const size_t cause_keys_max = !is_the_cause ? 0 : is_one_fault ? SIZE_MAX : 1;
-    Journal(withdrawal_.WithdrawChanges(served(), version, cause_keys_max));
+    if (withdrawal_.WithdrawChanges(served(), version, cause_keys_max)) LogAndSyncServed();
   }
   Reject(version.records.revision(), cause);
 }
@@ -288,10 +294,15 @@ void MirrorCore::Accept(const Version& version) {
     startup_.cached = served();
     startup_.cached_claim = proofs_.served();
   }
-  const bool is_journaled = JournalChangeTo(version);
+  // That includes changes that cancel each other, because another process may have logged the
+  // first.
+  const bool is_logged =
+      LogsChanges() && (!has_records() || is_another_history ||
+                        version.records.revision() != served().records.revision() ||
+                        served().store_records().Digest() != version.store_records().Digest());
   if (MayCacheServed()) cache_.NoteChange(served(), version);
   // The start and the end of a trial need no new cache file.
-  if (!is_another_history && (!changes_content || version.trial != nullptr) &&
+  if (!is_another_history && !is_logged && (!changes_content || version.trial != nullptr) &&
       served().layer == nullptr && version.layer == nullptr &&
       served().store_records().Digest() == version.store_records().Digest()) {
     cache_.Renumber(served().build, version.build);
@@ -315,10 +326,11 @@ void MirrorCore::Accept(const Version& version) {
     if (guards_.is_adopted() || SkipsProbation()) EndProbation();
   }
   if (changes_content || ends_trial) RecordProbation();
+  if (is_logged) LogServed();
   Publish(effect::LiveSource::kVerdict);
   NoteTrialServed();
   Emit(effect::Notify{changes_content, std::move(before), served().records});
-  if (changes_content || is_journaled || ends_trial) cache_.RequestWrite();
+  if (changes_content || is_logged || ends_trial) cache_.RequestWrite();
 }
 
 // A revert or MarkBad may lead back to the version that `next` replaces.
@@ -366,7 +378,7 @@ void MirrorCore::Publish(effect::LiveSource live_source) {
 void MirrorCore::EmitRejectedRecords() {
   if (rejection_.is_active() && guards_.is_adopted()) {
     rejected_records_ = RejectedRecordsForAdopter(rejected_records_, head(), served());
-    JournalEnforcedChanges();
+    EnforceChanges();
     rejected_records_.enforced = enforced_.keys();
   } else if (rejection_.is_active() && TracksDeletions() && head().SameHistory(served())) {
     rejected_records_ = RejectedRecordsForAgent(rejected_records_, head(), served());

@@ -76,8 +76,9 @@ class MirrorCore {
     bool serves_other_programs = false;  // True for an agent's mirror.
     // True if a deletion must stay in effect even after a crash or a rejection.
     bool keeps_deletions = false;
-    // True if the changes, and the deletions behind a rejected update, go into the journal.
-    bool journals_deletions = false;
+    // True if the changes, and the deletions behind a rejected update, are logged before
+    // they take effect.
+    bool logs_deletions = false;
     // True if an update that a validator has rejected is validated again after a growing pause.
     bool repeats_validation = false;
     // True if the data is kept as files, and ReportHealth has the results of their reloads.
@@ -107,11 +108,7 @@ class MirrorCore {
   // OnWritten.
   struct CacheFile {
     uint64_t build = 0;
-    StoreRecords records;
-    GenerationInfo info;
-    bool in_probation = false;
-    bool is_journaled = false;
-    ChangedKeys changed = ChangedKeys();  // Since the previous CacheFile.
+    CacheUpdate update;
     Override ended_override = {};  // The part of the operator's file that these records have ended.
   };
 
@@ -138,8 +135,8 @@ class MirrorCore {
   void NoteCrashes(const std::vector<DeadTrial>& crashes, absl::Time wall);
   void InheritMarks(const Quarantine& parent) { quarantine_.CopyMarksOf(parent); }
   void InheritOverride(const MirrorCore& parent) { overrides_.SetOwn(parent.overrides_.own()); }
-  // Records in `copy` which keys of the served data a rejected update has revoked.
-  void DescribeWithdrawals(Loaded* copy) const;
+  // Returns the keys of the served data that a rejected update has revoked.
+  Withdrawals DescribeWithdrawals() const;
   const Quarantine& quarantine() const { return quarantine_; }
   int CrashesOn(const Loaded& file) const { return quarantine_.CrashesOn(file, env_.now); }
   // Keeps the newest of the files that the start skips because of a quarantine.
@@ -296,12 +293,6 @@ class MirrorCore {
   void OnWriteFailed();
   // Handles a cache that another process has set back, by writing the served version again.
   void OnCacheNeedsRepair();
-  // Reports that the keys that may no longer be served could not be recorded on disk. No cache file
-  // is written while that lasts.
-  void OnWithdrawalUnrecorded() {
-    withdrawal_.NoteUnrecorded();
-    enforced_.NoteUnrecorded();
-  }
 
   // Queries.
 
@@ -349,9 +340,10 @@ class MirrorCore {
   // reader of an adopted mirror decides that for itself.
   bool WithdrawsKeys() const { return KeepsDeletions() && !guards_.is_adopted() && has_records(); }
   bool TracksDeletions() const { return options_.serves_other_programs && !guards_.is_adopted(); }
-  bool JournalsChanges() const {
-    return KeepsRevocations() || KeepsDeletions() || options_.journals_deletions;
+  bool LogsChanges() const {
+    return KeepsRevocations() || KeepsDeletions() || options_.logs_deletions;
   }
+  bool LogsEnforcedKeys() const { return !TracksDeletions() || options_.logs_deletions; }
   bool SkipsProbation() const {
     return FailsClosed() || policy().probation() == absl::ZeroDuration();
   }
@@ -413,9 +405,10 @@ class MirrorCore {
   void RemoveCrashRecords(std::vector<std::string> paths);
   void EndProbation();
   void OnGood(uint64_t revision);
-  bool Journal(std::optional<JournalChange> change);
-  bool JournalChangeTo(const Version& next);
-  void JournalEnforcedChanges();
+  void LogServed();
+  void LogAndSyncServed();
+  CacheUpdate UpdateForCache();
+  void EnforceChanges();
   void EnforceDeletions();
   void Enforce(uint64_t revision, std::vector<std::string> keys);
   bool MayCacheServed() const { return has_cache_ && has_records(); }

@@ -3,8 +3,7 @@
 // behind it. Such a change may revoke a credential, so the key's old value must not be served
 // (docs/internals/mirror.md, "Invariants").
 //
-// A method that withdraws keys returns an entry that must be written to the disk cache's journal
-// first, or nullopt if it has withdrawn no further key.
+// A method that withdraws keys returns true if the disk cache's log has to record that first.
 //
 // A mirror is a client's in-memory copy of a prefix. A history is one sequence of revisions, which
 // ends when the store is replaced or rolled back. The class is not thread-safe.
@@ -14,20 +13,14 @@
 #include <functional>
 #include <map>
 #include <memory>
-#include <optional>
 #include <string>
 #include <vector>
 
-#include "client/disk/journal.h"
 #include "client/disk/last_good.h"
 #include "client/mirror/version.h"
 #include "client/versions/version_store.h"
 
 namespace holdfast::internal {
-
-// Returns the journal entry that leads from `served` to `next`, or nullopt if the store's records
-// and the history are equal.
-std::optional<JournalChange> JournalChangeBetween(const Version& served, const Version& next);
 
 // Either argument, and the result, may be null if it has no keys.
 std::shared_ptr<const WithdrawnKeys> Union(const std::shared_ptr<const WithdrawnKeys>& a,
@@ -39,28 +32,21 @@ class Withdrawal {
   // `cause_keys_max`, they are the bad change itself, and keep their old values until they change
   // again. Pass 0 unless `rejected` begins the rejection, and is at most one change ahead of
   // `served`.
-  std::optional<JournalChange> WithdrawChanges(const Version& served, const Version& rejected,
-                                               size_t cause_keys_max);
+  bool WithdrawChanges(const Version& served, const Version& rejected, size_t cause_keys_max);
   // Withdraws all keys, after a full sync that was too large to be examined. `revision` is the
   // revision of that sync, which the mirror must reach to end the withdrawal.
-  std::optional<JournalChange> WithdrawAll(const Version& served, uint64_t revision);
+  bool WithdrawAll(uint64_t revision) { return Withdraw(revision, {""}); }
   // Withdraws these keys until the mirror reaches `revision`.
-  std::optional<JournalChange> Withdraw(const Version& served, uint64_t revision,
-                                        std::vector<std::string> keys);
+  bool Withdraw(uint64_t revision, std::vector<std::string> keys);
   // The same for the keys that the disk cache lists, when the mirror starts from it.
-  void Restore(const std::vector<std::string>& keys, uint64_t revision);
-  uint64_t until_revision() const { return until_revision_; }
+  void Restore(std::shared_ptr<const WithdrawnKeys> keys, uint64_t revision);
+  // Returns 0 if no key is withdrawn.
+  uint64_t until_revision() const { return keys_ != nullptr ? until_revision_ : 0; }
   // Call this when `next` is about to replace `served`. It ends the withdrawal if `next` includes
   // the waiting changes or belongs to another history.
   void EndAt(const Version& served, const Version& next);
   // Ends the withdrawal of all keys. Returns false if no key was withdrawn.
   bool Clear();
-
-  // Records that the journal could not be written. No new cache file may be written then, because
-  // it would serve the keys again after a restart.
-  void NoteUnrecorded() { is_unrecorded_ = keys_ != nullptr; }
-  // Returns true from NoteUnrecorded until the withdrawal ends.
-  bool ForbidsCacheFile() const { return is_unrecorded_; }
 
   // Returns the withdrawn keys, or null if there are none. The empty key stands for all keys.
   const std::shared_ptr<const WithdrawnKeys>& keys() const { return keys_; }
@@ -76,13 +62,11 @@ class Withdrawal {
 
  private:
   bool Contains(std::string_view key) const { return keys_ != nullptr && keys_->contains(key); }
-  std::optional<JournalChange> Add(JournalChange change);
 
   // The keys of the change that caused the rejection, each with its mod_revision, or 0 if deleted.
   std::map<std::string, uint64_t, std::less<>> cause_;
   std::shared_ptr<const WithdrawnKeys> keys_;
   uint64_t until_revision_ = 0;
-  bool is_unrecorded_ = false;
 };
 
 }  // namespace holdfast::internal

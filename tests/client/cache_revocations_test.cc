@@ -1,0 +1,285 @@
+// The log of a prefix whose changes may be revocations, alone and shared by several workers. The
+// random cases are in cache_crash_test.cc.
+#include <sys/resource.h>
+
+#include <cerrno>
+#include <cstdint>
+#include <filesystem>
+#include <memory>
+#include <string>
+#include <vector>
+
+#include <gmock/gmock.h>
+#include <gtest/gtest.h>
+
+#include "client/disk/cache_directory.h"
+#include "tests/client/cache_log_fixture.h"
+
+namespace holdfast::test {
+namespace {
+
+using internal::WithdrawnKeys;
+using testing::ElementsAre;
+using testing::HasSubstr;
+using testing::IsEmpty;
+using testing::Pointee;
+using testing::SizeIs;
+using Order = internal::ChangedKeys::Order;
+
+class CacheRevocationsTest : public CacheLogTest {
+ protected:
+  static constexpr uint64_t kToken = 999;
+
+  struct Worker {
+    std::unique_ptr<LastGood> files;
+    CachedMirror mirror;
+  };
+
+  CacheRevocationsTest() { mirror_.may_revoke = true; }
+
+  // Returns a worker that has started from the cache, which must have the store's data.
+  Worker Join() {
+    Worker worker = {Open(), mirror_};
+    CHECK(worker.files->Load(nullptr)->digest == mirror_.digest);
+    worker.mirror.changed = internal::ChangedKeys(mirror_.digest, mirror_.revision);
+    return worker;
+  }
+  void CatchUp(Worker& worker) {
+    worker.mirror.JumpTo(mirror_);
+    ASSERT_EQ(Log(*worker.files, worker.mirror), absl::OkStatus());
+  }
+  // Makes the log large enough for a new cache file.
+  void BeginNextFile(LastGood& files) {
+    const std::string before = Generations().back();
+    ASSERT_EQ(Commit(files, std::string(size_t{1} << 20, 'L')), absl::OkStatus());
+    ASSERT_NE(Generations().back(), before);
+  }
+  uint64_t LogBytes() const { return fs::file_size(PathWith(".log")); }
+};
+
+TEST_F(CacheRevocationsTest, AChangeIsWrittenOnceHoweverManyWorkersHaveIt) {
+  std::vector<uint64_t> bytes;
+  for (const size_t count : {1, 20}) {
+    fs::remove_all(dir_.path());
+    Begin();
+    std::vector<Worker> workers(count);
+    for (Worker& worker : workers) worker = Join();
+    for (int change = 0; change < 10; ++change) {
+      mirror_.Put(0, "changed");
+      for (Worker& worker : workers) CatchUp(worker);
+      for (Worker& worker : workers)
+        ASSERT_EQ(Save(*worker.files, worker.mirror), absl::OkStatus());
+      machine_.Advance(absl::Seconds(1));
+      for (Worker& worker : workers)
+        ASSERT_EQ(worker.files->NoteClaim(InfoAt(mirror_.revision)), absl::OkStatus());
+    }
+    bytes.push_back(LogBytes());
+  }
+  EXPECT_EQ(bytes[0], bytes[1]);
+}
+
+TEST_F(CacheRevocationsTest, TheClaimsOfAnIdlePrefixDoNotGrowItsLog) {
+  const std::unique_ptr<LastGood> files = Begin({"one"});
+  for (int i = 0; i < 2; ++i) ASSERT_EQ(Confirm(*files), absl::OkStatus());
+  const uint64_t bytes = LogBytes();
+  for (int i = 0; i < 10; ++i) {
+    ASSERT_EQ(Confirm(*files), absl::OkStatus());
+    ASSERT_LT(AgeOf(Cached().info.claim), absl::Milliseconds(100));
+  }
+  EXPECT_EQ(LogBytes(), bytes);
+  ASSERT_EQ(Commit(*files, "two"), absl::OkStatus());
+  EXPECT_EQ(FirstValue(Cached()), "two");
+}
+
+TEST_F(CacheRevocationsTest, AWorkerThatHasMissedAKeyAndItsDeletionRemovesItFromTheCache) {
+  Begin();
+  Worker killed = Join();
+  Worker cut_off = Join();
+  internal::GenerationInfo proof = InfoAt(mirror_.revision);
+  mirror_.Put(kToken, "valid");
+  CatchUp(killed);
+  mirror_.Put(kToken, "");
+  machine_.Advance(absl::Minutes(1));
+  cut_off.mirror.JumpTo(mirror_);
+  proof.claim = InfoAt(mirror_.revision).claim;
+  EXPECT_TRUE(absl::IsDataLoss(cut_off.files->NoteClaim(proof)));
+  EXPECT_GE(AgeOf(Cached().info.claim), absl::Minutes(1)) << "its age is not that of the token";
+  ASSERT_EQ(Save(*cut_off.files, cut_off.mirror), absl::OkStatus());
+  EXPECT_EQ(DigestOf(Cached()), mirror_.digest);
+  EXPECT_THAT(Generations(), SizeIs(1));
+}
+
+TEST_F(CacheRevocationsTest, AKeyOfTheCacheFileThatAWorkerHasNeverSeenIsRemovedToo) {
+  const std::unique_ptr<LastGood> first = Begin();
+  Worker cut_off = Join();
+  mirror_.Put(kToken, "valid");
+  BeginNextFile(*first);
+  mirror_.Put(kToken, "");
+  CatchUp(cut_off);
+  EXPECT_EQ(DigestOf(Cached()), mirror_.digest);
+}
+
+TEST_F(CacheRevocationsTest, AWorkerThatLagsBringsNoDeletedKeyBack) {
+  Begin();
+  Worker lagging = Join();
+  Worker idle = Join();
+  internal::GenerationInfo proof = InfoAt(mirror_.revision);
+  mirror_.Put(kToken, "valid");
+  lagging.mirror.JumpTo(mirror_);
+  mirror_.Put(kToken, "");
+  proof.claim = InfoAt(mirror_.revision).claim;
+  ASSERT_EQ(idle.files->NoteClaim(proof), absl::OkStatus());
+  ASSERT_EQ(Log(*lagging.files, lagging.mirror), absl::OkStatus());
+  EXPECT_TRUE(absl::IsAlreadyExists(Save(*lagging.files, lagging.mirror)));
+  EXPECT_EQ(DigestOf(Cached()), mirror_.digest);
+  mirror_.Put(0, "later");
+  CatchUp(lagging);
+  EXPECT_EQ(DigestOf(Cached()), mirror_.digest);
+}
+
+TEST_F(CacheRevocationsTest, ATornRecordHidesNothingBehindIt) {
+  const std::unique_ptr<LastGood> files = Begin();
+  const CachedMirror before = mirror_;
+  const uint64_t start = LogBytes();
+  mirror_.Put(0, "torn");
+  ASSERT_EQ(Log(*files, mirror_), absl::OkStatus());
+  const std::string whole = ReadFile(PathWith(".log"));
+  for (size_t length = start; length < whole.size(); ++length) {
+    for (const char garbage : {'\1', '\xff'}) {
+      WriteFile(PathWith(".log"), whole.substr(0, length) + std::string(length % 3 * 300, garbage));
+      mirror_ = before;
+      Worker next = Join();
+      mirror_.Put(0, "");
+      CatchUp(next);
+      const Loaded loaded = Cached();
+      ASSERT_EQ(FirstValue(loaded), "none") << length;
+      ASSERT_THAT(loaded.passed_over, IsEmpty()) << length;
+    }
+  }
+}
+
+TEST_F(CacheRevocationsTest, AValueThatLooksLikeALogIsNotReadAsOne) {
+  Begin({"forged"});
+  const std::string forged = ReadFile(PathWith(".log"));
+  fs::remove_all(dir_.path());
+  mirror_ = {.may_revoke = true};
+  Fill(200);
+  const std::unique_ptr<LastGood> files = Begin();
+  mirror_.Put(1, forged + "end");
+  ASSERT_EQ(Log(*files, mirror_), absl::OkStatus());
+  fs::resize_file(PathWith(".log"), LogBytes() - 34);
+  EXPECT_EQ(Cached().step, 0U);
+}
+
+TEST_F(CacheRevocationsTest, ALogThatHasLostASyncedChangeMakesTheCacheUnusable) {
+  const std::unique_ptr<LastGood> files = Begin({"one", "revoked"});
+  std::string log = ReadFile(PathWith(".log"));
+  log[log.find("revoked")] ^= 1;
+  WriteFile(PathWith(".log"), log);
+  EXPECT_THAT(Open()->Load(nullptr).status().ToString(), HasSubstr("its log is damaged"));
+  ASSERT_EQ(Save(*Open(), mirror_), absl::OkStatus());
+  EXPECT_EQ(FirstValue(Cached()), "revoked");
+  machine_.Advance(absl::Seconds(1));
+  ASSERT_EQ(Commit(*files, "next"), absl::OkStatus());
+  EXPECT_EQ(FirstValue(Cached()), "next");
+  fs::remove(PathWith(".log"));
+  EXPECT_THAT(Open()->Load(nullptr).status().ToString(), HasSubstr("its log is missing"));
+  ExpectRepair(*files, "next");
+}
+
+TEST_F(CacheRevocationsTest, NoStartFallsBackToDataBeforeARevocation) {
+  const std::unique_ptr<LastGood> files = Begin({"one"});
+  BeginNextFile(*files);
+  ASSERT_EQ(Commit(*files, "revoked"), absl::OkStatus());
+  std::vector<std::string> offered;
+  const auto reject = [&offered](const Loaded& data) {
+    offered.push_back(FirstValue(data));
+    return absl::InvalidArgumentError("invalid");
+  };
+  EXPECT_FALSE(Open()->Load(reject).ok());
+  EXPECT_THAT(offered, ElementsAre("revoked"));
+}
+
+TEST_F(CacheRevocationsTest, AChangeThatNoStepCanLeadToMakesTheCacheUnusableUntilItsFile) {
+  Begin();
+  Worker lagging = Join();
+  mirror_.Put(1, "older");
+  lagging.mirror.JumpTo(mirror_);
+  mirror_.Put(0, "");
+  mirror_.changed = {};
+  const std::unique_ptr<LastGood> files = Open();
+  ASSERT_EQ(Log(*files, mirror_), absl::OkStatus());
+  ASSERT_EQ(Log(*lagging.files, lagging.mirror), absl::OkStatus());
+  EXPECT_TRUE(absl::IsAlreadyExists(Save(*lagging.files, lagging.mirror)));
+  EXPECT_THAT(Open()->Load(nullptr).status().ToString(), HasSubstr("changes that were served"));
+  CatchUp(lagging);
+  ASSERT_EQ(Save(*lagging.files, lagging.mirror), absl::OkStatus());
+  EXPECT_EQ(FirstValue(Cached()), "none");
+}
+
+TEST_F(CacheRevocationsTest, TheLogFollowsARestoreToEarlierRevisions) {
+  CachedMirror restored = mirror_;
+  restored.store.incarnation++;
+  const std::unique_ptr<LastGood> files = Begin({"one", "two"});
+  mirror_.JumpTo(restored, Order::kOtherHistory);
+  ASSERT_EQ(files->NoteChange(mirror_.TakeUpdate({})), absl::OkStatus());
+  const Loaded loaded = Cached();
+  EXPECT_EQ(loaded.digest, restored.digest);
+  EXPECT_EQ(loaded.info.store, restored.store);
+  EXPECT_EQ(loaded.info.claim.proof, Proof::kUnknown) << "no age of the old store applies";
+  ASSERT_EQ(Commit(*files, "next"), absl::OkStatus());
+  EXPECT_EQ(FirstValue(Cached()), "next");
+}
+
+TEST_F(CacheRevocationsTest, WithdrawnKeysOutlastCacheFilesOfOtherWorkersUntilTheirRevision) {
+  const std::unique_ptr<LastGood> other = Begin();
+  Worker rejecting = Join();
+  rejecting.mirror.withdrawals = {
+      .withdrawn = std::make_shared<WithdrawnKeys>(WithdrawnKeys{"/config/a"}),
+      .enforced = std::make_shared<WithdrawnKeys>(WithdrawnKeys{"/config/b"}),
+      .until = mirror_.revision + 3};
+  ASSERT_EQ(Commit(*other, "one"), absl::OkStatus());
+  ASSERT_EQ(Log(*rejecting.files, rejecting.mirror), absl::OkStatus());
+  BeginNextFile(*other);
+  EXPECT_THAT(Cached().withdrawals.withdrawn, Pointee(ElementsAre("/config/a")));
+  EXPECT_THAT(Cached().withdrawals.enforced, Pointee(ElementsAre("/config/b")));
+  ASSERT_EQ(Commit(*other, "three"), absl::OkStatus());
+  EXPECT_EQ(Cached().withdrawals.withdrawn, nullptr);
+}
+
+TEST_F(CacheRevocationsTest, AFullDiskCostsTheCacheOnlyIfTheRecordsChange) {
+  Begin();
+  LastGood::Options full = options();
+  full.before_step = [](std::string_view) { return ENOSPC; };
+  const std::unique_ptr<LastGood> files = Open(full);
+  mirror_.Put(kToken, "");
+  EXPECT_EQ(Log(*files, mirror_), absl::OkStatus());
+  EXPECT_THAT(Generations(), SizeIs(1));
+  mirror_.Put(0, "");
+  EXPECT_TRUE(absl::IsResourceExhausted(Log(*files, mirror_)));
+  EXPECT_THAT(FilesWith(dir_.path(), ".0000"), IsEmpty());
+}
+
+TEST_F(CacheRevocationsTest, AProcessWithoutAFreeDescriptorStillKeepsARevocation) {
+  const std::unique_ptr<LastGood> other = Begin();
+  Worker worker = Join();
+  const auto revoke_without_descriptors = [&] {
+    mirror_.Put(mirror_.revision % 200, "");
+    worker.mirror.JumpTo(mirror_);
+    rlimit limit = {};
+    CHECK(getrlimit(RLIMIT_NOFILE, &limit) == 0);
+    const rlimit none = {.rlim_cur = 0, .rlim_max = limit.rlim_max};
+    CHECK(setrlimit(RLIMIT_NOFILE, &none) == 0);
+    const absl::Status status = Log(*worker.files, worker.mirror);
+    CHECK(setrlimit(RLIMIT_NOFILE, &limit) == 0);
+    return status.ok();
+  };
+  EXPECT_TRUE(revoke_without_descriptors());
+  EXPECT_EQ(DigestOf(Cached()), mirror_.digest);
+  BeginNextFile(*other);
+  EXPECT_FALSE(revoke_without_descriptors()) << "it cannot open the next log";
+  EXPECT_FALSE(Open()->Load(nullptr).ok());
+}
+
+}  // namespace
+}  // namespace holdfast::test
