@@ -14,6 +14,11 @@ holdfast_test(cache_test client
   REAL_TIME last_good_test.cc
   LIBS holdfast_ctl holdfast_client holdfast_base holdfast_api holdfast_warnings)
 
+# It replaces the C library's file calls.
+holdfast_test(cache_crash_test client
+  DETERMINISTIC cache_crash_test.cc watched_disk.cc
+  LIBS holdfast_client holdfast_base holdfast_api holdfast_warnings)
+
 # The programs as a shell starts them.
 holdfast_test(ctl_program_test client PROGRAM client_tests
   REAL_TIME ctl_program_test.cc
