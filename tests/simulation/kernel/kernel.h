@@ -56,6 +56,8 @@ struct Process {
   std::string name;
   Host* host = nullptr;
   bool paused = false;
+  // While this is set, its connections behave as if their links were cut in both directions.
+  bool cut_off = false;
   std::optional<int> exit_code;
 
   bool alive() const { return !exit_code.has_value(); }
@@ -114,6 +116,8 @@ void SetLinkCut(const Host* from, const Host* to, bool cut);
 void HealLinks();
 // Resets the established connections of the host, as a firewall that loses its state does.
 void ResetConnections(const Host* host);
+// Resets only those of one process.
+void ResetConnections(const Process* process);
 // Some bytes that a server has read from a connection that it has accepted, or has written to it.
 struct Traffic {
   const Host* server = nullptr;

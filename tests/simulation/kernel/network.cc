@@ -183,6 +183,9 @@ class TcpSocket final : public Descriptor, public std::enable_shared_from_this<T
 
   std::pair<const Host*, int> ListenerKey() const { return {owner_->host, ntohs(local_.sin_port)}; }
 
+  // The sockets of a process that has ended belong to its host, which closes them.
+  bool IsCutOff() const { return owner_->cut_off && owner_->alive(); }
+
   void ShowTraffic(bool is_request, std::string_view bytes) const {
     if (is_accepted_ && TheNetwork().observe != nullptr)
       TheNetwork().observe({owner_->host, ntohs(local_.sin_port), number_, is_request, bytes});
@@ -225,7 +228,9 @@ class TcpSocket final : public Descriptor, public std::enable_shared_from_this<T
       // acknowledgement.
       const bool awaits_ack = TheNetwork().cut[LinkOf(remote_host_, owner_->host)] &&
                               (lost_ack_ || outbox_.front().kind == Packet::kConnect);
-      if (!remote_host_->up || TheNetwork().cut[LinkOf(owner_->host, remote_host_)] || awaits_ack) {
+      const bool is_cut = TheNetwork().cut[LinkOf(owner_->host, remote_host_)] || IsCutOff() ||
+                          (peer_ != nullptr && peer_->IsCutOff());
+      if (!remote_host_->up || is_cut || awaits_ack) {
         // Stop retransmitting for a connection that was closed before it was established.
         if (state_ == State::kBroken && peer_ == nullptr) break;
         resend_after_ = std::clamp(2 * resend_after_, kResendMin, kResendMax);
@@ -457,6 +462,12 @@ void HealLinks() { kernel::TheNetwork().cut.reset(); }
 void ResetConnections(const Host* host) {
   for (const auto& socket : kernel::AllSockets()) {
     if (socket->owner()->host == host && socket->established()) socket->Reset();
+  }
+}
+
+void ResetConnections(const Process* process) {
+  for (const auto& socket : kernel::AllSockets()) {
+    if (socket->owner() == process && socket->established()) socket->Reset();
   }
 }
 
