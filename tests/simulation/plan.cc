@@ -30,6 +30,10 @@ class Planner {
       case Theme::kLimits:
         AddOverload();
         break;
+      case Theme::kSharing:
+        AddSharedCache();
+        if (dice_.OneIn(2)) AddFaults();
+        break;
       default:
         AddMixture();
     }
@@ -66,15 +70,17 @@ class Planner {
 
   void DrawSettings() {
     Settings& s = settings_;
-    s.theme = dice_.Pick(
-        {Theme::kData,      Theme::kData,      Theme::kRecovery, Theme::kRecovery, Theme::kRecovery,
-         Theme::kMirrors,   Theme::kMirrors,   Theme::kRollouts, Theme::kRollouts, Theme::kRollouts,
-         Theme::kLifetimes, Theme::kLifetimes, Theme::kAccess,   Theme::kAccess,   Theme::kSpace,
-         Theme::kGuards,    Theme::kGuards,    Theme::kFleet,    Theme::kFleet,    Theme::kFleet,
-         Theme::kFleet,     Theme::kOutage,    Theme::kIdentity, Theme::kBackups,  Theme::kLimits});
+    s.theme = dice_.Pick({Theme::kData,     Theme::kData,     Theme::kRecovery,  Theme::kRecovery,
+                          Theme::kRecovery, Theme::kMirrors,  Theme::kMirrors,   Theme::kRollouts,
+                          Theme::kRollouts, Theme::kRollouts, Theme::kLifetimes, Theme::kLifetimes,
+                          Theme::kAccess,   Theme::kAccess,   Theme::kSpace,     Theme::kGuards,
+                          Theme::kGuards,   Theme::kFleet,    Theme::kFleet,     Theme::kFleet,
+                          Theme::kFleet,    Theme::kOutage,   Theme::kIdentity,  Theme::kBackups,
+                          Theme::kLimits,   Theme::kSharing,  Theme::kSharing});
     const bool changes_members = s.theme == Theme::kRecovery || s.theme == Theme::kSpace;
     const bool is_mixture = s.theme < Theme::kFleet;
-    s.length = absl::Seconds(is_mixture ? Count(40, 120) : s.theme == Theme::kFleet ? 50 : 20);
+    const bool has_long_steps = s.theme == Theme::kFleet || s.theme == Theme::kSharing;
+    s.length = absl::Seconds(is_mixture ? Count(40, 120) : has_long_steps ? 50 : 20);
     s.switches_at_locks = dice_.OneIn(3);
     s.small_limits = dice_.OneIn(4);
     s.members = changes_members ? 3 : dice_.Pick({1, 3, 3, 3, 3, 3, 3, 5});
@@ -113,6 +119,12 @@ class Planner {
     if (dice_.OneIn(3)) Start("StartReadProbe");
     if (settings_.theme == Theme::kBackups) AddBackups();
     if (settings_.theme != Theme::kBackups && dice_.OneIn(4)) Start("StartTenant");
+    if (dice_.OneIn(settings_.theme == Theme::kRecovery ? 6 : 16)) AddSharedCache();
+  }
+
+  void AddSharedCache() {
+    AddAt(dice_.Seconds(0, 2), "ShareCacheAmongWorkers",
+          {{"size", dice_.Pick({"small", "large"})}});
   }
 
   void AddFleet() {

@@ -31,12 +31,13 @@ enum class Theme {
   kIdentity,
   kBackups,
   kLimits,
+  kSharing,
   kBenchmark
 };
 
 inline constexpr std::array kThemeNames = {
-    "data",   "recovery", "mirrors", "rollouts", "lifetimes", "access", "space",
-    "guards", "fleet",    "outage",  "identity", "backups",   "limits", "benchmark"};
+    "data",  "recovery", "mirrors",  "rollouts", "lifetimes", "access",  "space",    "guards",
+    "fleet", "outage",   "identity", "backups",  "limits",    "sharing", "benchmark"};
 
 // How a bad configuration value harms the applications. With kErrors they keep running and report
 // the data as bad, and with kInvalid their validator rejects it. Each run uses only one kind.

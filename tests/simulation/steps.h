@@ -149,6 +149,12 @@ void ResetServiceConnections(World& world, Dice dice);
 // Replaces one value on a service's machine for a while, with `holdfastctl cache override`.
 void OverrideValue(World& world, Dice dice);
 
+// shared_cache.cc: the workers of one machine share the disk cache of a fail-closed prefix of
+// tokens. They are disturbed one by one, and other processes start from the cache without a
+// network. The `events` are random, or those in which one worker misses a token's whole life and
+// the other dies after its creation. A prefix of the `size` "large" has more than 16 KiB.
+void ShareCacheAmongWorkers(World& world, Dice dice, const StepOptions& options);
+
 // changes.cc: the operator changes the configuration. ChangeWell writes a harmless value, and
 // ChangeBadly a harmful one.
 void ChangeWell(World& world, Dice dice);
