@@ -30,12 +30,11 @@ RecordBatch& RecordBatch::operator=(RecordBatch&& other) noexcept {
 }
 
 RecordBatch::~RecordBatch() {
-  for (Record* const record : content_.records) VersionMemory::FreeUnowned(record);
+  for (Record* const record : content_.records) Free(record);
 }
 
 Record* RecordBatch::NewRecord(const EntryView& entry) {
-  Record* const record =
-      Record::Write(entry, VersionMemory::AllocateUnowned(Record::BytesFor(entry)));
+  Record* const record = Record::Write(entry, content_.heap.Allocate(Record::BytesFor(entry)));
   content_.bytes += record->data_bytes();
   content_.leased += entry.lease != 0 ? 1 : 0;
   content_.expiring += entry.expires != 0 ? 1 : 0;
@@ -53,6 +52,8 @@ void RecordBatch::Uncount(const Record& record) {
   content_.content_digest.Remove(content);
   content_.records_digest.Remove(whole);
 }
+
+void RecordBatch::Free(const Record* record) { content_.heap.Free(record, record->block_bytes()); }
 
 void RecordBatch::Add(const EntryView& entry) {
   std::vector<Record*>& records = content_.records;
@@ -94,13 +95,13 @@ void RecordBatch::Editor::Put(const EntryView& entry) {
   Record* const old = std::exchange(batch_.content_.records[index], record);
   if (!is_deleted_[index]) batch_.Uncount(*old);
   is_deleted_[index] = false;
-  VersionMemory::FreeUnowned(old);
+  batch_.Free(old);
 }
 
 void RecordBatch::Editor::Delete(std::string_view key) {
   if (const auto added = added_.extract(key)) {
     batch_.Uncount(*added.mapped());
-    VersionMemory::FreeUnowned(added.mapped());
+    batch_.Free(added.mapped());
   } else if (const size_t index = batch_.IndexOf(key);
              index < batch_.size() && !is_deleted_[index]) {
     batch_.Uncount(*batch_.content_.records[index]);
@@ -111,7 +112,7 @@ void RecordBatch::Editor::Delete(std::string_view key) {
 RecordBatch::Editor::~Editor() {
   std::vector<Record*>& records = batch_.content_.records;
   for (size_t index = 0; index < records.size(); ++index) {
-    if (is_deleted_[index]) VersionMemory::FreeUnowned(std::exchange(records[index], nullptr));
+    if (is_deleted_[index]) batch_.Free(std::exchange(records[index], nullptr));
   }
   std::erase(records, nullptr);
   const auto added = added_ | std::views::values;

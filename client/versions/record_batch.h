@@ -3,7 +3,7 @@
 // The caller can therefore release its input as it arrives, and never holds the data twice.
 //
 // The blocks are allocated one by one, as those of later changes are. Each is freed when its record
-// is replaced, so a record that never changes keeps no other memory alive.
+// is replaced, so a record that never changes keeps only its own pages in memory.
 //
 // The classes are not thread-safe.
 #pragma once
@@ -15,6 +15,7 @@
 #include <vector>
 
 #include "absl/functional/function_ref.h"
+#include "client/versions/block_heap.h"
 #include "holdfast/entry.h"
 #include "protocol/record_digest.h"
 
@@ -56,7 +57,8 @@ class RecordBatch {
   friend class VersionStore;
 
   struct Content {
-    std::vector<Record*> records;  // Owned. They belong to no version yet.
+    BlockHeap heap;
+    std::vector<Record*> records;  // Owned, in `heap`. They belong to no version yet.
     bool is_ascending = true;
     size_t bytes = 0;  // Of keys, values and metadata.
     size_t leased = 0;
@@ -68,6 +70,7 @@ class RecordBatch {
   // Returns a copy of `entry`, which counts for the sizes and digests until Uncount.
   Record* NewRecord(const EntryView& entry);
   void Uncount(const Record& record);
+  void Free(const Record* record);
   // Returns the place of the record with this key, or size() if there is none.
   size_t IndexOf(std::string_view key) const;
 

@@ -171,6 +171,7 @@ ShardTable ShardTable::Of(VersionMemory& memory, std::span<const Record* const> 
   std::vector<uint64_t> hashes(records.size());
   std::vector<uint32_t> counts(table.shards_);
   for (size_t i = 0; i < records.size(); ++i) {
+    PrefetchAhead(records, i);
     hashes[i] = Hash(records[i]->key());
     ++counts[table.IndexOf(hashes[i])];
   }
@@ -179,7 +180,13 @@ ShardTable ShardTable::Of(VersionMemory& memory, std::span<const Record* const> 
     if (counts[index] > 0) shards[index] = Shard::New(memory, counts[index]);
     *table.MutableSlot(memory, index) = shards[index];
   }
+  constexpr size_t kAhead = 16;
   for (size_t i = 0; i < records.size(); ++i) {
+    if (i + kAhead < records.size()) {
+      const Shard* const later = shards[table.IndexOf(hashes[i + kAhead])];
+      __builtin_prefetch(later);
+      later->Prefetch();
+    }
     shards[table.IndexOf(hashes[i])]->Append(TagOf(hashes[i]), records[i]);
   }
   return table;

@@ -12,37 +12,32 @@
 #include <algorithm>
 #include <cstddef>
 #include <cstdint>
-#include <cstdlib>
 #include <cstring>
 #include <limits>
+#include <span>
 #include <string_view>
 #include <utility>
 #include <vector>
 
 #include "base/check.h"
+#include "client/versions/block_heap.h"
 #include "holdfast/entry.h"
 
 namespace holdfast::internal {
 
 class VersionMemory {
  public:
-  // What the allocator takes for a block: glibc's 8 bytes of header, in steps of 16.
+  // What a block takes at most: glibc's 8 bytes of header, in steps of 16.
   static constexpr size_t Charge(size_t bytes) { return (bytes + 8 + 15) & ~size_t{15}; }
 
   // A node of the version under construction. Its first member is its stamp, which is set.
   void* Allocate(size_t bytes) {
-    void* block = AllocateUnowned(bytes);
+    void* block = heap_.Allocate(bytes);
     Adopt(block, bytes);
     return block;
   }
-  // These allocate and free a block that belongs to no chain. Any thread may call them.
-  static void* AllocateUnowned(size_t bytes) {
-    void* block = std::malloc(bytes);
-    CHECK_MSG(block != nullptr, "out of memory: mirror less data, or give the process more memory");
-    return block;
-  }
-  static void FreeUnowned(void* block) { std::free(block); }
-  // Makes such a block a node of the version under construction, and sets its stamp.
+  BlockHeap& heap() { return heap_; }
+  // Makes a block of heap() a node of the version under construction, and sets its stamp.
   void Adopt(void* block, size_t bytes) {
     *static_cast<uint64_t*>(block) = stamp_;
     total_ += Charge(bytes);
@@ -63,7 +58,7 @@ class VersionMemory {
   void Free(const void* node, size_t bytes) {
     total_ -= Charge(bytes);
     if (StampOf(node) == loaded_stamp_) loaded_ -= std::min(loaded_, Charge(bytes));
-    std::free(const_cast<void*>(node));
+    heap_.Free(node, bytes);
   }
 
   static uint64_t StampOf(const void* node) { return *static_cast<const uint64_t*>(node); }
@@ -96,7 +91,7 @@ class VersionMemory {
     loaded_ = live_;
     loaded_at_trim_ = live_ >= kTrimmedBytesMin ? live_ : 0;
   }
-  // Returns true, once, when the allocator probably holds much memory that it will not use again.
+  // Returns true, once, when malloc probably holds much memory that it will not use again.
   // That is so after a peak, and while a batch is replaced: glibc reuses a block only for the
   // thread that first allocated it. Most pages of a batch become free only with its last records.
   bool TakeTrimRequest() {
@@ -113,6 +108,7 @@ class VersionMemory {
   static constexpr size_t kTrimmedBytesMin = size_t{16} << 20;
   static constexpr size_t kLoadedBytesMin = size_t{256} << 10;
 
+  BlockHeap heap_;
   uint64_t stamp_ = 1;  // 0 is no version's
   Replaced replaced_;
   size_t total_ = 0;
@@ -189,5 +185,15 @@ struct Record {
     return copy;
   }
 };
+
+// For a loop over more records than the processor's cache holds, which is at `index`. It requests
+// the header and the start of the key of a record that the loop reaches soon.
+inline void PrefetchAhead(std::span<const Record* const> records, size_t index) {
+  constexpr size_t kDistance = 16;
+  if (index + kDistance >= records.size()) return;
+  const Record* const record = records[index + kDistance];
+  __builtin_prefetch(record);
+  __builtin_prefetch(reinterpret_cast<const char*>(record) + 64);
+}
 
 }  // namespace holdfast::internal

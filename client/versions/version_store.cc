@@ -206,10 +206,14 @@ class VersionStore::Impl {
     Insert(Record::Write(entry, chain_->memory.Allocate(Record::BytesFor(entry))));
   }
 
-  void Replace(const RecordBatch::Content& batch) {
+  void Replace(RecordBatch::Content batch) {
     Clear();
     VersionMemory& memory = chain_->memory;
-    for (Record* record : batch.records) memory.Adopt(record, record->block_bytes());
+    memory.heap().Absorb(std::move(batch.heap));
+    for (size_t i = 0; i < batch.records.size(); ++i) {
+      PrefetchAhead(batch.records, i);
+      memory.Adopt(batch.records[i], batch.records[i]->block_bytes());
+    }
     memory.NoteLoaded();
     if (!batch.is_ascending) {
       for (const Record* record : batch.records) Insert(record);
@@ -264,7 +268,13 @@ class VersionStore::Impl {
   const VersionInfo& info() const { return published_.load()->info; }
   const VersionChain* chain() const { return chain_; }
 
-  bool TakeTrimRequest() { return chain_->memory.TakeTrimRequest(); }
+  bool ReturnFreedMemory() {
+    chain_->memory.heap().Trim();
+    if (!chain_->memory.TakeTrimRequest()) return false;
+    malloc_trim(0);
+    return true;
+  }
+  size_t ResidentSlabBytes() const { return chain_->memory.heap().ResidentSlabBytes(); }
 
   Memory memory() {
     Reclaim(/*is_thorough=*/true);
@@ -405,11 +415,8 @@ void VersionStore::Publish(const MirrorSnapshot& version, const VersionInfo& inf
 VersionInfo VersionStore::info() const { return impl_->info(); }
 VersionStore::Memory VersionStore::memory() const { return impl_->memory(); }
 
-bool VersionStore::ReturnFreedMemory() {
-  if (!impl_->TakeTrimRequest()) return false;
-  malloc_trim(0);
-  return true;
-}
+bool VersionStore::ReturnFreedMemory() { return impl_->ReturnFreedMemory(); }
+size_t VersionStore::ResidentSlabBytes() const { return impl_->ResidentSlabBytes(); }
 
 protocol::RecordDigest VersionStore::ContentDigest(const MirrorSnapshot& version) {
   return version.node_ == nullptr ? protocol::RecordDigest() : version.node_->content;

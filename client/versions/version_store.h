@@ -133,9 +133,11 @@ class VersionStore {
     size_t retired = 0;
   };
   Memory memory() const;
-  // Lets the allocator give its free pages back to the system, if this store has freed much that
-  // would not be used again. Returns whether it has.
+  // Gives the free pages of this store's heap back to the system. If the store has freed much, it
+  // lets malloc do the same, and returns true.
   bool ReturnFreedMemory();
+  // As BlockHeap::ResidentSlabBytes, for tests.
+  size_t ResidentSlabBytes() const;
 
  private:
   class Impl;

@@ -2,7 +2,7 @@ holdfast_test_library(holdfast_fake_server SOURCES fake_server.cc
   LIBS holdfast_reserved_port holdfast_api holdfast_base)
 holdfast_test(client_test client PROGRAM client_tests
   DETERMINISTIC ctl_output_test.cc seen_stores_test.cc service_dir_test.cc txn_script_test.cc
-    version_store_test.cc
+    block_heap_test.cc version_store_test.cc
   REAL_TIME client_test.cc clients_command_test.cc connections_test.cc ctl_test.cc hedge_test.cc
     policy_test.cc uplink_test.cc
   LIBS holdfast_fake_server holdfast_ctl holdfast_client holdfast_base holdfast_api holdfast_warnings)

@@ -556,6 +556,29 @@ TEST(VersionStore, ReturnsMemoryAfterAPeakAndWhileABatchIsReplacedButNotUnderSte
   EXPECT_EQ(trims_of_a_rewrite(), 1);
 }
 
+// The snapshot stands for the write of a cache file, during which the changes continue.
+TEST(VersionStore, KeepsLittleMoreThanItsRecordsInMemoryAfterRewritesUnderASnapshot) {
+  constexpr int kKeys = 40'000;
+  const std::string value(600, 'v');
+  VersionStore store;
+  uint64_t revision = 1;
+  RecordBatch batch;
+  for (int n = 0; n < kKeys; ++n) batch.Add({.key = KeyOf(kKeys * 10 + n), .value = value});
+  store.Replace(std::move(batch));
+  store.Publish(store.Build(revision), {});
+  MirrorSnapshot kept;
+  for (int n = 0; n < 4 * kKeys; ++n) {
+    store.Put({.key = KeyOf(kKeys * 10 + n % kKeys), .value = value, .mod_revision = ++revision});
+    if (n % 100 == 99) store.Publish(store.Build(revision), {});
+    if (n % (kKeys * 2 / 3) == 0) kept = store.Current();
+  }
+  kept = MirrorSnapshot();
+  const size_t needed = store.memory().total;
+  store.ReturnFreedMemory();
+  EXPECT_GT(store.ResidentSlabBytes(), needed * 3 / 4);
+  EXPECT_LT(store.ResidentSlabBytes(), needed * 5 / 4);
+}
+
 TEST(RecordBatchEditor, GivesTheBatchOfTheChangedRecords) {
   base::Rng rng(TestSeed());
   std::map<std::string, std::string> model;
