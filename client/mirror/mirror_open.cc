@@ -69,7 +69,7 @@ absl::Status MirrorSet::Open() {
     self->next_report_ = self->scheduler_->Now() + self->Jittered(kReportsSpread);
     self->leave_wait_ = self->options_.timing.leave_first;
     self->Begin();
-    self->ScheduleTick();
+    self->ScheduleTick(self->feeds_);
   });
   return options_.hosting.start_empty ? absl::OkStatus() : AwaitFirstData();
 }

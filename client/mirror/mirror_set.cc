@@ -192,7 +192,7 @@ void MirrorSet::Disconnect(const absl::Status& why) {
     if (feed.turned_away_on == connection_) feed.load_after = -absl::InfiniteDuration();
   }
   UpdateLinks(scheduler_->Now(), why);
-  ScheduleTick();
+  ScheduleTick(feeds_);
 }
 
 void MirrorSet::Break(const absl::Status& why, bool by_choice) {
@@ -528,7 +528,7 @@ void MirrorSet::OnWatch(uint64_t connection, WatchResponse response) {
     FlushSoon();
   }
   if (response.has_holdfast_bookmark()) OnBookmark(feed, response.holdfast_bookmark());
-  ScheduleTick();
+  ScheduleTick({&feed, 1});
 }
 
 void MirrorSet::TakeOpening(Feed& feed, WatchResponse& response) {
@@ -678,18 +678,17 @@ void MirrorSet::OnWatchEnd(uint64_t connection, const absl::Status& status) {
 
 // --- time ---
 
-bool MirrorSet::IsQuiet(absl::Duration now) const {
-  return std::ranges::all_of(feeds_, [&](const Feed& feed) {
-    return feed.live && now - feed.heard < options_.timing.mark_every + options_.timing.tick &&
-           !feed.flush && !feed.old_since.has_value() && !feed.TakesPart() &&
-           feed.report_revision <= feed.reported && feed.mirror->IsSettled();
-  });
+bool MirrorSet::IsQuiet(const Feed& feed, absl::Duration now) const {
+  return feed.live && now - feed.heard < options_.timing.mark_every + options_.timing.tick &&
+         !feed.flush && !feed.old_since.has_value() && !feed.TakesPart() &&
+         feed.report_revision <= feed.reported && feed.mirror->IsSettled();
 }
 
-void MirrorSet::ScheduleTick() {
+void MirrorSet::ScheduleTick(std::span<const Feed> concerned) {
   const absl::Duration now = scheduler_->Now();
   absl::Duration due = now + options_.timing.tick;
-  if (!IsQuiet(now)) busy_at_ = now;
+  if (!std::ranges::all_of(concerned, [&](const Feed& feed) { return IsQuiet(feed, now); }))
+    busy_at_ = now;
   if (now - busy_at_ >= options_.timing.idle_after)
     due = feeds_.empty() ? now + options_.timing.mark_every : std::max(due, next_mark_);
   if (due >= next_tick_) return;
@@ -734,7 +733,7 @@ void MirrorSet::Tick() {
   CheckInIfDue();
   WatchForTermination();
   next_tick_ = absl::InfiniteDuration();
-  ScheduleTick();
+  ScheduleTick(feeds_);
 }
 
 void MirrorSet::UpdateLinks(absl::Duration now, const absl::Status& why) {

@@ -18,6 +18,7 @@
 #include <memory>
 #include <mutex>
 #include <optional>
+#include <span>
 #include <string>
 #include <utility>
 #include <vector>
@@ -262,9 +263,10 @@ class MirrorSet : public UplinkSink, public std::enable_shared_from_this<MirrorS
   void OnBookmark(Feed& feed, const etcdserverpb::WatchBookmark& bookmark);
   void ConsiderLeaving(Feed& feed, absl::Duration now, bool old);
   void FlushSoon();
-  bool IsQuiet(absl::Duration now) const;
-  // Call this after every event that may end the quiet.
-  void ScheduleTick();
+  bool IsQuiet(const Feed& feed, absl::Duration now) const;
+  // Call this after every event that may end the quiet, with the feeds that it concerns. Each feed
+  // gets a bookmark every second, so looking at all feeds for each would take quadratic time.
+  void ScheduleTick(std::span<const Feed> concerned);
   void Tick();
   void UpdateLinks(absl::Duration now, const absl::Status& why);
   void UpdateLink(Feed& feed, absl::Duration now, const absl::Status& why);

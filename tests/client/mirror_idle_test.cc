@@ -1,5 +1,7 @@
 // Tests how often the mirrors of a client wake up while nothing changes.
 #include <future>
+#include <string>
+#include <vector>
 
 #include <gtest/gtest.h>
 
@@ -25,6 +27,26 @@ TEST_F(IdleMirrors, SetOneTimerASecondForAllPrefixes) {
   scheduler_->Advance(absl::Seconds(10));
   EXPECT_EQ(TimersIn(absl::Minutes(1)), 60U);
   EXPECT_TRUE(mirror("/c/").status().fresh.Within(absl::Seconds(2)));
+}
+
+// Whatever looks at the age of a fail-closed mirror reads the clock, as an update of its link does.
+TEST_F(IdleMirrors, WorkInProportionToTheirPrefixes) {
+  store_.clear();
+  const auto samples_with = [this](int count) {
+    std::vector<PrefixOptions> prefixes;
+    for (int i = 0; i < count; ++i)
+      prefixes.push_back({"/" + std::to_string(i) + "/", Policy::FailClosedAfter(absl::Hours(1))});
+    Open(prefixes);
+    scheduler_->Advance(absl::Seconds(10));
+    const uint64_t before = CountedClock::samples;
+    scheduler_->Advance(absl::Seconds(10));
+    const uint64_t samples = CountedClock::samples - before;
+    Close();
+    return samples;
+  };
+  const uint64_t of_few = samples_with(2);
+  EXPECT_GT(of_few, 0U);
+  EXPECT_LT(samples_with(20), 12 * of_few);
 }
 
 TEST_F(IdleMirrors, TickOftenOnlyWhileTheyRejectAChange) {

@@ -28,6 +28,17 @@
 
 namespace holdfast::test {
 
+// Counts how often each thread reads it, which is a measure of that thread's work.
+class CountedClock : public base::FakeClock {
+ public:
+  static inline thread_local uint64_t samples = 0;
+
+  base::ClockSample Sample() const override {
+    ++samples;
+    return FakeClock::Sample();
+  }
+};
+
 using etcdserverpb::WatchRequest;
 using etcdserverpb::WatchResponse;
 
@@ -36,7 +47,7 @@ inline constexpr uint64_t kIncarnation = 77;
 
 class MirrorSetTest : public testing::Test {
  protected:
-  MirrorSetTest() : clock_(std::make_shared<base::FakeClock>()) {
+  MirrorSetTest() : clock_(std::make_shared<CountedClock>()) {
     scheduler_ = std::make_shared<VirtualScheduler>(clock_.get());
     uplinks_ = std::make_shared<ScriptedUplinks>(scheduler_.get());
   }
