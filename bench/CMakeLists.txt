@@ -49,7 +49,7 @@ add_library(holdfast_bench_lib STATIC
   suites/catchup.cc suites/changes.cc suites/changes_metadata.cc suites/client_port.cc
   suites/compaction.cc suites/compare.cc suites/compare_report.cc suites/failover.cc suites/lease.cc
   suites/members.cc suites/mirror.cc suites/scale.cc suites/sites.cc suites/watch.cc
-  suites/mirror_open.cc suites/mirror_process.cc harness/write_notice.cc
+  suites/mirror_open.cc suites/mirror_process.cc suites/mirror_workers.cc harness/write_notice.cc
   suites/agent_http.cc suites/expiring_keys.cc suites/write_path.cc
   suites/agent_files.cc suites/changes_apply.cc suites/mirror_cache.cc suites/mirror_python.cc
   harness/existing_cluster.cc harness/fleet.cc harness/fleet_client.cc harness/light_connection.cc

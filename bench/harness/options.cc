@@ -484,6 +484,13 @@ void AddMirror(CLI::App& app, Options& o) {
       ->delimiter(',')
       ->type_name("N,...")
       ->excludes("--fleet", "--python", "--large", "--disk-bytes", "--keys", "--mirrors");
+  command
+      ->add_option("--cache-workers", o.mirror.cache_workers,
+                   "instead, measure what this many processes write to one fail-closed cache")
+      ->delimiter(',')
+      ->type_name("N,...")
+      ->excludes(cache_writes)
+      ->excludes("--open", "--fleet", "--python", "--large", "--disk-bytes", "--mirrors");
 }
 
 // Of the suites that measure beside etcd unless they are told otherwise.

@@ -102,6 +102,7 @@ inline constexpr uint64_t kMaxLeases = 50'000'000;
 inline constexpr uint32_t kMaxMirrors = 10'000;  // a client with a thread each
 inline constexpr uint32_t kMaxFleet = 1'000'000;
 inline constexpr uint64_t kMaxMirrorKeys = 100'000'000;
+inline constexpr uint32_t kMaxCacheWorkers = 200;
 inline constexpr uint64_t kMaxOpenKeys = 5'000'000;  // A start may take at most 25 s.
 
 struct WatchOptions {
@@ -149,6 +150,8 @@ struct MirrorOptions {
   std::string python;                        // empty: no phase in Python
   // Sizes of one mirror, in keys. If not empty, only the writes to its disk cache are measured.
   std::vector<uint64_t> cache_keys;
+  // Numbers of processes that share a disk cache. If not empty, only their writes are measured.
+  std::vector<uint32_t> cache_workers;
 };
 
 // Linux has some 28,000 ports for connections from one address to another.

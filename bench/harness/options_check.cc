@@ -362,6 +362,15 @@ absl::Status ValidateMirror(const Options& o) {
     if (!o.endpoints.empty() || o.tls)
       return absl::InvalidArgumentError("--cache-writes needs --local, without --tls");
   }
+  for (const uint32_t workers : m.cache_workers) {
+    if (workers < 1 || workers > kMaxCacheWorkers ||
+        std::ranges::count(m.cache_workers, workers) > 1) {
+      return OutOfRange("--cache-workers",
+                        fmt::format("distinct numbers from 1 to {}", kMaxCacheWorkers));
+    }
+    if (!o.endpoints.empty() || o.tls)
+      return absl::InvalidArgumentError("--cache-workers needs --local, without --tls");
+  }
   if (m.disk_bytes > uint64_t{1} << 30) return OutOfRange("--disk-bytes", "at most 1G");
   if (o.value_size < kStampBytes) {
     return OutOfRange("--value-size", fmt::format("at least {} for this command", kStampBytes));

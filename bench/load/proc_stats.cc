@@ -59,6 +59,17 @@ ProcessUsage ReadOwnUsage() {
   return *usage;
 }
 
+absl::StatusOr<ProcessWrites> ReadProcessWrites(pid_t pid) {
+  const std::string path = fmt::format("/proc/{}/io", pid);
+  ProcessWrites writes;
+  if (absl::SimpleAtoi(FieldOf(path, "syscw"), &writes.calls) &&
+      absl::SimpleAtoi(FieldOf(path, "wchar"), &writes.call_bytes) &&
+      absl::SimpleAtoi(FieldOf(path, "write_bytes"), &writes.disk_bytes)) {
+    return writes;
+  }
+  return absl::NotFoundError(fmt::format("cannot read {}", path));
+}
+
 double ReadMachineCpuSeconds() {
   std::ifstream in("/proc/stat");
   std::string cpu;

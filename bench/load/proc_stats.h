@@ -21,6 +21,15 @@ struct ProcessUsage {
 absl::StatusOr<ProcessUsage> ReadProcessUsage(pid_t pid);
 ProcessUsage ReadOwnUsage();
 
+// What all threads of a process have written since its start.
+struct ProcessWrites {
+  uint64_t calls = 0;       // Of write() and its variants, which send() is not.
+  uint64_t call_bytes = 0;  // What those calls were given.
+  uint64_t disk_bytes = 0;  // What the kernel has to write to disks for it, in whole pages.
+};
+// NotFound if there is no such process, or if the kernel does not count.
+absl::StatusOr<ProcessWrites> ReadProcessWrites(pid_t pid);
+
 // CPU time of everything on this machine since its start, other guests' share (steal) included.
 double ReadMachineCpuSeconds();
 

@@ -458,6 +458,7 @@ absl::StatusOr<BenchReport> MeasureMirrors(const Options& options, const std::st
 
 absl::StatusOr<BenchReport> MirrorBench(const Options& given, const std::atomic<bool>& cancelled) {
   if (!given.mirror.cache_keys.empty()) return MirrorCacheBench(given, cancelled);
+  if (!given.mirror.cache_workers.empty()) return MirrorWorkersBench(given, cancelled);
   // A prefix of its own keeps out the keys of other commands, and of a run on another machine.
   const std::string run_prefix = NewRunPrefix(given);
   Options options = given;

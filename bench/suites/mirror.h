@@ -31,6 +31,10 @@ absl::StatusOr<BenchReport> MirrorFleetBench(const Options& options,
 absl::StatusOr<BenchReport> MirrorCacheBench(const Options& options,
                                              const std::atomic<bool>& cancelled);
 
+// With --cache-workers.
+absl::StatusOr<BenchReport> MirrorWorkersBench(const Options& options,
+                                               const std::atomic<bool>& cancelled);
+
 // The phase "python". REQUIRES: the servers are local, and have the keys of --keys.
 absl::Status MeasurePythonCallbacks(const Options& options, const Servers& servers, Turn& turn);
 absl::Status MeasurePythonReads(const Options& options, const Servers& servers, Turn& turn);

@@ -77,11 +77,8 @@ class MirrorStarts {
 
   absl::Status Open(std::string_view step, const std::vector<std::string>& endpoints) {
     BeginTable(step);
-    std::vector<std::string> args = {kMirrorProcessCommand, options_.key_prefix,
-                                     fmt::to_string(options_.key_size), cache_};
-    args.insert(args.end(), endpoints.begin(), endpoints.end());
-    const std::string program = std::filesystem::read_symlink("/proc/self/exe");
-    if (absl::Status status = process_.Start(program, std::move(args)); !status.ok()) return status;
+    const absl::Status status = StartMirrorProcess(process_, options_, cache_, endpoints);
+    if (!status.ok()) return status;
     const CpuSample before = TakeCpuSample(servers_.pids);
     const absl::StatusOr<std::string> response = process_.Exchange("open\n");
     if (!response.ok()) return response.status();

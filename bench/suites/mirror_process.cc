@@ -4,6 +4,7 @@
 #include <unistd.h>
 
 #include <cstdint>
+#include <filesystem>
 #include <iostream>
 #include <memory>
 #include <string_view>
@@ -34,7 +35,9 @@ class MirrorProcess {
         endpoints_(std::move(endpoints)) {}
 
   absl::StatusOr<std::string> Run(std::string_view command) {
-    if (command == "open") return Open();
+    // Without a probation, the mirror frees replaced records at once.
+    if (command == "open") return Open(Policy::FailStatic().Probation(absl::ZeroDuration()));
+    if (command == "open-fail-closed") return Open(Policy::FailClosedAfter(absl::Hours(1)));
     if (client_ == nullptr) return absl::FailedPreconditionError("the client is not open");
     if (command == "read") return Read();
     if (command == "catch-up") return CatchUp();
@@ -46,12 +49,8 @@ class MirrorProcess {
  private:
   Mirror& mirror() const { return *client_->mirror(prefix_); }
 
-  absl::StatusOr<std::string> Open() {
-    // Without a probation, the mirror frees replaced records at once.
-    const Policy policy = Policy::FailStatic()
-                              .MaxBytes(kMirrorProcessBytesMax)
-                              .StartupWait(kMirrorProcessWait)
-                              .Probation(absl::ZeroDuration());
+  absl::StatusOr<std::string> Open(Policy policy) {
+    policy.MaxBytes(kMirrorProcessBytesMax).StartupWait(kMirrorProcessWait);
     const double cpu_before = ReadOwnUsage().cpu_seconds;
     const int64_t began_ns = MonotonicNs();
     auto client = Client::Open({.endpoints = endpoints_,
@@ -99,10 +98,19 @@ class MirrorProcess {
 
 }  // namespace
 
+absl::Status StartMirrorProcess(LineProcess& process, const Options& options,
+                                const std::string& cache_dir,
+                                const std::vector<std::string>& endpoints) {
+  std::vector<std::string> args = {kMirrorProcessCommand, options.key_prefix,
+                                   fmt::to_string(options.key_size), cache_dir};
+  args.insert(args.end(), endpoints.begin(), endpoints.end());
+  return process.Start(std::filesystem::read_symlink("/proc/self/exe"), std::move(args));
+}
+
 int RunMirrorProcess(const std::vector<std::string>& args) {
   size_t key_size = 0;
   if (args.size() < 4 || !absl::SimpleAtoi(args[1], &key_size)) {
-    std::cerr << "only `holdfast-bench mirror --open` runs this command\n";
+    std::cerr << "only `holdfast-bench mirror` runs this command\n";
     return 2;
   }
   MirrorProcess process(args[0], key_size, args[2], {args.begin() + 3, args.end()});

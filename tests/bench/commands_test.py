@@ -42,6 +42,7 @@ COMMANDS = {
     "watch prefix": f"{ONE} --watch prefix --streams 5 --rate 100",
     "mirror": f"{ONE} --runs 1 {MIRROR} --python {sys.executable}",
     "mirror cache": f"{ONE} --runs 1 --cache-writes 100",
+    "mirror workers": f"{ONE} --runs 1 --cache-workers 1,2 --keys 100",
     "mirror fleet": f"{BOTH} --fleet 98 --mirrors 2 --tls",
     "mirror open": f"{ONE} --runs 1 --open 300",
     "lease": f"{BOTH} --leases 300 --expire 100 --expire-ttl 1s --revoke 50 --rate 100",
