@@ -272,8 +272,8 @@ uint32_t Agent::CountConnections() const {
   return callers;
 }
 
-// The new process grows as large as this one, and holds its data twice while it loads. Each process
-// also holds the recent events twice more, as a message and as its bytes.
+// The new process grows as large as this one, and holds its data twice if a full sync replaces its
+// cached data. Each process also holds the recent events twice more, as a message and as its bytes.
 absl::Status Agent::CheckReloadFits() {
   const std::optional<size_t> limit = base::CgroupHardMemory();
   if (!limit.has_value()) return absl::OkStatus();
