@@ -42,7 +42,7 @@ class CrashRun {
     CachedMirror store = {.may_revoke = may_revoke_};
     // A small file is rewritten for each change, unless that may be a revocation.
     if (rng_.OneIn(2)) store.Put(kKeysOfRun, std::string(size_t{100} << 10, 'v'));
-    store.Put(0, "first");
+    store.Put(kKeysOfRun + 1, "first");
     history_[store.revision] = {store, Now()};
   }
 
@@ -155,7 +155,7 @@ class CrashRun {
     worker.mirror.JumpTo(history_.at(revision).data);
     if (revision >= worker.mirror.withdrawals.until) worker.mirror.withdrawals = {};
     // A bookmark raises the revision without the log.
-    if (worker.mirror.digest != before || rng_.OneIn(3)) Serve(worker);
+    if (worker.mirror.digest != before || rng_.OneIn(5)) Serve(worker);
   }
 
   void Follow(Worker& worker) {
@@ -169,6 +169,7 @@ class CrashRun {
                     .proof = Proof::kProven,
                     .revision = store().revision};
     MoveTo(worker, store().revision);
+    if (rng_.OneIn(2)) Claim(worker);
   }
 
   // The worker stays at its revision, and withdraws a key until the store's.
