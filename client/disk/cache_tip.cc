@@ -209,6 +209,19 @@ absl::Status CacheTip::EndLog() const {
   return log_->End(std::max(newest_log, files->NewestNumber()) + 1);
 }
 
+void CacheTip::RemoveUnusedLog(const CacheUpdate& update) {
+  const auto attempt = [&](bool may_write) -> absl::StatusOr<std::optional<Relation>> {
+    if (!may_write) return std::nullopt;
+    if (List().ok() && log_.has_value() && log_->state().id.number > newest_file_ &&
+        log_->changes() == 0 && log_->HasBase(update.info.store, update.digest) &&
+        log_->state().may_revoke == update.may_revoke) {
+      unlink(place_.PathOfLog(log_->state().id.number).c_str());
+    }
+    return Relation::kSame;
+  };
+  Repeat(attempt).IgnoreError();
+}
+
 void CacheTip::RemoveLogs() {
   const uint64_t known = chain_.empty() ? newest_file_ : chain_.back();
   const auto remove = [this](uint64_t number) {

@@ -58,6 +58,9 @@ class CacheTip {
   absl::StatusOr<Relation> Append(const Offer& offer, uint64_t bytes_max);
   absl::StatusOr<Relation> BeginLog(const Offer& offer, bool may_reuse);
 
+  // Removes the newest log if it has only a base with the records of `update`, and no cache file.
+  // It stays if another process has taken that base for its record of a revocation.
+  void RemoveUnusedLog(const CacheUpdate& update);
   // Removes the logs around the newest known one, which needs neither space nor a descriptor.
   void RemoveLogs();
 

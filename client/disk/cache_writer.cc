@@ -104,11 +104,14 @@ absl::Status CacheWriter::TakeOver(const CachedData& old) {
   const ChangedKeys none;
   const CacheTip::Offer offer = {update, none, state.last_claim(),
                                  state.DatedFor(ChangedKeys::kNoRevision)};
+  // Workers that start together would otherwise each write a copy.
+  const absl::StatusOr<Fd> turn = turn_.TryLock();
+  if (!turn.ok() || !turn->valid()) return turn.ok() ? WritePostponed() : turn.status();
   Lock lock(mutex_);
   const absl::StatusOr<Relation> relation = tip_.BeginLog(offer, /*may_reuse=*/false);
   if (relation != absl::StatusOr<Relation>(Relation::kSame)) return relation.status();
   absl::Status status = WriteFile(offer, lock);
-  if (!status.ok()) RemoveUnusedLog();
+  if (!status.ok()) tip_.RemoveUnusedLog(update);
   held_.reset();  // The process may start from other data.
   unproven_.clear();
   probation_.NoteCached(std::nullopt).IgnoreError();
@@ -116,7 +119,11 @@ absl::Status CacheWriter::TakeOver(const CachedData& old) {
 }
 
 void CacheWriter::NoteLoaded(const Loaded& loaded) {
-  if (loaded.has_old_format) return;
+  if (loaded.has_old_format) {
+    const Lock lock(mutex_);
+    loaded_old_ = {.info = loaded.info, .digest = loaded.digest, .withdrawals = loaded.withdrawals};
+    return;
+  }
   retention_.NoteIntact(loaded.generation);
   const CachedId id = {loaded.generation, loaded.step, loaded.digest};
   Hold({id, loaded.info.store, loaded.info.revision, loaded.may_revoke}, !loaded.good);
@@ -165,6 +172,24 @@ absl::StatusOr<CacheTip::Relation> CacheWriter::AppendOrBegin(const CacheUpdate&
   return Settle(update, std::move(relation));
 }
 
+// If one of these is true, an update only has a later revision, which is not worth the cache.
+bool CacheWriter::TipHasRecordsOf(const CacheUpdate& update) const {
+  const ChangeLog* const log = tip_.log();
+  return log != nullptr && log->state().id.digest == update.digest &&
+         log->state().store == update.info.store && !log->LacksWithdrawalsOf(update);
+}
+
+bool CacheWriter::OldFormatHasRecordsOf(const CacheUpdate& update) const {
+  const auto is_known = [](const auto& keys, const auto& loaded) {
+    return !keys || keys == loaded;
+  };
+  return loaded_old_.has_value() && loaded_old_->digest == update.digest &&
+         loaded_old_->info.store == update.info.store &&
+         update.withdrawals.until <= loaded_old_->withdrawals.until &&
+         is_known(update.withdrawals.withdrawn, loaded_old_->withdrawals.withdrawn) &&
+         is_known(update.withdrawals.enforced, loaded_old_->withdrawals.enforced);
+}
+
 absl::Status CacheWriter::Invalidate() {
   absl::Status status = RemoveGenerations(place_.dir, place_.stem);
   if (!status.ok()) tip_.RemoveLogs();
@@ -176,13 +201,10 @@ absl::Status CacheWriter::NoteChange(CacheUpdate update) {
   unwritten_.Extend(std::exchange(update.changed, {}));
   noted_ = std::move(update);
   absl::Status status = AppendOrBegin(*noted_).status();
-  if (status.ok()) return status;
-  // A later revision of the same records is not worth the cache.
-  if (const ChangeLog* const log = tip_.Refresh().ok() ? tip_.log() : nullptr;
-      log != nullptr && log->state().id.digest == noted_->digest &&
-      log->state().store == noted_->info.store && !log->LacksWithdrawalsOf(*noted_)) {
+  // The cache may no longer be that of the old format once other data was served.
+  if (!OldFormatHasRecordsOf(*noted_)) loaded_old_.reset();
+  if (status.ok() || (tip_.Refresh().ok() && TipHasRecordsOf(*noted_)) || loaded_old_.has_value())
     return absl::OkStatus();
-  }
   Invalidate().IgnoreError();
   return status;
 }
@@ -209,8 +231,8 @@ absl::StatusOr<CacheFiles> CacheWriter::Look() {
 // Returns the outline of the cache file from which the logs lead to the newest data.
 std::optional<GenerationContent> CacheWriter::FileOfTip(const CacheFiles& files) const {
   const uint64_t number = files.NewestNumber();
-  if (tip_.log() == nullptr || number == skipped_file_ ||
-      !std::ranges::contains(tip_.chain(), number)) {
+  if (tip_.log() == nullptr || !std::ranges::contains(tip_.chain(), number) ||
+      (skipped_file_ >= number && std::ranges::contains(tip_.chain(), skipped_file_))) {
     return std::nullopt;
   }
   GenerationName name = files.generations.front();
@@ -220,6 +242,15 @@ std::optional<GenerationContent> CacheWriter::FileOfTip(const CacheFiles& files)
     file = ReadGenerationOutline(place_.PathOf(name));
   if (!file.ok() || file->header.prefix != options_.prefix || file->header.number != number)
     return std::nullopt;
+  // Its log may have been removed and begun again while it was being written.
+  const auto is_base = [&](const ChangeLog& log) {
+    return log.HasBase(file->header.store, file->digest);
+  };
+  if (tip_.log()->state().id.number == number) {
+    if (!is_base(*tip_.log())) return std::nullopt;
+  } else if (const auto log = ChangeLog::Open(place_, number); !log.ok() || !is_base(*log)) {
+    return std::nullopt;
+  }
   return *std::move(file);
 }
 
@@ -264,17 +295,27 @@ absl::Status CacheWriter::Save(const CacheUpdate& update, Urgency urgency, Lock&
   may_have_old_format_ = files->HasOldFormat();
   const absl::StatusOr<Relation> relation =
       update.may_revoke ? AppendOrBegin(update) : tip_.RelationTo(OfferOf(update));
-  if (!relation.ok()) return relation.status();
-  if (*relation == Relation::kNewer) return CacheIsNewer();
   const std::optional<GenerationContent> file = FileOfTip(*files);
   const ChangeLog* const log = tip_.log();
+  const uint64_t number = files->NewestNumber();
+  if (!relation.ok()) {
+    if (!file.has_value() || !TipHasRecordsOf(update)) return relation.status();
+    // On a full disk, the claims can still be renewed in place.
+    Hold({log->state().id, update.info.store, update.info.revision, update.may_revoke}, false);
+    return absl::OkStatus();
+  }
+  if (*relation == Relation::kNewer) {
+    // In a busy prefix, every process may find another one ahead of it.
+    if (file.has_value() && update.may_revoke && !HasAnotherJustWritten())
+      SyncLogs(update, number, lock).IgnoreError();
+    return CacheIsNewer();
+  }
   const bool is_same = file.has_value() && *relation == Relation::kSame;
   const bool is_saved = is_same && log->synced_changes() >= log->changes();
   if (file.has_value() && !is_saved && urgency == Urgency::kNormal && HasAnotherJustWritten()) {
     turn_.NoteWait();
     return WritePostponed();
   }
-  const uint64_t number = files->NewestNumber();
   const bool is_pause = urgency == Urgency::kNormal && Now() < next_file_at_;
   const uint64_t room = file.has_value() ? RoomInLog(*log, *file, update.may_revoke, is_pause) : 0;
   // Revocations are appended whatever the room is, so their file is due once there is none.
@@ -289,10 +330,11 @@ absl::Status CacheWriter::Save(const CacheUpdate& update, Urgency urgency, Lock&
   const absl::Status status = SaveAsFile(update, *files, urgency, lock);
   if (status.ok() || absl::IsAlreadyExists(status)) return status;
   // The logs may lead to the data without the new file.
-  if (is_same) return AppendAndSync(update, number, 0, lock);
+  if (is_same && FileOfTip(*files).has_value()) return AppendAndSync(update, number, 0, lock);
   if (absl::IsAborted(status)) return status;
   // With revocations, the files are unusable now, and take the space that the next one needs.
-  update.may_revoke ? Invalidate().IgnoreError() : RemoveUnusedLog();
+  const bool is_outdated = update.may_revoke && !OldFormatHasRecordsOf(update);
+  is_outdated ? Invalidate().IgnoreError() : tip_.RemoveUnusedLog(update);
   return status;
 }
 
@@ -308,9 +350,9 @@ absl::Status CacheWriter::SaveAsFile(const CacheUpdate& update, const CacheFiles
   }
   const absl::Duration begun = Now();
   const CacheTip::Offer offer = OfferOf(update);
-  const bool lacks_file =
-      tip_.log() != nullptr && tip_.log()->state().id.number > files.NewestNumber();
-  const absl::StatusOr<Relation> relation = Settle(update, tip_.BeginLog(offer, lacks_file));
+  const uint64_t log = tip_.log() != nullptr ? tip_.log()->state().id.number : 0;
+  const bool may_reuse = log > files.NewestNumber() && log != skipped_file_;
+  const absl::StatusOr<Relation> relation = Settle(update, tip_.BeginLog(offer, may_reuse));
   if (!relation.ok()) return relation.status();
   if (*relation == Relation::kNewer) return CacheIsNewer();
   absl::Status status = WriteFile(offer, lock);
@@ -334,35 +376,43 @@ absl::Status CacheWriter::AppendAndSync(const CacheUpdate& update, uint64_t file
   if (!relation.ok()) return relation.status();
   if (*relation == Relation::kUnrelated) return absl::OutOfRangeError("the step is too large");
   if (*relation == Relation::kNewer) return CacheIsNewer();
-  std::vector<uint64_t> chain = tip_.chain();
-  if (!std::ranges::contains(chain, file)) return WritePostponed();
-  std::erase_if(chain, [file](uint64_t number) { return number < file; });
   const Mine mine = {tip_.log()->state().id, update.info.store, update.info.revision,
                      update.may_revoke};
   const bool is_unproven = !tip_.log()->state().is_good;
-  const uint32_t changes = tip_.log()->changes();
-  if (tip_.log()->synced_changes() < changes || chain.size() > 1) {
-    lock.unlock();
-    status = Step("sync log");
-    for (const uint64_t number : chain) status.Update(RecordLog(place_.PathOfLog(number)).Sync());
-    lock.lock();
-    // After a failed fsync, the kernel may have dropped the pages that later steps would build on.
-    if (!status.ok()) skipped_file_ = file;
-    if (status.ok()) status = tip_.Refresh();
-    if (!status.ok()) return status;
-    if (const ChangeLog* const log = tip_.log(); log != nullptr &&
-                                                 log->state().id.number == mine.id.number &&
-                                                 log->synced_changes() < changes) {
-      const int64_t now_ns = absl::ToInt64Nanoseconds(Now());
-      log->NoteSynced(changes, now_ns, update.info.held_before).IgnoreError();
-    }
-  }
+  if (status = SyncLogs(update, file, lock); !status.ok()) return status;
   lock.unlock();
-  own_sync_ = {mine.id.number, changes};
   Hold(mine, is_unproven);
   if (!is_unproven) return absl::OkStatus();
   return update.on_trial ? probation_.NoteCached(mine.id.InProbationFile())
                          : MarkGood(update.info.revision);
+}
+
+// Syncs the logs that continue the cache file `file`, unless another process has done that.
+absl::Status CacheWriter::SyncLogs(const CacheUpdate& update, uint64_t file, Lock& lock) {
+  std::vector<uint64_t> chain = tip_.chain();
+  if (!std::ranges::contains(chain, file)) return WritePostponed();
+  std::erase_if(chain, [file](uint64_t number) { return number < file; });
+  const uint32_t changes = tip_.log()->changes();
+  const auto is_unsynced = [&](const ChangeLog* log) {
+    return log != nullptr && log->state().id.number == chain.back() &&
+           log->synced_changes() < changes;
+  };
+  if (is_unsynced(tip_.log()) || chain.size() > 1) {
+    lock.unlock();
+    absl::Status status = Step("sync log");
+    for (const uint64_t number : chain) status.Update(RecordLog(place_.PathOfLog(number)).Sync());
+    lock.lock();
+    // After a failed fsync, the kernel may have dropped the pages that later steps would build on.
+    if (!status.ok()) skipped_file_ = chain.back();
+    if (status.ok()) status = tip_.Refresh();
+    if (!status.ok()) return status;
+    if (is_unsynced(tip_.log())) {
+      const int64_t now_ns = absl::ToInt64Nanoseconds(Now());
+      tip_.log()->NoteSynced(changes, now_ns, update.info.held_before).IgnoreError();
+    }
+  }
+  own_sync_ = {chain.back(), changes};
+  return absl::OkStatus();
 }
 
 // Writes the cache file for the base of the newest log, to which every process can append
@@ -390,17 +440,7 @@ absl::Status CacheWriter::WriteFile(const CacheTip::Offer& offer, Lock& lock) {
   return absl::OkStatus();
 }
 
-// Each failed cache file would otherwise leave its log.
-void CacheWriter::RemoveUnusedLog() {
-  const absl::StatusOr<CacheFiles> files = tip_.List();
-  if (!files.ok() || tip_.log() == nullptr) return;
-  const CachedId id = tip_.log()->state().id;
-  if (id.step == 0 && id.number > files->NewestNumber())
-    unlink(place_.PathOfLog(id.number).c_str());
-}
-
-absl::Status CacheWriter::WriteRecords(const CacheTip::Offer& offer,
-                                       const GenerationName& name) const {
+absl::Status CacheWriter::WriteRecords(const CacheTip::Offer& offer, const GenerationName& name) {
   const GenerationInfo& info = offer.update.info;
   const GenerationHeader header{.number = name.number,
                                 .store = info.store,
@@ -415,7 +455,9 @@ absl::Status CacheWriter::WriteRecords(const CacheTip::Offer& offer,
   if (!file.ok()) return file.status();
   GiveToService(file->fd(), place_.PathOf(name));
   absl::Status status = WriteGeneration(header, offer.update.scan, *file).status();
-  if (status.ok()) status = RecordLog(place_.PathOfLog(name.number)).Sync();
+  if (!status.ok()) return status;
+  status = RecordLog(place_.PathOfLog(name.number)).Sync();
+  if (!status.ok()) skipped_file_ = name.number;
   return status.ok() ? file->Commit(place_.PathOf(name)) : status;
 }
 

@@ -73,6 +73,8 @@ class CacheWriter {
   CacheTip::Offer OfferOf(const CacheUpdate& update) const;
   absl::StatusOr<Relation> Settle(const CacheUpdate& update, absl::StatusOr<Relation> relation);
   absl::StatusOr<Relation> AppendOrBegin(const CacheUpdate& update);
+  bool TipHasRecordsOf(const CacheUpdate& update) const;
+  bool OldFormatHasRecordsOf(const CacheUpdate& update) const;
   absl::Status Invalidate();
   absl::StatusOr<CacheFiles> Look();
   std::optional<GenerationContent> FileOfTip(const CacheFiles& files) const;
@@ -82,9 +84,9 @@ class CacheWriter {
                           Lock& lock);
   absl::Status AppendAndSync(const CacheUpdate& update, uint64_t file, uint64_t bytes_max,
                              Lock& lock);
+  absl::Status SyncLogs(const CacheUpdate& update, uint64_t file, Lock& lock);
   absl::Status WriteFile(const CacheTip::Offer& offer, Lock& lock);
-  void RemoveUnusedLog();
-  absl::Status WriteRecords(const CacheTip::Offer& offer, const GenerationName& name) const;
+  absl::Status WriteRecords(const CacheTip::Offer& offer, const GenerationName& name);
   void Hold(const Mine& mine, bool is_unproven);
   void RemoveOldFormat();
   absl::Status WriteClaim(const GenerationInfo& info, bool is_last);
@@ -94,10 +96,11 @@ class CacheWriter {
   ProbationRecord& probation_;
   const CachePlace place_{options_.dir, CacheStem(options_.prefix)};
 
-  std::mutex mutex_;  // Guards the next three members. It is released while data is synced.
+  std::mutex mutex_;  // Guards the next four members. It is released while data is synced.
   CacheTip tip_{&place_, &options_};
-  std::optional<CacheUpdate> noted_;  // The last argument of NoteChange.
-  ChangedKeys unwritten_;             // Since data that the logs have or have passed.
+  std::optional<CacheUpdate> noted_;       // The last argument of NoteChange.
+  ChangedKeys unwritten_;                  // Since data that the logs have or have passed.
+  std::optional<CacheUpdate> loaded_old_;  // Describes loaded data of the old format.
 
   WriteTurn turn_{place_, options_.surroundings.clock};
   Retention retention_{place_, options_.prefix, options_.keep_generations, options_.before_step};
@@ -107,7 +110,7 @@ class CacheWriter {
   protocol::StoreId store_;     // The store whose data is being served.
   // The number of the log and its synced changes when this process last loaded or saved data.
   std::optional<std::pair<uint64_t, uint32_t>> own_sync_;
-  uint64_t skipped_file_ = 0;  // No data counts as saved that needs this file.
+  uint64_t skipped_file_ = 0;  // No data counts as saved that needs this file or its log.
   bool has_good_data_ = false;
   bool may_have_old_format_ = true;
   absl::Duration next_file_at_ = -absl::InfiniteDuration();

@@ -155,7 +155,7 @@ bool LastGoodImpl::TakeOverOldFormat() {
   const absl::StatusOr<CachedData> old = ReadOurs(*name, kAllSteps, kAllLogs);
   if (!old.ok() || !old->health.ok()) return false;
   const std::optional<CachedState> own = writer_.Newest();
-  // Without a file, the logs may be those of a process that was killed during this very step.
+  // Without a file, the logs are those of a process that is copying it, or has failed to.
   const bool lacks_file =
       own.has_value() && files.NewestNumber() == 0 && own->id.digest == old->state.id.digest;
   if (own.has_value() && !lacks_file && !IsNewer(old->state, *own)) return false;

@@ -250,14 +250,66 @@ TEST_F(CacheRevocationsTest, WithdrawnKeysOutlastCacheFilesOfOtherWorkersUntilTh
 TEST_F(CacheRevocationsTest, AFullDiskCostsTheCacheOnlyIfTheRecordsChange) {
   Begin();
   LastGood::Options full = options();
-  full.before_step = [](std::string_view) { return ENOSPC; };
+  full.before_step = [](std::string_view step) { return step == "claim" ? 0 : ENOSPC; };
   const std::unique_ptr<LastGood> files = Open(full);
   mirror_.Put(kToken, "");
   EXPECT_EQ(Log(*files, mirror_), absl::OkStatus());
-  EXPECT_THAT(Generations(), SizeIs(1));
+  EXPECT_EQ(Save(*files, mirror_), absl::OkStatus());
+  machine_.Advance(absl::Minutes(1));
+  EXPECT_EQ(Confirm(*files), absl::OkStatus());
+  EXPECT_LT(AgeOf(Cached().info.claim), absl::Seconds(1));
   mirror_.Put(0, "");
   EXPECT_TRUE(absl::IsResourceExhausted(Log(*files, mirror_)));
   EXPECT_THAT(FilesWith(dir_.path(), ".0000"), IsEmpty());
+}
+
+TEST_F(CacheRevocationsTest, AFailedFileOfAnotherPolicyTakesNoRevocationWithIt) {
+  Begin();
+  Worker closed = Join();
+  mirror_.Put(0, "");
+  LastGood::Options full = options();
+  full.before_step = [&](std::string_view) {
+    CatchUp(closed);
+    return ENOSPC;
+  };
+  CachedMirror ordinary = mirror_;
+  ordinary.may_revoke = false;
+  ordinary.changed = {};
+  fs::remove(PathWith(".log"));
+  ASSERT_TRUE(absl::IsResourceExhausted(Save(*Open(full), ordinary)));
+  EXPECT_THAT(FilesWith(dir_.path(), "2.log"), SizeIs(1));
+  EXPECT_FALSE(Open()->Load(nullptr).ok());
+}
+
+TEST_F(CacheRevocationsTest, AFileWhoseLogWasBegunAgainMeanwhileIsReplaced) {
+  LastGood::Options slow = options();
+  std::unique_ptr<LastGood> files;
+  slow.before_step = [&](std::string_view step) {
+    if (step != "rename" || !Generations().empty()) return 0;
+    fs::remove(PathWith(".log"));
+    mirror_.Put(0, "");
+    EXPECT_EQ(Log(*files, mirror_), absl::OkStatus());
+    return 0;
+  };
+  files = Open(slow);
+  for (int writes = 0; writes < 2; ++writes) ASSERT_EQ(Save(*files, mirror_), absl::OkStatus());
+  EXPECT_EQ(FirstValue(Cached()), "none");
+}
+
+TEST_F(CacheRevocationsTest, AWorkerThatIsBehindStillSyncsTheLog) {
+  Begin();
+  int syncs = 0;
+  LastGood::Options counting = options();
+  counting.before_step = [&syncs](std::string_view step) {
+    syncs += step == "sync log" ? 1 : 0;
+    return 0;
+  };
+  CachedMirror behind = mirror_;
+  Worker ahead = Join();
+  mirror_.Put(0, "");
+  CatchUp(ahead);
+  EXPECT_TRUE(absl::IsAlreadyExists(Save(*Open(counting), behind)));
+  EXPECT_EQ(syncs, 1);
 }
 
 TEST_F(CacheRevocationsTest, AProcessWithoutAFreeDescriptorStillKeepsARevocation) {

@@ -181,11 +181,31 @@ TEST_F(OldCacheTest, ItsGoodStepIsTheFallbackUntilNewerDataIsGood) {
 }
 
 TEST_F(OldCacheTest, AFullDiskLeavesItUsable) {
-  AppendToJournal(file_, Changed(file_, 201, "revoked"));
-  LastGood::Options full = options();
-  full.before_step = [](std::string_view) { return ENOSPC; };
-  for (int starts = 0; starts < 2; ++starts)
+  mirror_ = Changed(file_, 201, "revoked");
+  mirror_.may_revoke = true;
+  AppendToJournal(file_, mirror_);
+  for (const std::string failing : {"append", "create"}) {
+    LastGood::Options full = options();
+    full.before_step = [&](auto step) { return step == failing || step == "create" ? ENOSPC : 0; };
+    const std::unique_ptr<LastGood> files = Open(full);
+    EXPECT_EQ(FirstValue(files->Load(nullptr).value()), "revoked");
+    mirror_.Put(999, "");  // Only the revision changes.
+    EXPECT_EQ(Log(*files, mirror_), absl::OkStatus());
     EXPECT_EQ(FirstValue(Open(full)->Load(nullptr).value()), "revoked");
+    EXPECT_TRUE(absl::IsResourceExhausted(Save(*files, mirror_)));
+    EXPECT_EQ(FirstValue(Open(full)->Load(nullptr).value()), "revoked");
+  }
+}
+
+TEST_F(OldCacheTest, WorkersThatStartTogetherMakeOneCopy) {
+  AppendToJournal(file_, Changed(file_, 201, "revoked"));
+  LastGood::Options first = options();
+  first.before_step = [this](std::string_view step) {
+    EXPECT_EQ(FirstValue(Cached()), "revoked") << step;
+    return 0;
+  };
+  ASSERT_TRUE(Open(first)->Load(nullptr).ok());
+  EXPECT_THAT(FilesWith(dir_.path(), ".v3."), SizeIs(2)) << "a cache file and its log";
 }
 
 TEST_F(OldCacheTest, ARunningProcessOfTheEarlierReleaseKeepsItsFiles) {
