@@ -44,7 +44,7 @@ add_library(holdfast_client STATIC
   mirror/endpoint_aliases.cc
   disk/override_file.cc disk/cache_tip.cc disk/cache_writer.cc disk/old_cache.cc
   disk/probation_record.cc disk/retention.cc disk/write_turn.cc
-  disk/change_log.cc disk/changed_keys.cc
+  disk/cache_writer_upkeep.cc disk/change_log.cc disk/changed_keys.cc
   disk/scheduler.cc disk/slot_file.cc disk/stored_claim.cc disk/surroundings.cc
   disk/termination.cc disk/trial_file.cc disk/log_file.cc disk/record_log.cc
   mirror/reconnect_schedule.cc mirror/guards.cc mirror/snapshot_history.cc mirror/judge.cc mirror/live_keys.cc

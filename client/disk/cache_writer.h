@@ -56,6 +56,9 @@ class CacheWriter {
   absl::Status RemoveAll();
 
  private:
+  // All processes together sync a log, and renew its claim, about this often.
+  static constexpr absl::Duration kSharedWriteEvery = absl::Seconds(1);
+
   using Lock = std::unique_lock<std::mutex>;
   using Relation = CacheTip::Relation;
 

@@ -286,7 +286,7 @@ def look():
     print(client._session.own_client() is not None)
 os.kill({self.member.process.pid}, 9); in_child(look)"""), ["denied", "True"])
 
-    def test_a_process_without_a_free_descriptor_leaves_no_cache_that_lacks_a_revocation(self):
+    def test_a_process_without_a_free_descriptor_still_logs_a_revocation(self):
         self.writer.put("/c/key", "valid")
         preamble = self.preamble("policy='fail-closed', max_age='1h', startup_wait='20s'")
         self.python(preamble + f"""
@@ -296,8 +296,9 @@ write("/c/connected", "yes")
 resource.setrlimit(resource.RLIMIT_NOFILE, (3, 3))
 mirror.wait_for(client.delete("/c/key").token, {PATIENCE}); os.kill(os.getpid(), 9)""", status=-9)
         self.member.kill()
-        self.python(preamble.replace("20s", "100ms"), status=1)
-        self.assertIn("no usable disk cache", self.log)
+        started = self.python(preamble.replace("20s", "100ms") + """
+print([entry.key.decode() for entry in mirror.scan("/c/").entries if entry.key < b"/c/l"])""")
+        self.assertEqual(started, ["['/c/connected']"])
 
     def test_a_child_that_cannot_read_the_password_logs_in(self):
         for words in ("user add root:secret", "user grant-role root root", "auth enable"):
