@@ -42,9 +42,13 @@ absl::StatusOr<CacheFiles> CacheTip::List() {
     absl::StatusOr<ChangeLog> next = ChangeLog::Open(place_, number);
     if (absl::IsNotFound(next.status())) continue;
     if (!next.ok()) return next.status();
-    if (!log_.has_value() || log_->is_damaged() ||
-        !next->HasBase(log_->state().store, log_->state().id.digest)) {
-      chain_.clear();
+    const bool is_joined =
+        log_.has_value() && next->HasBase(log_->state().store, log_->state().id.digest);
+    if (!is_joined || log_->is_damaged()) chain_.clear();
+    if (!log_.has_value() || !next->continues()) {
+      before_gap_.reset();
+    } else if (!is_joined && !before_gap_.has_value()) {
+      before_gap_ = log_->state();
     }
     std::erase_if(chain_, [this](uint64_t earlier) { return earlier < newest_file_; });
     chain_.push_back(number);
@@ -74,7 +78,8 @@ bool CacheTip::IsBehind(const Offer& offer, uint64_t revision, const StoredClaim
 }
 
 CacheTip::Relation CacheTip::RelationTo(const Offer& offer) const {
-  if (!log_.has_value() || log_->is_damaged()) return Relation::kUnrelated;
+  if (!log_.has_value() || log_->is_damaged() || before_gap_.has_value())
+    return Relation::kUnrelated;
   const CachedState& tip = log_->state();
   const GenerationInfo& info = offer.update.info;
   const ChangedKeys& changed = offer.changed;
@@ -142,8 +147,8 @@ absl::StatusOr<CacheTip::Relation> CacheTip::Append(const Offer& offer, uint64_t
       const bool needs_keys = log_->state().id.digest != offer.update.digest ||
                               offer.changed.before() == offer.update.digest;
       const ChangedKeys* const changed = needs_keys ? &offer.changed : &none;
-      const std::optional<std::string> record =
-          log_->EncodeStep(offer.update, offer.claim, is_step ? changed : nullptr, bytes_max);
+      const std::optional<std::string> record = log_->EncodeStep(
+          offer.update, BestClaimFor(offer), is_step ? changed : nullptr, bytes_max);
       if (!record.has_value()) return Relation::kUnrelated;
       status = log_->Append(*record);
     }
@@ -170,6 +175,24 @@ absl::StatusOr<CacheTip::Relation> CacheTip::BeginLog(const Offer& offer, bool m
   });
 }
 
+// Another process may have proven the same records more recently. A claim for earlier records is
+// never used, because the store may have been reverted since this process received the later ones.
+StoredClaim CacheTip::BestClaimFor(const Offer& offer) const {
+  if (!log_.has_value() || log_->state().store != offer.update.info.store ||
+      log_->state().id.digest != offer.update.digest) {
+    return offer.claim;
+  }
+  const Surroundings& machine = options_.surroundings;
+  const double slow = options_.max_clock_slow;
+  const Claim own = ClaimNow(offer.claim, machine, slow, absl::InfinitePast());
+  Claim other = ClaimNow(log_->state().last_claim(), machine, slow, log_->state().latest_wall);
+  if (other.proof != Proof::kProven || &Better(own, other, machine.clock->Sample(), slow) == &own)
+    return offer.claim;
+  other.revision = std::max(other.revision, own.revision);
+  other.superseded = own.superseded;
+  return StoreClaim(other, machine);
+}
+
 CachedState CacheTip::BaseOf(const Offer& offer) const {
   const CacheUpdate& update = offer.update;
   CachedState base = {.id = {.digest = update.digest},
@@ -177,7 +200,7 @@ CachedState CacheTip::BaseOf(const Offer& offer) const {
                       .revision = update.info.revision,
                       .is_good = !update.on_trial,
                       .may_revoke = update.may_revoke,
-                      .claim = offer.claim,
+                      .claim = BestClaimFor(offer),
                       .dated = offer.dated};
   if (log_.has_value() && log_->state().store == base.store &&
       offer.changed.order() != ChangedKeys::Order::kOtherHistory) {
@@ -199,7 +222,10 @@ CachedState CacheTip::BaseOf(const Offer& offer) const {
 
 absl::Status CacheTip::CreateNextLog(CachedState base) const {
   base.id.number = log_.has_value() ? log_->next() : newest_file_ + 1;
-  return ChangeLog::Create(place_, base);
+  const bool continues = log_.has_value() && !log_->is_damaged() && !before_gap_.has_value() &&
+                         log_->state().store == base.store &&
+                         log_->state().id.digest == base.id.digest;
+  return ChangeLog::Create(place_, base, continues);
 }
 
 absl::Status CacheTip::EndLog() const {

@@ -47,6 +47,12 @@ class CacheTip {
   const ChangeLog* log() const { return log_.has_value() ? &*log_ : nullptr; }
   // Returns the ascending numbers of the logs that lead to the newest data without a gap.
   const std::vector<uint64_t>& chain() const { return chain_; }
+  // Returns the newest data that a start has to have, or null if there is none. That is log()'s,
+  // unless a power cut has taken the changes that led to it.
+  const CachedState* required() const {
+    if (!log_.has_value()) return nullptr;
+    return before_gap_.has_value() ? &*before_gap_ : &log_->state();
+  }
   Relation RelationTo(const Offer& offer) const;
   // Returns true if the proof of `claim` is clearly later than the writing of `stored`. It would
   // include that revision, unless the store has lost it.
@@ -70,6 +76,7 @@ class CacheTip {
 
   absl::StatusOr<Relation> Repeat(Attempt attempt);
   bool IsBehind(const Offer& offer, uint64_t revision, const StoredClaim& written) const;
+  StoredClaim BestClaimFor(const Offer& offer) const;
   CachedState BaseOf(const Offer& offer) const;
   absl::Status CreateNextLog(CachedState base) const;
   absl::Status EndLog() const;
@@ -78,6 +85,7 @@ class CacheTip {
   const LastGood::Options& options_;
   std::optional<ChangeLog> log_;
   std::vector<uint64_t> chain_;
+  std::optional<CachedState> before_gap_;  // While it is set, log() takes no step.
   uint64_t newest_file_ = 0;  // The number of the newest cache file at the last listing.
   bool is_lock_stuck_ = false;
 };

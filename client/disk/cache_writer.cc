@@ -61,7 +61,7 @@ std::optional<CachedState> CacheWriter::Newest() {
   const Lock lock(mutex_);
   if (!tip_.Refresh().ok() || tip_.log() == nullptr) return std::nullopt;
   own_sync_ = {tip_.log()->state().id.number, tip_.log()->synced_changes()};
-  return tip_.log()->state();
+  return *tip_.required();
 }
 
 absl::Status CacheWriter::TakeOver(const CachedData& old) {
@@ -153,8 +153,9 @@ absl::StatusOr<CacheTip::Relation> CacheWriter::AppendOrBegin(const CacheUpdate&
 // If one of these is true, an update only has a later revision, which is not worth the cache.
 bool CacheWriter::TipHasRecordsOf(const CacheUpdate& update) const {
   const ChangeLog* const log = tip_.log();
-  return log != nullptr && log->state().id.digest == update.digest &&
-         log->state().store == update.info.store && !log->LacksWithdrawalsOf(update);
+  return log != nullptr && tip_.required()->id.digest == update.digest &&
+         log->state().id.digest == update.digest && log->state().store == update.info.store &&
+         !log->LacksWithdrawalsOf(update);
 }
 
 bool CacheWriter::OldFormatHasRecordsOf(const CacheUpdate& update) const {

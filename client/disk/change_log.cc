@@ -93,6 +93,7 @@ absl::StatusOr<ChangeLog> ChangeLog::Open(const CachePlace& place, uint64_t numb
   const absl::Status status = log.file_.Scan(kBaseTag, 0, [&](std::string_view record, auto at) {
     ByteDecoder in(record);
     log.tag_ = in.U64();
+    log.continues_ = in.U8() != 0;
     log.state_ = DecodeData(in);
     if (!in.at_end()) log.state_.dated = DecodeStoredClaim(in);
     if (in.ok()) log.offset_ = at + LogFile::kHeadBytes + record.size();
@@ -109,11 +110,12 @@ absl::StatusOr<ChangeLog> ChangeLog::Open(const CachePlace& place, uint64_t numb
   return log;
 }
 
-absl::Status ChangeLog::Create(const CachePlace& place, const CachedState& base) {
+absl::Status ChangeLog::Create(const CachePlace& place, const CachedState& base, bool continues) {
   const auto file = LogFile::Open(place.PathOfLog(base.id.number), /*create=*/true);
   if (!file.ok()) return file.status();
   ByteEncoder out;
   out.U64(base::RandomSeed());
+  out.U8(continues ? 1 : 0);
   EncodeData(base, out);
   if (base.dated.has_value() && !base.claim.wall.synchronized) Encode(*base.dated, out);
   return file->Append(kBaseTag, out.bytes());
@@ -148,9 +150,7 @@ absl::Status ChangeLog::ReadOn(uint32_t last_step) {
     if (kind == kSyncRecord) TakeSync(in);
     if (next_ != 0) return true;
     if (kind == kStepRecord && !is_damaged_) TakeStep(in, offset, last_step);
-    // An end does not count if a power cut has taken a change before it.
-    if (kind == kEndRecord && (in.U32() <= changes_ || is_damaged_))
-      next_ = std::max(in.U64(), state_.id.number + 1);
+    if (kind == kEndRecord) next_ = std::max(in.U64(), state_.id.number + 1);
     return true;
   });
 }
@@ -317,7 +317,6 @@ absl::Status ChangeLog::NoteSynced(uint32_t changes, int64_t now_ns,
 absl::Status ChangeLog::End(uint64_t next) const {
   ByteEncoder out;
   out.U8(kEndRecord);
-  out.U32(changes_);
   out.U64(next);
   return Append(out.bytes());
 }

@@ -37,7 +37,7 @@ class ChangeLog {
   // Reads the base of the log `number`. Returns NotFound if the file or its base is missing.
   static absl::StatusOr<ChangeLog> Open(const CachePlace& place, uint64_t number);
   // Gives the log `base.id.number` this base, unless another process has been faster.
-  static absl::Status Create(const CachePlace& place, const CachedState& base);
+  static absl::Status Create(const CachePlace& place, const CachedState& base, bool continues);
 
   // Returns true if the base has the data of `before`, and then takes over what it does not store.
   // Call it before ReadOn.
@@ -50,6 +50,8 @@ class ChangeLog {
   bool HasBase(const protocol::StoreId& store, const protocol::RecordDigest& digest) const {
     return base_store_ == store && base_digest_ == digest;
   }
+  // Returns true if the base was the newest data of the log before, when it was written.
+  bool continues() const { return continues_; }
   const std::vector<Step>& steps() const { return steps_; }  // The base is step 0.
   // Returns the number of the log that continues this one, or 0 while this one takes steps.
   uint64_t next() const { return next_; }
@@ -107,6 +109,7 @@ class ChangeLog {
   uint32_t synced_changes_ = 0;
   int64_t synced_at_ns_ = 0;
   uint64_t next_ = 0;
+  bool continues_ = false;
   bool is_past_last_step_ = false;
   bool is_damaged_ = false;
 };

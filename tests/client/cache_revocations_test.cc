@@ -137,6 +137,21 @@ TEST_F(CacheRevocationsTest, AWorkerThatLagsBringsNoDeletedKeyBack) {
   EXPECT_EQ(DigestOf(Cached()), mirror_.digest);
 }
 
+TEST_F(CacheRevocationsTest, AWorkerThatResumesKeepsTheBetterAgeOnlyForTheSameRecords) {
+  const std::unique_ptr<LastGood> current = Begin();
+  Worker paused = Join();
+  const internal::Claim before_pause = InfoAt(mirror_.revision).claim;
+  machine_.Advance(absl::Minutes(1));
+  ASSERT_EQ(Confirm(*current), absl::OkStatus());
+  for (const char* const value : {"", "new"}) {
+    mirror_.Put(kToken, value);
+    paused.mirror.JumpTo(mirror_);
+    ASSERT_EQ(paused.files->NoteChange(paused.mirror.TakeUpdate(before_pause)), absl::OkStatus());
+    EXPECT_EQ(Cached().info.revision, mirror_.revision);
+    EXPECT_EQ(AgeOf(Cached().info.claim) > absl::Minutes(1), *value != '\0');
+  }
+}
+
 TEST_F(CacheRevocationsTest, ATornRecordHidesNothingBehindIt) {
   const std::unique_ptr<LastGood> files = Begin();
   const CachedMirror before = mirror_;

@@ -48,6 +48,7 @@ struct SharingMachine {
   const ObservedRead* newest = nullptr;
   // The last time at which a worker had been current for kSharedCachingTime.
   Moment cached_at = -kNever;
+  const ObservedRead* last_change = nullptr;  // The first read of the newest data.
 };
 
 // One place for a process on that machine.
@@ -109,6 +110,7 @@ class TokenReader {
     const ObservedRead* const previous = slot_.last_read;
     const ObservedRead& reading = Record(read->value, read->fresh);
     if (previous != nullptr && previous->values == reading.values) return absl::OkStatus();
+    if (machine_.newest == &reading) machine_.last_change = &reading;
     LogStory("serves revision {}, {} old", reading.revision, SecondsText(reading.age));
     if (previous != nullptr && slot_.dies_after_change) {
       LogStory("is killed");
@@ -159,8 +161,14 @@ class TokenReader {
   }
 
   // The cache must have an age at least as good as the one with which that worker's period began.
+  // No age passes to other data, so a change that was served since then has that reader's age.
   void CheckOfflineStart(const absl::Status& status) const {
-    const Moment proven_at = at_start_.cached_at - kSharedCachingTime - kFreshWithin;
+    const Moment period_began = at_start_.cached_at - kSharedCachingTime;
+    Moment proven_at = period_began - kFreshWithin;
+    if (const ObservedRead* const change = machine_.last_change;
+        change != nullptr && change->ended > period_began) {
+      proven_at = std::min(proven_at, change->ended - change->age - kFreshWithin);
+    }
     const bool may_be_too_old = Now() - proven_at > machine_.age_limit - kTokenReadInterval;
     const bool follows_power_cut = HasBootedSince(at_start_.cached_at);
     if (!status.ok()) LogStory("refuses to serve: {}", status.ToString());
