@@ -264,7 +264,9 @@ absl::Status CacheWriter::Write(CacheUpdate update, Urgency urgency) {
   const absl::Status status = Save(update, urgency, lock);
   if (lock.owns_lock()) lock.unlock();
   if (is_replaced) held_.reset();  // The caller's claims are for its own data.
-  if (status.ok()) RemoveOldFormat();
+  if (!status.ok()) return status;
+  WriteClaimIfBetter(update.info, urgency);
+  RemoveOldFormat();
   return status;
 }
 

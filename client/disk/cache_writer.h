@@ -92,6 +92,7 @@ class CacheWriter {
   absl::Status WriteRecords(const CacheTip::Offer& offer, const GenerationName& name);
   void Hold(const Mine& mine, bool is_unproven);
   void RemoveOldFormat();
+  void WriteClaimIfBetter(const GenerationInfo& info, Urgency urgency);
   absl::Status WriteClaim(const GenerationInfo& info, bool is_last);
   absl::Status MarkGood(const Mine& mine);
 

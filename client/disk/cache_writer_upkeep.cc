@@ -52,6 +52,21 @@ absl::Status CacheWriter::NoteClaim(const GenerationInfo& info) {
   return status;
 }
 
+// The log may have got the data before its first proof, and the process may end before NoteClaim.
+void CacheWriter::WriteClaimIfBetter(const GenerationInfo& info, Urgency urgency) {
+  Lock lock(mutex_);
+  if (tip_.log() == nullptr) return;
+  const Surroundings& machine = options_.surroundings;
+  const double slow = options_.max_clock_slow;
+  const Claim logged =
+      ClaimNow(tip_.log()->state().last_claim(), machine, slow, absl::InfinitePast());
+  lock.unlock();
+  Claim own = info.claim;
+  if (urgency == Urgency::kNormal) own.extra += kSharedWriteEvery;
+  if (&Better(logged, own, machine.clock->Sample(), slow) == &own)
+    WriteClaim(info, /*is_last=*/true).IgnoreError();
+}
+
 // The claim applies to the newest data if that has the same records, whichever process wrote it.
 absl::Status CacheWriter::WriteClaim(const GenerationInfo& info, bool is_last) {
   const Lock lock(mutex_);

@@ -152,6 +152,19 @@ TEST_F(CacheRevocationsTest, AWorkerThatResumesKeepsTheBetterAgeOnlyForTheSameRe
   }
 }
 
+TEST_F(CacheRevocationsTest, AJobThatEndsRightAfterItsFirstProofLeavesThatAge) {
+  for (const bool is_written_before_proof : {false, true}) {
+    fs::remove_all(dir_.path());
+    const std::unique_ptr<LastGood> files = Open();
+    ASSERT_EQ(files->NoteChange(mirror_.TakeUpdate({})), absl::OkStatus());
+    if (is_written_before_proof) {
+      ASSERT_EQ(files->WriteRecords(mirror_.TakeUpdate({}), mirror_.urgency), absl::OkStatus());
+    }
+    ASSERT_EQ(Save(*files, mirror_), absl::OkStatus());
+    EXPECT_EQ(Cached().info.claim.proof, Proof::kProven);
+  }
+}
+
 TEST_F(CacheRevocationsTest, ATornRecordHidesNothingBehindIt) {
   const std::unique_ptr<LastGood> files = Begin();
   const CachedMirror before = mirror_;

@@ -297,8 +297,8 @@ resource.setrlimit(resource.RLIMIT_NOFILE, (3, 3))
 mirror.wait_for(client.delete("/c/key").token, {PATIENCE}); os.kill(os.getpid(), 9)""", status=-9)
         self.member.kill()
         started = self.python(preamble.replace("20s", "100ms") + """
-print([entry.key.decode() for entry in mirror.scan("/c/").entries if entry.key < b"/c/l"])""")
-        self.assertEqual(started, ["['/c/connected']"])
+print(*(mirror.get(key).value is not None for key in ("/c/connected", "/c/key")))""")
+        self.assertEqual(started, ["True", "False"])
 
     def test_a_child_that_cannot_read_the_password_logs_in(self):
         for words in ("user add root:secret", "user grant-role root root", "auth enable"):
