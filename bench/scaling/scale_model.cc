@@ -12,7 +12,6 @@ namespace holdfast::bench {
 namespace {
 
 constexpr double kMega = 1e6;
-constexpr double kNever = std::numeric_limits<double>::infinity();
 constexpr int kIterations = 300;
 constexpr double kDamping = 0.3;
 constexpr double kFullest = 0.995;  // of a host's cores, for which a wait is told at all
