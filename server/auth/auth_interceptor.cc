@@ -2,6 +2,7 @@
 
 #include "base/log.h"
 #include "base/log_limit.h"
+#include "server/apply/kv_validate.h"
 #include "server/auth/call_audit.h"
 #include "server/auth/rpc_permissions.h"
 #include "server/request/client_access.h"
@@ -63,6 +64,12 @@ class MethodAuthorizer final : public CallInterceptor {
                                     !host_.machine->auth()->never_modified());
   }
 
+  bool WritesKeys(const Message* request) const {
+    if (!HasMode(RpcPermission::CheckMode::kSessionWrite)) return false;
+    const auto* const txn = dynamic_cast<const etcdserverpb::TxnRequest*>(request);
+    return txn == nullptr || !IsReadOnly(*txn);
+  }
+
   void LogMemberListHint() const {
     if (const auto suppressed = hint_log_limit_.Allow()) {
       LOG_WARN(
@@ -110,7 +117,8 @@ class MethodAuthorizer final : public CallInterceptor {
       return absl::OkStatus();
     }
     if (caught_up.has_value()) {
-      verdict = Admission::Settled(std::move(verdict), *caught_up);
+      const auto settle = WritesKeys(request) ? &Admission::SettledForWrite : &Admission::Settled;
+      verdict = settle(std::move(verdict), *caught_up);
       if (HasMode(RpcPermission::CheckMode::kDeniedPerRequest) && !absl::IsUnavailable(verdict))
         verdict = {};
       if (HasMode(RpcPermission::CheckMode::kSessionWrite) && absl::IsPermissionDenied(verdict) &&

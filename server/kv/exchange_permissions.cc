@@ -45,7 +45,8 @@ void ExchangeStream::Judge(const BatchPtr& batch, const Slots& slots,
       to_recheck.push_back(slot);
       continue;
     }
-    if (caught_up.has_value()) verdict = Admission::Settled(std::move(verdict), *caught_up);
+    const auto settle = write ? &Admission::SettledForWrite : &Admission::Settled;
+    if (caught_up.has_value()) verdict = settle(std::move(verdict), *caught_up);
     if (!verdict.ok() && audit_hook_ != nullptr)
       audit_hook_->OnRejected(RequestIn(request), verdict);
     // A denied write in a write session is still proposed, because an earlier attempt may have

@@ -146,6 +146,11 @@ absl::Status Admission::Settled(absl::Status verdict, const absl::Status& caught
       "this member has a leader, but could not get newer users and roles from it");
 }
 
+absl::Status Admission::SettledForWrite(absl::Status verdict, const absl::Status& caught_up) {
+  if (absl::IsPermissionDenied(verdict) && caught_up == ErrNoLeader()) return caught_up;
+  return Settled(std::move(verdict), caught_up);
+}
+
 void Admission::SetDeniedUsers(std::set<std::string> names) {
   const std::lock_guard lock(denied_mutex_);
   denied_users_.swap(names);

@@ -102,6 +102,9 @@ class Admission {
   void CatchUp(RequestPipeline::ReadDone done) const;
   // What the caller is told of a verdict that was reached after CatchUp gave `caught_up`.
   static absl::Status Settled(absl::Status verdict, const absl::Status& caught_up);
+  // The same for a write. A member without a leader could not make it anyway, so it sends the
+  // caller on instead of denying what another member may allow.
+  static absl::Status SettledForWrite(absl::Status verdict, const absl::Status& caught_up);
   // Auth O5.
   void SetDeniedUsers(std::set<std::string> names);
   uint64_t denials_version() const { return denials_version_; }  // moves with each of those

@@ -290,6 +290,18 @@ TEST_F(WithoutQuorum, DrillA6AThreeHourOutageLogsNoUserOut) {
   EXPECT_EQ(Call(ann_, "KV.Range", kStaleGet), "OK");
 }
 
+// The member may have missed a grant.
+TEST_F(WithoutQuorum, AWriteThatIsNotPermittedHereIsSentToAnotherMember) {
+  EnableAuthWithUsers();
+  LoseQuorum(absl::Seconds(1));
+  const std::string no_leader = "14 etcdserver: no leader";
+  EXPECT_EQ(Call(ann_, "KV.Put", "key: 'z'"), no_leader);
+  EXPECT_EQ(Call(ann_, "KV.DeleteRange", "key: 'z'"), no_leader);
+  EXPECT_EQ(Call(ann_, "KV.Txn", "success { request_put { key: 'z' } }"), no_leader);
+  EXPECT_EQ(Call(ann_, "KV.Txn", "success { request_range { key: 'z' serializable: true } }"),
+            kDenied);
+}
+
 TEST_F(WithoutQuorum, BeyondItsAgeLimitAUserIsSentToAnotherMember) {
   EnableAuthWithUsers();
   ASSERT_EQ(Call(root_, "Access.SetLimit", "limit { user: 'ann' max_age_ms: 3600000 }"), "OK");
