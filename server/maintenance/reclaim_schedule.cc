@@ -26,7 +26,7 @@ bool ReclaimSchedule::IsDue(const State& state) {
   const bool fits = state.spare_bytes >= state.in_use_bytes;
   const bool is_mostly_dead = dead >= std::max(kBusyDeadBytesMin, state.in_use_bytes);
   if ((!is_quiet && !is_mostly_dead) || !fits || state.now < paused_until_) return false;
-  const uint64_t enough = std::max(kDeadBytesMin, state.in_use_bytes / 4);
+  const uint64_t enough = std::max(kQuietDeadBytesMin, state.in_use_bytes / 4);
   is_retry_ = dead - left_bytes_ < enough;
   return !is_retry_ || (dead >= enough && state.compact_revision >= retry_at_.value_or(INT64_MAX));
 }

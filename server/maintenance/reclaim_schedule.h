@@ -15,7 +15,9 @@ namespace holdfast::server {
 class ReclaimSchedule {
  public:
   static constexpr absl::Duration kInterval = absl::Seconds(10);
-  // A rewrite is worth its cost for this much, if that is also a quarter of the size in use.
+  // A quiet store is rewritten for this much, if that is also a quarter of the size in use.
+  static constexpr uint64_t kQuietDeadBytesMin = uint64_t{2} << 20;
+  // A rewrite that is short of space is worth its cost for this much.
   static constexpr uint64_t kDeadBytesMin = uint64_t{8} << 20;
   // A busy store is rewritten for this much, if that is also more than the size in use.
   static constexpr uint64_t kBusyDeadBytesMin = uint64_t{1} << 30;

@@ -28,7 +28,9 @@ TEST(ReclaimSchedule, RewritesAQuietStoreIfThatFitsAndCanFreeEnough) {
                                    {"nothing more can be freed", 900, 140, 100, 999, 900, {}},
                                    {"another deletion", 910, 140, 1, 999, 900, 1},
                                    {"the size has changed again", 990, 8, 1, 999, 990, {}},
-                                   {"too few bytes", 1000, 8, 1, 999, 990, {}}};
+                                   {"a small store", 1000, 8, 1, 999, 990, 1},
+                                   {"the size has changed once more", 1100, 2, 1, 999, 1100, {}},
+                                   {"too few bytes", 1110, 2, 1, 999, 1100, {}}};
   ReclaimSchedule schedule;
   for (const Look& look : looks) {
     ReclaimSchedule::State state = {absl::Seconds(look.second), look.files << 20, look.in_use << 20,
