@@ -353,13 +353,21 @@ void MirrorSet::FinishLoad(Feed& feed, std::optional<absl::Duration> age) {
   if (!feed.head.has_value() || !std::exchange(feed.last, false)) {
     return Break(absl::InternalError("a full sync ended before its last part"));
   }
-  const v1::LoadHead head = *std::exchange(feed.head, std::nullopt);
+  v1::LoadHead head = *std::exchange(feed.head, std::nullopt);
   if (absl::Status newest = stores_.Check(StoreOf(head)); !newest.ok()) return Shun(newest);
   if (feed.mirror->files() != nullptr)
     RecordCacheEndpoints(feed.mirror->cache_dir(), head.incarnation(), options_.endpoints);
   RecordBatch records = std::exchange(feed.records, {});
   const MirrorImpl::Position position = feed.mirror->position();
   feed.mirror->TakeOverrideOfAgent(head.agent_override());
+  // Two histories can have the same records at one revision. A proof from one of them says nothing
+  // about the later revisions of the other.
+  if (head.kind() == v1::LoadHead::RESUME && head.epoch() != 0 && position.epoch != 0 &&
+      head.epoch() != position.epoch &&
+      feed.marked_epoch == std::pair(position.revision, position.epoch)) {
+    head.set_kind(v1::LoadHead::UNCHANGED);
+    head.set_forked(true);
+  }
   if (head.kind() != v1::LoadHead::RESUME) feed.wants_opening = true;
   switch (head.kind()) {
     case v1::LoadHead::RESUME:
@@ -629,6 +637,7 @@ void MirrorSet::OnBookmark(Feed& feed, const etcdserverpb::WatchBookmark& bookma
     ApplyUnproven(feed);
     feed.flush = false;
     const int64_t delivered = std::max<int64_t>(bookmark.delivered_revision(), 0);
+    feed.marked_epoch = {delivered, bookmark.epoch()};
     feed.mirror->TakeClaim(static_cast<uint64_t>(delivered), bookmark.epoch(), claim);
     if (feed.opening_at != 0) FinishOpening(feed, static_cast<uint64_t>(delivered));
   }

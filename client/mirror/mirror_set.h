@@ -180,6 +180,8 @@ class MirrorSet : public UplinkSink, public std::enable_shared_from_this<MirrorS
     // same history there; then 0. Between the load and the watch the store may have been replaced.
     uint64_t unconfirmed = 0;
     bool unchecked = false;  // as LoadHead.unchecked
+    // The revision of the last bookmark, and its epoch. That of the mirror's position may be older.
+    std::pair<uint64_t, uint64_t> marked_epoch;
     absl::Duration watching_since;
     // Events that came while the watch was unconfirmed.
     std::vector<etcdserverpb::WatchResponse> unproven;

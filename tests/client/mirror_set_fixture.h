@@ -147,6 +147,7 @@ class MirrorSetTest : public testing::Test {
     head.mutable_head()->set_revision(revision_);
     head.mutable_head()->set_incarnation(incarnation_);
     head.mutable_head()->set_cluster_id(7);
+    head.mutable_head()->set_epoch(epoch_);
     head.set_last(records.empty());
     const auto sink = to.sink.lock();
     sink->OnLoadPart(to.number, load.feed, head);
@@ -177,6 +178,7 @@ class MirrorSetTest : public testing::Test {
     bookmark->set_nonce(request.holdfast_mark().nonce());
     bookmark->set_delivered_revision(static_cast<int64_t>(revision_));
     bookmark->set_incarnation(incarnation_);
+    bookmark->set_epoch(epoch_);
     bookmark->set_rollouts(rollouts_);
     if (cluster_time_ != nullptr) {
       v1::BookmarkExtension extension;
@@ -226,6 +228,7 @@ class MirrorSetTest : public testing::Test {
   // The mod revision of the keys in a snapshot. The default is revision_.
   std::optional<uint64_t> written_at_;
   uint64_t incarnation_ = kIncarnation;
+  uint64_t epoch_ = 0;  // The epoch that the member reports for any revision.
   // Sent as WatchBookmark.rollouts, which is not 0 while a staged rollout is in progress.
   int64_t rollouts_ = 0;
   // The ages that bookmarks and completed loads report. With nullopt, they report none.

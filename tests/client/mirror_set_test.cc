@@ -289,6 +289,24 @@ TEST_F(MirrorSetTest, ABookmarkOfAnotherIncarnationEndsTheConnection) {
   EXPECT_EQ(mirror().fresh().revision(), 4u);
 }
 
+TEST_F(MirrorSetTest, AProofDoesNotPassToAnotherHistoryWithTheSameRecords) {
+  epoch_ = 1;
+  Serve();
+  Open({{"/a/", Policy::FailStatic()}});
+  const auto resume_in_next_epoch = [this] {
+    ++epoch_;
+    age_.reset();
+    FailWatch(line(), absl::UnavailableError("gone"));
+    scheduler_->Advance(absl::Seconds(2));
+    return mirror().fresh().proof();
+  };
+  // The mirror has not heard the epoch of this event, so the history may be the same.
+  SendEvent(line(), 1, "/a/k", "w", 11);
+  EXPECT_EQ(resume_in_next_epoch(), Proof::kProven);
+  EXPECT_EQ(resume_in_next_epoch(), Proof::kUnknown);
+  EXPECT_EQ(Value("/a/k"), "w");
+}
+
 // Between the load and the watch the member may have become another incarnation of the store.
 TEST_F(MirrorSetTest, EventsCountOnceABookmarkSaysWhoseTheyAre) {
   Serve();
