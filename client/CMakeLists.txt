@@ -43,7 +43,7 @@ add_library(holdfast_client STATIC
   disk/generation_file.cc disk/last_good.cc disk/cache_reader.cc mirror/cache_endpoints.cc
   mirror/endpoint_aliases.cc
   disk/override_file.cc disk/cache_tip.cc disk/cache_writer.cc disk/old_cache.cc
-  disk/probation_record.cc disk/retention.cc disk/write_turn.cc
+  disk/probation_record.cc disk/retention.cc disk/revision_floor.cc disk/write_turn.cc
   disk/cache_writer_upkeep.cc disk/change_log.cc disk/changed_keys.cc
   disk/scheduler.cc disk/slot_file.cc disk/stored_claim.cc disk/surroundings.cc
   disk/termination.cc disk/trial_file.cc disk/log_file.cc disk/record_log.cc

@@ -8,6 +8,7 @@
 #include <charconv>
 #include <memory>
 #include <optional>
+#include <ranges>
 #include <tuple>
 
 #include <fmt/format.h>
@@ -20,6 +21,7 @@ namespace {
 
 constexpr size_t kReadableBytes = 40;
 constexpr std::string_view kLayout = "v3.";
+constexpr std::string_view kFloorKind = "v3.floor";
 constexpr std::string_view kLogEnding = ".log";
 // Numbers beyond are nobody's: there must be room for the next one.
 constexpr uint64_t kNumberMax = uint64_t{1} << 62;
@@ -45,9 +47,10 @@ void RemoveFile(const std::string& path, absl::Status* status) {
     status->Update(DiskError("remove", path, errno));
 }
 
+// The oldest goes first, so that an interruption does not make it the newest.
 absl::Status RemoveCacheFiles(const std::string& dir, const CacheFiles& files, bool old_format) {
   absl::Status status;
-  for (GenerationName name : files.generations) {
+  for (GenerationName name : std::views::reverse(files.generations)) {
     if (name.has_old_format != old_format) continue;
     // Another process may end its probation meanwhile.
     for (const bool good : {false, true}) {
@@ -88,6 +91,8 @@ std::string CachePlace::NewPathOfPart() const {
   return UniqueName(fmt::format("{}/{}.{}part", dir, stem, kLayout));
 }
 
+std::string CachePlace::FloorNameStart() const { return fmt::format("{}.{}", stem, kFloorKind); }
+
 absl::StatusOr<CacheFiles> ListCacheFiles(const std::string& dir, std::string_view stem) {
   const std::unique_ptr<DIR, int (*)(DIR*)> listing(opendir(dir.c_str()), closedir);
   if (listing == nullptr) return DiskError("read directory", dir, errno);
@@ -108,6 +113,8 @@ absl::StatusOr<CacheFiles> ListCacheFiles(const std::string& dir, std::string_vi
       files.beginnings.emplace_back(name);
     } else if (rest.starts_with("live-")) {
       files.live_values.emplace_back(name);
+    } else if (rest.starts_with(kFloorKind)) {
+      files.floors.emplace_back(name);
     } else if (rest.starts_with(kLayout) && rest.contains("part-")) {
       files.parts.emplace_back(name);
     } else if (rest.starts_with("part") || rest.starts_with("journal") || rest == "claim" ||
@@ -138,7 +145,8 @@ absl::Status RemoveOldFiles(const std::string& dir, const CacheFiles& files) {
   return status;
 }
 
-absl::Status RemoveGenerations(const std::string& dir, std::string_view stem) {
+absl::Status RemoveGenerations(const std::string& dir, std::string_view stem,
+                               uint64_t first_kept_log) {
   const auto files = ListCacheFiles(dir, stem);
   if (!files.ok()) return files.status();
   absl::Status status = RemoveOldFiles(dir, *files);
@@ -148,7 +156,7 @@ absl::Status RemoveGenerations(const std::string& dir, std::string_view stem) {
   status.Update(RemoveCacheFiles(dir, *files, /*old_format=*/false));
   const CachePlace place = {dir, std::string(stem)};
   for (const uint64_t number : files->logs) {
-    if (status.ok()) RemoveFile(place.PathOfLog(number), &status);
+    if (status.ok() && number < first_kept_log) RemoveFile(place.PathOfLog(number), &status);
   }
   status.Update(SyncDirectory(dir));
   return status;

@@ -2,6 +2,7 @@
 //
 //   STEM.v3.000000000012.good    a generation; .unproven until its probation is over
 //   STEM.v3.000000000012.log     its log
+//   STEM.v3.floor-...            the revision that a start needs, after a failed write
 //   STEM.v3.part-TOKEN           a generation that is being written
 //   STEM.live-HASH               the last valid record of one live value
 //   STEM.lock                    locked while a generation is being written
@@ -14,6 +15,7 @@
 #pragma once
 
 #include <cstdint>
+#include <limits>
 #include <string>
 #include <string_view>
 #include <vector>
@@ -41,6 +43,7 @@ struct CachePlace {
   std::string PathOf(const char* ending) const { return dir + "/" + stem + "." + ending; }
   std::string PathOfLog(uint64_t number) const;
   std::string NewPathOfPart() const;
+  std::string FloorNameStart() const;
 };
 
 struct CacheFiles {
@@ -51,6 +54,7 @@ struct CacheFiles {
   std::vector<std::string> beginnings;
   std::vector<std::string> live_values;
   std::vector<std::string> parts;
+  std::vector<std::string> floors;
   std::vector<std::string> old_others;  // All that belongs to the generations of the old format.
 
   // These are for the files of one prefix. The number is 0 if all have the old format.
@@ -64,9 +68,10 @@ struct CacheFiles {
 };
 // `stem` empty: of all prefixes. Errors: the directory's.
 absl::StatusOr<CacheFiles> ListCacheFiles(const std::string& dir, std::string_view stem);
-// Removes all cache files, even damaged or incomplete ones, their logs, and the files of live
-// values. Returns an error if one is left.
-absl::Status RemoveGenerations(const std::string& dir, std::string_view stem);
+// Removes all cache files, even damaged or incomplete ones, the logs below `first_kept_log`, and
+// the files of live values. Returns an error if one is left.
+absl::Status RemoveGenerations(const std::string& dir, std::string_view stem,
+                               uint64_t first_kept_log = std::numeric_limits<uint64_t>::max());
 // Removes those of `files` that have the old format.
 absl::Status RemoveOldFiles(const std::string& dir, const CacheFiles& files);
 

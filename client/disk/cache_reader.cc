@@ -131,11 +131,8 @@ Loaded CacheReader::Describe(CachedData data, const GenerationName& name) {
   CachedState& state = data.state;
   latest_wall_ = std::max(latest_wall_, state.latest_wall);
   Loaded loaded;
-  // Either claim shows that the store still had these records at its revision.
-  const uint64_t revision =
-      std::max({state.revision, state.claim.claim.revision, state.last_claim().claim.revision});
   loaded.claim_now = [*this, dated = state.dated, written = state.claim, last = state.last_claim(),
-                      revision] {
+                      revision = state.KnownRevision()] {
     const Claim older = ClaimNow(written, surroundings_, max_clock_slow_, latest_wall_);
     const Claim newer = ClaimNow(last, surroundings_, max_clock_slow_, latest_wall_);
     Claim claim = Better(newer, older, surroundings_.clock->Sample(), max_clock_slow_);

@@ -19,6 +19,12 @@ constexpr int kRecordsPerAppendMax = 32;
 // Allows for the wall clock, by which a claim of another boot or time namespace is compared.
 constexpr absl::Duration kClearlyLater = absl::Seconds(5);
 
+bool IsNewerOnlyByClaim(const ChangeLog& log, const CacheUpdate& update) {
+  const CachedState& tip = log.state();
+  return tip.store == update.info.store && tip.revision < update.info.revision &&
+         tip.KnownRevision() > update.info.revision;
+}
+
 }  // namespace
 
 absl::Status CacheTip::Refresh() {
@@ -38,10 +44,15 @@ absl::StatusOr<CacheFiles> CacheTip::List() {
   if (log_.has_value() && log_->state().id.number < newest_file_) log_.reset();
   // A reader takes the same way. It leaves out a log whose predecessor lost its end in a power cut.
   for (const uint64_t number : files->logs) {
-    if (log_.has_value() ? number != log_->next() : number < newest_file_) continue;
+    // If the logs in between are gone, so is the cache file that had replaced them.
+    const bool follows_removed = log_.has_value() && log_->next() != 0 && number > log_->next() &&
+                                 !std::ranges::binary_search(files->logs, log_->next());
+    if (log_.has_value() ? number != log_->next() && !follows_removed : number < newest_file_)
+      continue;
     absl::StatusOr<ChangeLog> next = ChangeLog::Open(place_, number);
     if (absl::IsNotFound(next.status())) continue;
     if (!next.ok()) return next.status();
+    if (follows_removed) log_.reset();
     const bool is_joined =
         log_.has_value() && next->HasBase(log_->state().store, log_->state().id.digest);
     if (!is_joined || log_->is_damaged()) chain_.clear();
@@ -77,9 +88,12 @@ bool CacheTip::IsBehind(const Offer& offer, uint64_t revision, const StoredClaim
          WasWrittenAfter(written, info.claim, options_.surroundings);
 }
 
+bool CacheTip::TakesSteps() const {
+  return log_.has_value() && !log_->is_damaged() && !before_gap_.has_value();
+}
+
 CacheTip::Relation CacheTip::RelationTo(const Offer& offer) const {
-  if (!log_.has_value() || log_->is_damaged() || before_gap_.has_value())
-    return Relation::kUnrelated;
+  if (!TakesSteps()) return Relation::kUnrelated;
   const CachedState& tip = log_->state();
   const GenerationInfo& info = offer.update.info;
   const ChangedKeys& changed = offer.changed;
@@ -89,7 +103,11 @@ CacheTip::Relation CacheTip::RelationTo(const Offer& offer) const {
   const bool has_records = tip.store == info.store && tip.id.digest == offer.update.digest;
   if (has_records && tip.revision == info.revision) return Relation::kSame;
   if (!is_forward && is_exact && offer.update.may_revoke) return Relation::kOneStepBefore;
-  if (tip.store != info.store) return Relation::kUnrelated;
+  if (tip.store != info.store) {
+    const bool is_replaced = tip.may_revoke && !IsProvenAfter(info.claim, tip.last_claim()) &&
+                             protocol::Compare(info.store, tip.store) == protocol::Lineage::kOlder;
+    return is_replaced ? Relation::kNewer : Relation::kUnrelated;
+  }
   if (IsBehind(offer, tip.revision, tip.claim))
     return has_records ? Relation::kSame : Relation::kNewer;
   // The store has returned to the cached records, and this process has yet to see that.
@@ -129,12 +147,41 @@ absl::StatusOr<CacheTip::Relation> CacheTip::Repeat(Attempt attempt) {
   return absl::InternalError("the log of the disk cache does not keep what is appended to it");
 }
 
+bool CacheTip::NeedsStep(const Offer& offer, Relation relation) const {
+  const CacheUpdate& update = offer.update;
+  // A new log would leave no usable cache until its file is written.
+  if (relation == Relation::kUnrelated) return update.may_revoke && TakesSteps();
+  return relation == Relation::kOneStepBefore || log_->LacksWithdrawalsOf(update) ||
+         (relation == Relation::kNewer && update.may_revoke && IsNewerOnlyByClaim(*log_, update));
+}
+
+// Returns nullopt if the step is larger than `bytes_max`.
+std::optional<std::string> CacheTip::StepFor(const Offer& offer, Relation relation,
+                                             uint64_t bytes_max) const {
+  const CacheUpdate& update = offer.update;
+  const CachedState& tip = log_->state();
+  const ChangedKeys none(tip.id.digest);
+  // A claim would not keep the step of a stopped process from applying, so it becomes a step.
+  if (relation == Relation::kNewer && IsNewerOnlyByClaim(*log_, update)) {
+    const CacheUpdate claimed = {.info = {.store = tip.store, .revision = tip.KnownRevision()},
+                                 .digest = tip.id.digest,
+                                 .on_trial = !tip.is_good,
+                                 .may_revoke = true};
+    return log_->EncodeStep(claimed, tip.last_claim(), &none, bytes_max);
+  }
+  const StoredClaim claim = BestClaimFor(offer);
+  if (relation == Relation::kUnrelated)
+    return log_->EncodeWholeStep(update, claim, offer.changed.order(), bytes_max);
+  if (relation != Relation::kOneStepBefore)
+    return log_->EncodeStep(update, claim, /*changed=*/nullptr, bytes_max);
+  const bool needs_keys = tip.id.digest != update.digest || offer.changed.before() == update.digest;
+  return log_->EncodeStep(update, claim, needs_keys ? &offer.changed : &none, bytes_max);
+}
+
 absl::StatusOr<CacheTip::Relation> CacheTip::Append(const Offer& offer, uint64_t bytes_max) {
   return Repeat([&](bool may_write) -> absl::StatusOr<std::optional<Relation>> {
     const Relation relation = RelationTo(offer);
-    const bool is_step = relation == Relation::kOneStepBefore;
-    if (relation == Relation::kUnrelated || (!is_step && !log_->LacksWithdrawalsOf(offer.update)))
-      return relation;
+    if (!NeedsStep(offer, relation)) return relation;
     if (!may_write) return std::nullopt;
     absl::Status status;
     if (log_->next() != 0) {
@@ -143,12 +190,7 @@ absl::StatusOr<CacheTip::Relation> CacheTip::Append(const Offer& offer, uint64_t
       base.claim = log_->state().last_claim();
       status = CreateNextLog(std::move(base));
     } else {
-      const ChangedKeys none(offer.update.digest);
-      const bool needs_keys = log_->state().id.digest != offer.update.digest ||
-                              offer.changed.before() == offer.update.digest;
-      const ChangedKeys* const changed = needs_keys ? &offer.changed : &none;
-      const std::optional<std::string> record = log_->EncodeStep(
-          offer.update, BestClaimFor(offer), is_step ? changed : nullptr, bytes_max);
+      const std::optional<std::string> record = StepFor(offer, relation, bytes_max);
       if (!record.has_value()) return Relation::kUnrelated;
       status = log_->Append(*record);
     }
@@ -188,7 +230,7 @@ StoredClaim CacheTip::BestClaimFor(const Offer& offer) const {
   Claim other = ClaimNow(log_->state().last_claim(), machine, slow, log_->state().latest_wall);
   if (other.proof != Proof::kProven || &Better(own, other, machine.clock->Sample(), slow) == &own)
     return offer.claim;
-  other.revision = std::max(other.revision, own.revision);
+  other.revision = std::max(log_->state().KnownRevision(), own.revision);
   other.superseded = own.superseded;
   return StoreClaim(other, machine);
 }
@@ -222,8 +264,7 @@ CachedState CacheTip::BaseOf(const Offer& offer) const {
 
 absl::Status CacheTip::CreateNextLog(CachedState base) const {
   base.id.number = log_.has_value() ? log_->next() : newest_file_ + 1;
-  const bool continues = log_.has_value() && !log_->is_damaged() && !before_gap_.has_value() &&
-                         log_->state().store == base.store &&
+  const bool continues = TakesSteps() && log_->state().store == base.store &&
                          log_->state().id.digest == base.id.digest;
   return ChangeLog::Create(place_, base, continues);
 }

@@ -59,8 +59,9 @@ class CacheTip {
   bool IsProvenAfter(const Claim& claim, const StoredClaim& stored) const;
 
   // These make the offer the newest data, unless there is newer data, and return kSame or kNewer.
-  // Append returns kUnrelated if no step of at most `bytes_max` leads there. If BeginLog returns
-  // kSame, the offer is the base of log(), which is a new one unless `may_reuse` is true.
+  // Append returns kUnrelated if no step of at most `bytes_max` leads there. With revocations, that
+  // may be a step with all records. If BeginLog returns kSame, the offer is the base of log(),
+  // which is a new one unless `may_reuse` is true.
   absl::StatusOr<Relation> Append(const Offer& offer, uint64_t bytes_max);
   absl::StatusOr<Relation> BeginLog(const Offer& offer, bool may_reuse);
 
@@ -75,6 +76,10 @@ class CacheTip {
   using Attempt = absl::FunctionRef<absl::StatusOr<std::optional<Relation>>(bool may_write)>;
 
   absl::StatusOr<Relation> Repeat(Attempt attempt);
+  bool TakesSteps() const;
+  std::optional<std::string> StepFor(const Offer& offer, Relation relation,
+                                     uint64_t bytes_max) const;
+  bool NeedsStep(const Offer& offer, Relation relation) const;
   bool IsBehind(const Offer& offer, uint64_t revision, const StoredClaim& written) const;
   StoredClaim BestClaimFor(const Offer& offer) const;
   CachedState BaseOf(const Offer& offer) const;

@@ -28,6 +28,8 @@ constexpr uint64_t kFileBytesPerLogByte = 4;
 constexpr uint64_t kRevocationLogBytesMin = uint64_t{256} << 10;
 // A step is built in memory.
 constexpr uint64_t kStepBytesMax = uint64_t{64} << 20;
+// Once this many logs continue one cache file, the failure to write the next one is reported.
+constexpr size_t kLogsWithoutFileMax = 4;
 
 absl::Status WritePostponed() {
   return absl::AbortedError("the write of the disk cache is postponed");
@@ -169,22 +171,42 @@ bool CacheWriter::OldFormatHasRecordsOf(const CacheUpdate& update) const {
          is_known(update.withdrawals.enforced, loaded_old_->withdrawals.enforced);
 }
 
-absl::Status CacheWriter::Invalidate() {
+absl::Status CacheWriter::RemoveFiles() {
   absl::Status status = RemoveGenerations(place_.dir, place_.stem);
   if (!status.ok()) tip_.RemoveLogs();
   return status;
 }
 
+// Frees the space of a cache that no start can use. The newest log stays, because it keeps a
+// process that lags behind from writing older data.
+void CacheWriter::RemoveUnusableFiles(Lock& lock) {
+  const uint64_t newest_log = tip_.log() != nullptr ? tip_.log()->state().id.number : 0;
+  lock.unlock();
+  RemoveGenerations(place_.dir, place_.stem, newest_log).IgnoreError();
+}
+
 absl::Status CacheWriter::NoteChange(CacheUpdate update) {
-  const Lock lock(mutex_);
+  Lock lock(mutex_);
   unwritten_.Extend(std::exchange(update.changed, {}));
   noted_ = std::move(update);
   absl::Status status = AppendOrBegin(*noted_).status();
   // The cache may no longer be that of the old format once other data was served.
   if (!OldFormatHasRecordsOf(*noted_)) loaded_old_.reset();
-  if (status.ok() || (tip_.Refresh().ok() && TipHasRecordsOf(*noted_)) || loaded_old_.has_value())
-    return absl::OkStatus();
-  Invalidate().IgnoreError();
+  if (status.ok()) return status;
+  const bool is_cached =
+      (tip_.Refresh().ok() && TipHasRecordsOf(*noted_)) || loaded_old_.has_value();
+  const bool has_new_withdrawals = !is_cached && noted_->withdrawals.until > noted_->info.revision;
+  // Even if the cache has these records, a process that lags behind could log a key that has been
+  // deleted again.
+  const bool has_floor = floors_.Raise(*noted_, has_new_withdrawals);
+  if (is_cached) return absl::OkStatus();
+  // A log that this process may not write would be in the way for good.
+  if (has_floor && !absl::IsPermissionDenied(status)) {
+    RemoveUnusableFiles(lock);
+  } else {
+    RemoveFiles().IgnoreError();
+    if (!has_floor) floors_.Raise(*noted_, has_new_withdrawals);
+  }
   return status;
 }
 
@@ -196,7 +218,7 @@ absl::Status CacheWriter::RemoveAll() {
   noted_.reset();
   unwritten_ = {};
   tip_.Refresh().IgnoreError();
-  return Invalidate();
+  return RemoveFiles();
 }
 
 // Root may have left a log that this process may not read.
@@ -266,6 +288,7 @@ absl::Status CacheWriter::Write(CacheUpdate update, Urgency urgency) {
   if (is_replaced) held_.reset();  // The caller's claims are for its own data.
   if (!status.ok()) return status;
   WriteClaimIfBetter(update.info, urgency);
+  RemoveFloors(update.info);
   RemoveOldFormat();
   return status;
 }
@@ -274,6 +297,7 @@ absl::Status CacheWriter::Save(const CacheUpdate& update, Urgency urgency, Lock&
   const absl::StatusOr<CacheFiles> files = Look();
   if (!files.ok()) return files.status();
   may_have_old_format_ = files->HasOldFormat();
+  floors_.NoteSeen(*files, Now());
   const absl::StatusOr<Relation> relation =
       update.may_revoke ? AppendOrBegin(update) : tip_.RelationTo(OfferOf(update));
   const std::optional<GenerationContent> file = FileOfTip(*files);
@@ -282,14 +306,16 @@ absl::Status CacheWriter::Save(const CacheUpdate& update, Urgency urgency, Lock&
   if (!relation.ok()) {
     if (!file.has_value() || !TipHasRecordsOf(update)) return relation.status();
     // On a full disk, the claims can still be renewed in place.
-    Hold({log->state().id, update.info.store, update.info.revision, update.may_revoke}, false);
-    return absl::OkStatus();
+    const Mine mine = {log->state().id, update.info.store, update.info.revision, update.may_revoke};
+    const absl::Status status = SyncLogs(update, number, lock);
+    if (status.ok()) Hold(mine, false);
+    return status;
   }
   if (*relation == Relation::kNewer) {
     // In a busy prefix, every process may find another one ahead of it.
-    if (file.has_value() && update.may_revoke && !HasAnotherJustWritten())
-      SyncLogs(update, number, lock).IgnoreError();
-    return CacheIsNewer();
+    const bool syncs = file.has_value() && update.may_revoke && !HasAnotherJustWritten();
+    const absl::Status status = syncs ? SyncLogs(update, number, lock) : absl::OkStatus();
+    return status.ok() || absl::IsAborted(status) ? CacheIsNewer() : status;
   }
   const bool is_same = file.has_value() && *relation == Relation::kSame;
   const bool is_saved = is_same && log->synced_changes() >= log->changes();
@@ -311,11 +337,16 @@ absl::Status CacheWriter::Save(const CacheUpdate& update, Urgency urgency, Lock&
   const absl::Status status = SaveAsFile(update, *files, urgency, lock);
   if (status.ok() || absl::IsAlreadyExists(status)) return status;
   // The logs may lead to the data without the new file.
-  if (is_same && FileOfTip(*files).has_value()) return AppendAndSync(update, number, 0, lock);
+  if (is_same && FileOfTip(*files).has_value()) {
+    const bool keeps_failing =
+        !absl::IsAborted(status) && tip_.chain().size() > kLogsWithoutFileMax;
+    const absl::Status synced = AppendAndSync(update, number, 0, lock);
+    return synced.ok() && keeps_failing ? status : synced;
+  }
   if (absl::IsAborted(status)) return status;
   // With revocations, the files are unusable now, and take the space that the next one needs.
   const bool is_outdated = update.may_revoke && !OldFormatHasRecordsOf(update);
-  is_outdated ? Invalidate().IgnoreError() : tip_.RemoveUnusedLog(update);
+  is_outdated ? RemoveUnusableFiles(lock) : tip_.RemoveUnusedLog(update);
   return status;
 }
 
@@ -378,7 +409,9 @@ absl::Status CacheWriter::SyncLogs(const CacheUpdate& update, uint64_t file, Loc
     return log != nullptr && log->state().id.number == chain.back() &&
            log->synced_changes() < changes;
   };
-  if (is_unsynced(tip_.log()) || chain.size() > 1) {
+  // The writer of the file may have been killed before it could sync the directory.
+  const bool may_lose_name = tip_.log()->synced_changes() == 0 && synced_file_ != file;
+  if (is_unsynced(tip_.log()) || chain.size() > 1 || may_lose_name) {
     lock.unlock();
     absl::Status status = Step("sync log");
     for (const uint64_t number : chain) status.Update(RecordLog(place_.PathOfLog(number)).Sync());
@@ -387,6 +420,7 @@ absl::Status CacheWriter::SyncLogs(const CacheUpdate& update, uint64_t file, Loc
     if (!status.ok()) skipped_file_ = chain.back();
     if (status.ok()) status = tip_.Refresh();
     if (!status.ok()) return status;
+    synced_file_ = file;
     if (is_unsynced(tip_.log())) {
       const int64_t now_ns = absl::ToInt64Nanoseconds(Now());
       tip_.log()->NoteSynced(changes, now_ns, update.info.held_before).IgnoreError();
@@ -412,6 +446,7 @@ absl::Status CacheWriter::WriteFile(const CacheTip::Offer& offer, Lock& lock) {
     return status;
   }
   own_sync_ = {mine.id.number, 0};
+  synced_file_ = mine.id.number;
   Hold(mine, !is_good);
   skipped_file_ = 0;
   retention_.NoteIntact(mine.id.number);

@@ -23,6 +23,7 @@
 #include "client/disk/last_good.h"
 #include "client/disk/probation_record.h"
 #include "client/disk/retention.h"
+#include "client/disk/revision_floor.h"
 #include "client/disk/write_turn.h"
 
 namespace holdfast::internal {
@@ -78,7 +79,8 @@ class CacheWriter {
   absl::StatusOr<Relation> AppendOrBegin(const CacheUpdate& update);
   bool TipHasRecordsOf(const CacheUpdate& update) const;
   bool OldFormatHasRecordsOf(const CacheUpdate& update) const;
-  absl::Status Invalidate();
+  absl::Status RemoveFiles();
+  void RemoveUnusableFiles(Lock& lock);
   absl::StatusOr<CacheFiles> Look();
   std::optional<GenerationContent> FileOfTip(const CacheFiles& files) const;
   bool HasAnotherJustWritten() const;
@@ -92,6 +94,7 @@ class CacheWriter {
   absl::Status WriteRecords(const CacheTip::Offer& offer, const GenerationName& name);
   void Hold(const Mine& mine, bool is_unproven);
   void RemoveOldFormat();
+  void RemoveFloors(const GenerationInfo& info);
   void WriteClaimIfBetter(const GenerationInfo& info, Urgency urgency);
   absl::Status WriteClaim(const GenerationInfo& info, bool is_last);
   absl::Status MarkGood(const Mine& mine);
@@ -100,8 +103,9 @@ class CacheWriter {
   ProbationRecord& probation_;
   const CachePlace place_{options_.dir, CacheStem(options_.prefix)};
 
-  std::mutex mutex_;  // Guards the next four members. It is released while data is synced.
+  std::mutex mutex_;  // Guards the next five members. It is released while data is synced.
   CacheTip tip_{&place_, &options_};
+  FloorKeeper floors_{&place_};
   std::optional<CacheUpdate> noted_;       // The last argument of NoteChange.
   ChangedKeys unwritten_;                  // Since data that the logs have or have passed.
   std::optional<CacheUpdate> loaded_old_;  // Describes loaded data of the old format.
@@ -114,6 +118,7 @@ class CacheWriter {
   protocol::StoreId store_;     // The store whose data is being served.
   // The number of the log and its synced changes when this process last loaded or saved data.
   std::optional<std::pair<uint64_t, uint32_t>> own_sync_;
+  uint64_t synced_file_ = 0;   // The last cache file whose name this process has synced.
   uint64_t skipped_file_ = 0;  // No data counts as saved that needs this file or its log.
   bool has_good_data_ = false;
   bool may_have_old_format_ = true;

@@ -40,6 +40,21 @@ void CacheWriter::RemoveOldFormat() {
   may_have_old_format_ = files->HasOldFormat() && !RemoveOldFiles(place_.dir, *files).ok();
 }
 
+void CacheWriter::RemoveFloors(const GenerationInfo& info) {
+  const Claim& claim = info.claim;
+  const absl::Duration proven_at = claim.proof == Proof::kProven
+                                       ? absl::Nanoseconds(claim.at.boot_ns) - claim.extra
+                                       : -absl::InfiniteDuration();
+  const Lock lock(mutex_);
+  // The log takes the place of the floors, so it must have this data.
+  const ChangeLog* const log = tip_.log();
+  if (log != nullptr && held_.has_value() && log->state().store == held_->store &&
+      log->state().id.digest == held_->id.digest &&
+      log->state().KnownRevision() >= held_->revision) {
+    floors_.RemovePassed(log->state(), proven_at);
+  }
+}
+
 absl::Status CacheWriter::NoteClaim(const GenerationInfo& info) {
   FollowFork();
   if (!held_.has_value() || info.store != held_->store || info.revision != held_->revision)
@@ -48,7 +63,9 @@ absl::Status CacheWriter::NoteClaim(const GenerationInfo& info) {
   if (Now() < next_claim_at_) return absl::OkStatus();
   next_claim_at_ = Now() + kSharedWriteEvery;
   const absl::Status status = WriteClaim(info, /*is_last=*/false);
-  if (status.ok()) RemoveOldFormat();
+  if (!status.ok()) return status;
+  RemoveFloors(info);
+  RemoveOldFormat();
   return status;
 }
 

@@ -43,6 +43,10 @@ struct CachedState {
   uint64_t withdrawn_until = 0;
 
   const StoredClaim& last_claim() const { return renewed.has_value() ? *renewed : claim; }
+  // Either claim shows that the store still had these records at its revision.
+  uint64_t KnownRevision() const {
+    return std::max({revision, claim.claim.revision, last_claim().claim.revision});
+  }
   // Returns what `dated` is for the data of the revision `later`.
   std::optional<StoredClaim> DatedFor(uint64_t later) const {
     const StoredClaim* const earlier = dated.has_value() ? &*dated : &claim;

@@ -23,6 +23,8 @@ constexpr uint8_t kEndRecord = 'E';
 // The flags of a base or a step.
 constexpr uint8_t kIsGoodFlag = 1;
 constexpr uint8_t kMayRevokeFlag = 2;
+// It is added to the order of a step that replaces all records.
+constexpr uint8_t kIsWholeFlag = 128;
 // A write that is interrupted leaves the other one of them.
 constexpr size_t kClaimSlots = 2;
 
@@ -59,14 +61,32 @@ CachedState DecodeData(ByteDecoder& in) {
 
 // The fields of a step before its changed keys.
 struct StepHead {
+  bool is_whole;
   ChangedKeys::Order order;
   protocol::RecordDigest before;
   uint64_t since;
   CachedState data;
 };
 
+ByteEncoder BeginStep(const StepHead& head) {
+  ByteEncoder out;
+  out.U8(kStepRecord);
+  out.U8(std::to_underlying(head.order) | (head.is_whole ? kIsWholeFlag : 0));
+  out.Digest(head.before);
+  out.U64(head.since);
+  EncodeData(head.data, out);
+  return out;
+}
+
 StepHead DecodeStepHead(ByteDecoder& in) {
-  return {static_cast<ChangedKeys::Order>(in.U8()), in.Digest(), in.U64(), DecodeData(in)};
+  const uint8_t order = in.U8();
+  return {(order & kIsWholeFlag) != 0, static_cast<ChangedKeys::Order>(order & ~kIsWholeFlag),
+          in.Digest(), in.U64(), DecodeData(in)};
+}
+
+std::optional<std::string> StepIfItFits(ByteEncoder& out, uint64_t bytes_max) {
+  if (LogFile::kHeadBytes + out.size() > bytes_max) return std::nullopt;
+  return out.Take();
 }
 
 WithdrawnKeys KeysMissingIn(const WithdrawnKeys& known, const Withdrawals::Keys& keys) {
@@ -156,16 +176,19 @@ absl::Status ChangeLog::ReadOn(uint32_t last_step) {
 }
 
 void ChangeLog::TakeStep(ByteDecoder& in, uint64_t offset, uint32_t last_step) {
-  auto [order, before, since, data] = DecodeStepHead(in);
+  auto [is_whole, order, before, since, data] = DecodeStepHead(in);
   if (!in.ok()) return;
   const bool is_exact = before == state_.id.digest;
   const bool is_forward = order == ChangedKeys::Order::kForward;
   const bool is_later = data.store == state_.store && data.revision > state_.revision;
-  const bool follows = is_forward ? is_later && (is_exact || since <= state_.revision) : is_exact;
+  const bool follows = is_whole     ? is_exact && since == state_.revision
+                       : is_forward ? is_later && (is_exact || since <= state_.revision)
+                                    : is_exact;
   if (follows) {
     is_past_last_step_ = state_.id.step == last_step;
     if (is_past_last_step_) return;
-    steps_.push_back({offset, is_exact ? ChangedKeys::kNoRevision : since, data.is_good});
+    const uint64_t keeps_up_to = is_exact ? ChangedKeys::kNoRevision : since;
+    steps_.push_back({offset, is_whole ? 0 : keeps_up_to, data.is_good});
     if (order == ChangedKeys::Order::kOtherHistory || data.revision >= state_.withdrawn_until)
       state_.EndWithdrawals();
     // Only a step without a usable time needs it.
@@ -234,10 +257,23 @@ absl::Status ChangeLog::VisitChanges(Visitor visit) const {
 
 bool ChangeLog::LacksWithdrawalsOf(const CacheUpdate& update) const {
   if (update.may_revoke && !state_.may_revoke) return true;
+  if (update.info.store != state_.store) return false;
   const Withdrawals& own = update.withdrawals;
   return own.until > state_.revision && (own.until > state_.withdrawn_until ||
                                          !KeysMissingIn(state_.withdrawn, own.withdrawn).empty() ||
                                          !KeysMissingIn(state_.enforced, own.enforced).empty());
+}
+
+CachedState ChangeLog::DataOfStep(const CacheUpdate& update, const StoredClaim& claim) const {
+  return {.id = {.digest = update.digest},
+          .store = update.info.store,
+          .revision = update.info.revision,
+          .is_good = !update.on_trial,
+          .may_revoke = update.may_revoke,
+          .claim = claim,
+          .withdrawn = KeysMissingIn(state_.withdrawn, update.withdrawals.withdrawn),
+          .enforced = KeysMissingIn(state_.enforced, update.withdrawals.enforced),
+          .withdrawn_until = update.withdrawals.until};
 }
 
 std::optional<std::string> ChangeLog::EncodeStep(const CacheUpdate& update,
@@ -246,27 +282,35 @@ std::optional<std::string> ChangeLog::EncodeStep(const CacheUpdate& update,
                                                  uint64_t bytes_max) const {
   const ChangedKeys none(update.digest);
   const ChangedKeys& keys = changed != nullptr ? *changed : none;
-  ByteEncoder out;
-  out.U8(kStepRecord);
-  out.U8(static_cast<uint8_t>(keys.order()));
-  out.Digest(keys.before());
-  out.U64(keys.since());
-  EncodeData({.id = {.digest = update.digest},
-              .store = update.info.store,
-              .revision = changed != nullptr ? update.info.revision : 0,
-              .is_good = !update.on_trial,
-              .may_revoke = update.may_revoke,
-              .claim = claim,
-              .withdrawn = KeysMissingIn(state_.withdrawn, update.withdrawals.withdrawn),
-              .enforced = KeysMissingIn(state_.enforced, update.withdrawals.enforced),
-              .withdrawn_until = update.withdrawals.until},
-             out);
+  CachedState data = DataOfStep(update, claim);
+  if (changed == nullptr) data.revision = 0;
+  ByteEncoder out = BeginStep({false, keys.order(), keys.before(), keys.since(), std::move(data)});
   for (const std::string& key : keys.keys()) {
     if (out.size() > bytes_max) break;
     EncodeChange(key, update.find(key), out);
   }
-  if (LogFile::kHeadBytes + out.size() > bytes_max) return std::nullopt;
-  return out.Take();
+  return StepIfItFits(out, bytes_max);
+}
+
+std::optional<std::string> ChangeLog::EncodeWholeStep(const CacheUpdate& update,
+                                                      const StoredClaim& claim,
+                                                      ChangedKeys::Order order,
+                                                      uint64_t bytes_max) const {
+  // Data that is far too large is not copied first.
+  uint64_t bytes = 0;
+  update.scan([&](const EntryView& record) {
+    bytes += record.key.size() + record.value.size();
+    return bytes <= bytes_max;
+  });
+  if (bytes > bytes_max) return std::nullopt;
+  if (update.info.store != state_.store) order = ChangedKeys::Order::kOtherHistory;
+  ByteEncoder out =
+      BeginStep({true, order, state_.id.digest, state_.revision, DataOfStep(update, claim)});
+  update.scan([&](const EntryView& record) {
+    EncodeChange(record.key, record, out);
+    return out.size() <= bytes_max;
+  });
+  return StepIfItFits(out, bytes_max);
 }
 
 // The log of an idle prefix does not grow, because a claim replaces the last but one.

@@ -73,6 +73,9 @@ class ChangeLog {
   // `changed` is null, it has only what LacksWithdrawalsOf is about.
   std::optional<std::string> EncodeStep(const CacheUpdate& update, const StoredClaim& claim,
                                         const ChangedKeys* changed, uint64_t bytes_max) const;
+  // The same for a step that replaces all records, and thus needs no changed keys.
+  std::optional<std::string> EncodeWholeStep(const CacheUpdate& update, const StoredClaim& claim,
+                                             ChangedKeys::Order order, uint64_t bytes_max) const;
   // These do not sync, and do not change what the other methods return.
   absl::Status Append(std::string_view step) const { return file_.Append(tag_, step); }
   absl::Status RenewClaim(const StoredClaim& claim) const;
@@ -92,6 +95,7 @@ class ChangeLog {
   };
 
   explicit ChangeLog(LogFile file) : file_(std::move(file)) {}
+  CachedState DataOfStep(const CacheUpdate& update, const StoredClaim& claim) const;
   void TakeStep(ByteDecoder& in, uint64_t offset, uint32_t last_step);
   void TakeClaim(ByteDecoder& in, ClaimSlot slot);
   void TakeSync(ByteDecoder& in);

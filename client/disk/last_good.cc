@@ -22,6 +22,7 @@
 #include "client/disk/old_cache.h"
 #include "client/disk/probation_record.h"
 #include "client/disk/record_log.h"
+#include "client/disk/revision_floor.h"
 #include "protocol/store_family.h"
 
 namespace holdfast::internal {
@@ -90,6 +91,7 @@ class LastGoodImpl : public LastGood {
  private:
   // The state of one pass over the cache files.
   struct Search {
+    const CacheFiles& files;
     CacheReader reader;
     // If true, only the newest data will do. It is in the log `newest_number`, or a later one.
     bool is_strict = false;
@@ -206,7 +208,7 @@ std::optional<Loaded> LastGoodImpl::LoadFrom(const GenerationName& name, const R
     search.is_over = search.is_strict = search.is_strict || data->state.may_revoke;
     const bool is_newest =
         (name.has_old_format ? 0 : data->state.id.number) >= search.newest_number;
-    if (search.is_strict && !is_newest)
+    if (search.is_strict && (!is_newest || IsBelowFloor(search.files, data->state)))
       data->health.Update(absl::DataLossError("it lacks changes that were served"));
     if (i == 0 && !data->health.ok()) {
       PassOver(name, data->steps + 1, data->health, search);
@@ -238,8 +240,9 @@ absl::StatusOr<Loaded> LastGoodImpl::Load(const Rejected& rejected) {
     if (!files.ok()) return files.status();
     const uint64_t newest_file = files->NewestNumber();
     Search search = {
+        .files = *files,
         .reader = {place_.dir, files->generations, options_.surroundings, options_.max_clock_slow},
-        .is_strict = options_.newest_only || newest.may_revoke,
+        .is_strict = options_.newest_only || newest.may_revoke || !files->floors.empty(),
         .newest_number = is_old_format_newest ? 0 : std::max(newest.id.number, newest_file)};
     if (is_old_format_newest)
       std::ranges::stable_partition(files->generations, &GenerationName::has_old_format);

@@ -1,6 +1,6 @@
 // Several workers share a disk cache. At each of their file calls, the test builds what a kill and
 // what a power cut would leave, and starts from that without a network. A worker may also be
-// stopped at that call while others go on, or be killed in the middle of it.
+// stopped at that call while others go on, be killed in the middle of it, or get an error.
 #include <algorithm>
 #include <array>
 #include <cstdint>
@@ -38,7 +38,11 @@ using Reached = std::map<std::string, int>;
 class CrashRun {
  public:
   CrashRun(uint64_t seed, Reached* reached)
-      : rng_(seed), reached_(*reached), may_revoke_(seed % 4 != 0), is_cold_(seed % 3 == 0) {
+      : rng_(seed),
+        reached_(*reached),
+        may_revoke_(seed % 4 != 0),
+        is_cold_(seed % 3 == 0),
+        has_errors_(seed % 5 < 2) {
     CachedMirror store = {.may_revoke = may_revoke_};
     // A small file is rewritten for each change, unless that may be a revocation.
     if (rng_.OneIn(2)) store.Put(kKeysOfRun, std::string(size_t{100} << 10, 'v'));
@@ -63,6 +67,7 @@ class CrashRun {
       Act(last, &CrashRun::Write);
     }
     EXPECT_EQ(synced_, store().revision);
+    has_failed_call_ = false;
     CheckStarts();
   }
 
@@ -146,13 +151,17 @@ class CrashRun {
     if (!may_revoke_) return;
     const absl::Status status = worker.files->NoteChange(worker.mirror.TakeUpdate(worker.claim));
     if (worker.is_killed) return;
-    EXPECT_EQ(status, absl::OkStatus());
+    EXPECT_TRUE(status.ok() || has_failed_call_) << status;
+    if (!status.ok()) ++reached_["serves a change that it cannot log"];
     served_ = std::max(served_, worker.mirror.revision);
   }
 
   void MoveTo(Worker& worker, uint64_t revision) {
     const protocol::RecordDigest before = worker.mirror.digest;
     worker.mirror.JumpTo(history_.at(revision).data);
+    // A mirror does not always know the keys, for example after it has gone back.
+    if (rng_.OneIn(10))
+      worker.mirror.changed = internal::ChangedKeys(worker.mirror.digest, revision);
     if (revision >= worker.mirror.withdrawals.until) worker.mirror.withdrawals = {};
     // A bookmark raises the revision without the log.
     if (worker.mirror.digest != before || rng_.OneIn(5)) Serve(worker);
@@ -192,7 +201,9 @@ class CrashRun {
     const absl::Status status =
         worker.files->WriteRecords(worker.mirror.TakeUpdate(worker.claim), urgency);
     if (worker.is_killed) return;
-    EXPECT_TRUE(status.ok() || absl::IsAborted(status) || absl::IsAlreadyExists(status)) << status;
+    EXPECT_TRUE(status.ok() || absl::IsAborted(status) || absl::IsAlreadyExists(status) ||
+                (has_faults_ && has_failed_call_))
+        << status;
     if (!status.ok()) return;
     worker.written = data;
     synced_ = std::max(synced_, data.revision);
@@ -220,6 +231,10 @@ class CrashRun {
       Act(worker, &CrashRun::Follow);
     }
     if (worker.is_killed) return Fate::kIsLost;
+    if (has_errors_ && call != Call::kChangeOfNames && rng_.OneIn(15)) {
+      has_failed_call_ = true;
+      return Fate::kIsTorn;
+    }
     if (!rng_.OneIn(25)) return Fate::kRuns;
     ++reached_[call == Call::kWrite ? "tears a write" : "is killed at another call"];
     worker.is_killed = true;
@@ -227,7 +242,9 @@ class CrashRun {
   }
 
   void CheckStarts() {
-    const auto is_data = [](const std::string& name) { return name.contains(".0000"); };
+    const auto is_data = [](const std::string& name) {
+      return name.contains(".0000") || name.contains(".floor");
+    };
     for (const bool after_power_cut : {false, true}) {
       if (testing::Test::HasFailure()) return;
       SCOPED_TRACE(after_power_cut ? "after a power cut" : "after a kill");
@@ -239,8 +256,7 @@ class CrashRun {
 
   void CheckStart(const absl::StatusOr<Loaded>& loaded, bool after_power_cut) {
     ++reached_[loaded.ok() ? "starts" : "has no cache"];
-    // Workers that start without a cache cannot continue each other's logs.
-    if (synced_ != 0 && (!is_cold_ || !may_revoke_ || running_.empty())) {
+    if (synced_ != 0 && !(may_revoke_ && has_failed_call_)) {
       ASSERT_EQ(loaded.status(), absl::OkStatus());
     }
     if (!loaded.ok()) return;
@@ -277,6 +293,7 @@ class CrashRun {
   Reached& reached_;
   const bool may_revoke_;
   const bool is_cold_;  // If true, the workers also race for the first cache file.
+  const bool has_errors_;
   const uint64_t keys_ = rng_.OneIn(2) ? 1 : 2 + rng_.Below(kKeysOfRun - 1);
   const int keep_generations_ = rng_.OneIn(2) ? 1 : 3;
   const ScratchDir dir_{MemoryDirectory()};
@@ -287,6 +304,7 @@ class CrashRun {
   uint64_t synced_ = 0;  // The newest revision whose write was acknowledged.
   std::map<std::string, uint64_t> withdrawn_;  // Each with the revision that ends it.
   bool has_faults_ = false;
+  bool has_failed_call_ = false;  // With revocations, that may cost the cache.
   std::vector<Worker*> running_;  // All but the last are stopped at a call.
   WatchedDisk disk_{dir_.path(), &rng_, [this](Call call) { return BeforeCall(call); }};
   std::array<Worker, 3> workers_;
@@ -303,7 +321,8 @@ TEST(CacheCrashTest, AStartAfterAKillOrAPowerCutAtAnyCallKeepsTheGuarantees) {
   if (seeds.size() < kCrashSeeds) return;
   for (const char* const state :
        {"starts from a later log", "starts with a withdrawn key", "waits for a stopped worker",
-        "asks for a repair", "tears a write", "is killed at another call"}) {
+        "asks for a repair", "serves a change that it cannot log", "tears a write",
+        "is killed at another call"}) {
     EXPECT_GT(reached[state], 0) << state;
   }
   RecordProperty("starts", reached["starts"]);

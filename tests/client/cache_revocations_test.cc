@@ -228,13 +228,50 @@ TEST_F(CacheRevocationsTest, NoStartFallsBackToDataBeforeARevocation) {
   EXPECT_THAT(offered, ElementsAre("revoked"));
 }
 
-TEST_F(CacheRevocationsTest, AChangeThatNoStepCanLeadToMakesTheCacheUnusableUntilItsFile) {
+TEST_F(CacheRevocationsTest, NoStartFallsBackToAnOlderFileOnceTheNewerOnesAreRemoved) {
+  const std::unique_ptr<LastGood> files = Begin({"valid"});
+  for (int i = 0; i < 2; ++i) {
+    machine_.Advance(absl::Minutes(1));
+    mirror_.Put(1, std::string(size_t{1} << 20, 'L'));
+    BeginNextFile(*files);
+  }
+  for (const char* const name : {"3.good", "2.good", "2.log"}) fs::remove(PathWith(name));
+  EXPECT_THAT(Open()->Load(nullptr).status().ToString(), HasSubstr("changes that were served"));
+}
+
+TEST_F(CacheRevocationsTest, DataWhoseChangedKeysAreUnknownIsCachedBeforeItIsServed) {
+  Begin({"one"});
+  for (const bool is_restored : {false, true}) {
+    mirror_.Put(is_restored ? 1 : 0, "");
+    mirror_.Put(kToken, "new");
+    mirror_.store.incarnation += is_restored ? uint64_t{1} << 28 : 0;
+    mirror_.changed = {};
+    ASSERT_EQ(Log(*Open(), mirror_), absl::OkStatus());
+    EXPECT_EQ(DigestOf(Cached()), mirror_.digest);
+    EXPECT_EQ(Cached().info.store, mirror_.store);
+  }
+}
+
+TEST_F(CacheRevocationsTest, AWorkerThatStillHasAReplacedStoreDoesNotBringItBack) {
+  const std::unique_ptr<LastGood> files = Begin();
+  Worker paused = Join();
+  CachedMirror restored = mirror_;
+  restored.store.incarnation += uint64_t{1} << 28;
+  mirror_.JumpTo(restored, Order::kOtherHistory);
+  ASSERT_EQ(Commit(*files, ""), absl::OkStatus());
+  paused.mirror.Put(1, "late");
+  ASSERT_EQ(Log(*paused.files, paused.mirror), absl::OkStatus());
+  EXPECT_TRUE(absl::IsAlreadyExists(Save(*paused.files, paused.mirror)));
+  EXPECT_EQ(DigestOf(Cached()), mirror_.digest);
+}
+
+TEST_F(CacheRevocationsTest, AChangeThatNoStepCanHoldMakesTheCacheUnusableUntilItsFile) {
   Begin();
   Worker lagging = Join();
   mirror_.Put(1, "older");
   lagging.mirror.JumpTo(mirror_);
   mirror_.Put(0, "");
-  mirror_.changed = {};
+  for (uint64_t key = 2; key < 10; ++key) mirror_.Put(key, std::string(size_t{8} << 20, 'v'));
   const std::unique_ptr<LastGood> files = Open();
   ASSERT_EQ(Log(*files, mirror_), absl::OkStatus());
   ASSERT_EQ(Log(*lagging.files, lagging.mirror), absl::OkStatus());
@@ -288,7 +325,68 @@ TEST_F(CacheRevocationsTest, AFullDiskCostsTheCacheOnlyIfTheRecordsChange) {
   EXPECT_LT(AgeOf(Cached().info.claim), absl::Seconds(1));
   mirror_.Put(0, "");
   EXPECT_TRUE(absl::IsResourceExhausted(Log(*files, mirror_)));
-  EXPECT_THAT(FilesWith(dir_.path(), ".0000"), IsEmpty());
+  EXPECT_THAT(Generations(), IsEmpty());
+}
+
+TEST_F(CacheRevocationsTest, AWorkerThatLagsCannotUndoAChangeThatAnotherHasFailedToLog) {
+  for (const bool is_reverted : {false, true}) {
+    fs::remove_all(dir_.path());
+    Begin({"valid"});
+    Worker lagging = Join();
+    LastGood::Options full = options();
+    full.before_step = [](std::string_view) { return ENOSPC; };
+    const std::unique_ptr<LastGood> failing = Open(full);
+    for (const uint64_t key : {1, 0}) {
+      mirror_.Put(key, is_reverted ? "later" : "");
+      ASSERT_TRUE(absl::IsResourceExhausted(Log(*failing, mirror_)));
+    }
+    ASSERT_THAT(FilesWith(dir_.path(), ".floor"), SizeIs(1));
+    ASSERT_EQ(Save(*lagging.files, lagging.mirror), absl::OkStatus());
+    EXPECT_THAT(Open()->Load(nullptr).status().ToString(), HasSubstr("changes that were served"));
+    if (is_reverted) {
+      mirror_ = lagging.mirror;
+      ASSERT_EQ(Confirm(*lagging.files), absl::OkStatus());
+    } else {
+      CatchUp(lagging);
+      EXPECT_EQ(FirstValue(Cached()), "none");
+      ASSERT_EQ(Save(*lagging.files, lagging.mirror), absl::OkStatus());
+    }
+    EXPECT_EQ(DigestOf(Cached()), mirror_.digest);
+    EXPECT_THAT(FilesWith(dir_.path(), ".floor"), IsEmpty());
+  }
+}
+
+TEST_F(CacheRevocationsTest, ACacheFileThatKeepsFailingIsReportedAndLosesNoChange) {
+  Begin();
+  LastGood::Options failing = options();
+  failing.before_step = [](std::string_view step) { return step == "rename" ? EIO : 0; };
+  const std::unique_ptr<LastGood> files = Open(failing);
+  ASSERT_TRUE(files->Load(nullptr).ok());
+  std::vector<bool> is_ok;
+  for (char value = 'a'; value <= 'e'; ++value) {
+    is_ok.push_back(Commit(*files, std::string(size_t{1} << 20, value)).ok());
+    EXPECT_EQ(DigestOf(Cached()), mirror_.digest);
+  }
+  EXPECT_THAT(is_ok, ElementsAre(true, true, true, false, false));
+}
+
+TEST_F(CacheRevocationsTest, APowerCutThatTakesTheEndOfALogLeavesTheDataBeforeIt) {
+  Begin({"synced"});
+  const CachedMirror synced = mirror_;
+  const std::string first_log = PathWith(".log");
+  const uint64_t step_begins = LogBytes();
+  LastGood::Options interrupted = options();
+  interrupted.before_step = [](std::string_view step) { return step == "append" ? 0 : EIO; };
+  const std::unique_ptr<LastGood> files = Open(interrupted);
+  ASSERT_TRUE(files->Load(nullptr).ok());
+  ASSERT_FALSE(Commit(*files, std::string(size_t{1} << 20, 'L')).ok());
+  ASSERT_NE(PathWith(".log"), first_log);
+  std::string log = ReadFile(first_log);
+  log[step_begins + 1000] ^= 1;
+  WriteFile(first_log, log);
+  EXPECT_EQ(DigestOf(Cached()), synced.digest);
+  ASSERT_EQ(Commit(*Open(), "next"), absl::OkStatus());
+  EXPECT_EQ(FirstValue(Cached()), "next");
 }
 
 TEST_F(CacheRevocationsTest, AFailedFileOfAnotherPolicyTakesNoRevocationWithIt) {

@@ -148,6 +148,12 @@ int unlinkat(int dir, const char* name, int flags) noexcept {
 
 int unlink(const char* name) noexcept { return unlinkat(AT_FDCWD, name, 0); }
 
+int mknod(const char* name, mode_t mode, dev_t device) noexcept {
+  return static_cast<int>(WatchedDisk::Make(WatchedDisk::Call::kChangeOfNames, -1, 0, [&](size_t) {
+    return syscall(SYS_mknodat, AT_FDCWD, name, mode, device);
+  }));
+}
+
 int nanosleep(const timespec* length, timespec* /*left*/) {
   WatchedDisk::Sleep(absl::DurationFromTimespec(*length));
   return 0;

@@ -1,6 +1,6 @@
 // Watches the calls that change one directory, and builds what a kill or a power cut would leave of
-// it. The program that links this gets its own write, pwrite, fsync, rename, unlink and nanosleep.
-// It must have only one thread.
+// it. The program that links this gets its own write, pwrite, fsync, rename, unlink, mknod and
+// nanosleep. It must have only one thread.
 #pragma once
 
 #include <sys/types.h>

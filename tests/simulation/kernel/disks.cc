@@ -268,6 +268,9 @@ int closedir(DIR* directory) {
   return original(directory);
 }
 
+int mknod(const char* path, mode_t mode, dev_t device) noexcept {
+  return IsReadOnly() ? Fail(EROFS) : Real(SYS_mknodat, AT_FDCWD, path, mode, device);
+}
 int unlinkat(int directory, const char* path, int flags) noexcept {
   return IsReadOnly() ? Fail(EROFS) : Real(SYS_unlinkat, directory, path, flags);
 }
