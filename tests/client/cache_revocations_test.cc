@@ -315,7 +315,10 @@ TEST_F(CacheRevocationsTest, WithdrawnKeysOutlastCacheFilesOfOtherWorkersUntilTh
 TEST_F(CacheRevocationsTest, AFullDiskCostsTheCacheOnlyIfTheRecordsChange) {
   Begin();
   LastGood::Options full = options();
-  full.before_step = [](std::string_view step) { return step == "claim" ? 0 : ENOSPC; };
+  // These two steps take no space.
+  full.before_step = [](std::string_view step) {
+    return step == "claim" || step == "sync log" ? 0 : ENOSPC;
+  };
   const std::unique_ptr<LastGood> files = Open(full);
   mirror_.Put(kToken, "");
   EXPECT_EQ(Log(*files, mirror_), absl::OkStatus());
