@@ -132,6 +132,7 @@ TEST_F(CacheRevocationsTest, AWorkerThatLagsBringsNoDeletedKeyBack) {
   ASSERT_EQ(Log(*lagging.files, lagging.mirror), absl::OkStatus());
   EXPECT_TRUE(absl::IsAlreadyExists(Save(*lagging.files, lagging.mirror)));
   EXPECT_EQ(DigestOf(Cached()), mirror_.digest);
+  EXPECT_EQ(Cached().info.revision, mirror_.revision) << "a stopped worker's step could apply";
   mirror_.Put(0, "later");
   CatchUp(lagging);
   EXPECT_EQ(DigestOf(Cached()), mirror_.digest);
@@ -439,6 +440,27 @@ TEST_F(CacheRevocationsTest, AWorkerThatIsBehindStillSyncsTheLog) {
   CatchUp(ahead);
   EXPECT_TRUE(absl::IsAlreadyExists(Save(*Open(counting), behind)));
   EXPECT_EQ(syncs, 1);
+}
+
+TEST_F(CacheRevocationsTest, WhatAnotherWorkerHasWrittenCountsAsSavedOnlyAfterASync) {
+  for (const bool is_full : {false, true}) {
+    fs::remove_all(dir_.path());
+    const std::unique_ptr<LastGood> other = Begin();
+    int syncs = 0;
+    LastGood::Options counting = options();
+    counting.before_step = [&](std::string_view step) {
+      syncs += step == "sync log" ? 1 : 0;
+      return is_full && step == "append" ? ENOSPC : 0;
+    };
+    // Otherwise it is only the name of the cache file that may not be synced yet.
+    if (is_full) {
+      mirror_.Put(0, "");
+      ASSERT_EQ(Log(*other, mirror_), absl::OkStatus());
+    }
+    const std::unique_ptr<LastGood> files = Open(counting);
+    for (int writes = 0; writes < 2; ++writes) ASSERT_EQ(Save(*files, mirror_), absl::OkStatus());
+    EXPECT_EQ(syncs, 1) << is_full;
+  }
 }
 
 TEST_F(CacheRevocationsTest, AProcessWithoutAFreeDescriptorStillKeepsARevocation) {
