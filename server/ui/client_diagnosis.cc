@@ -92,7 +92,8 @@ class ClientExaminer {
               coverage.Check(*client.report, client.known_for - client.heard_ago());
           !text.empty() && !client.IsGone()) {
         Add(who, {"old-endpoints", "", text,
-                  "Give it the client URLs from this list as its endpoints, and restart it",
+                  "Give it the client URLs exactly as this list has them, and restart it. A client "
+                  "newer than 1.0.0 then follows the members by itself",
                   "holdfastctl member list"});
       }
       for (const std::string& prefix : client.report->never_stale()) {
