@@ -45,5 +45,5 @@ target_link_libraries(holdfast_crypto
   PUBLIC holdfast_base
   PRIVATE holdfast_deps::crypt OpenSSL::Crypto nlohmann_json::nlohmann_json)
 
-add_library(holdfast_certificate STATIC certificate.cc)
+add_library(holdfast_certificate STATIC certificate.cc certificate_id.cc)
 target_link_libraries(holdfast_certificate PUBLIC holdfast_base PRIVATE OpenSSL::Crypto)

@@ -4,6 +4,7 @@
 #include <openssl/err.h>
 #include <openssl/x509v3.h>
 
+#include <algorithm>
 #include <ctime>
 #include <memory>
 #include <utility>
@@ -148,6 +149,39 @@ bool AddRevocation(X509_CRL* list, X509* certificate, ASN1_TIME* since) {
   return false;
 }
 
+bool CopyRevocations(X509_CRL* from, const std::vector<OpenSslPointer<X509>>& left_out,
+                     X509_CRL* to) {
+  for (int i = 0; i < sk_X509_REVOKED_num(X509_CRL_get_REVOKED(from)); ++i) {
+    const X509_REVOKED* const entry = sk_X509_REVOKED_value(X509_CRL_get_REVOKED(from), i);
+    const auto is_of = [entry](const OpenSslPointer<X509>& certificate) {
+      return ASN1_INTEGER_cmp(X509_REVOKED_get0_serialNumber(entry),
+                              X509_get0_serialNumber(certificate.get())) == 0;
+    };
+    if (std::ranges::any_of(left_out, is_of)) continue;
+    X509_REVOKED* const copy = X509_REVOKED_dup(entry);
+    if (copy != nullptr && X509_CRL_add0_revoked(to, copy) == 1) continue;
+    X509_REVOKED_free(copy);
+    return false;
+  }
+  return true;
+}
+
+// RFC 5280, 5.2.1 and 5.2.3.
+bool AddListExtensions(X509* issuer, const X509_CRL* previous, X509_CRL* list) {
+  const OpenSslPointer<ASN1_INTEGER> last(
+      static_cast<ASN1_INTEGER*>(X509_CRL_get_ext_d2i(previous, NID_crl_number, nullptr, nullptr)),
+      ASN1_INTEGER_free);
+  const OpenSslPointer<ASN1_INTEGER> number(ASN1_INTEGER_new(), ASN1_INTEGER_free);
+  X509V3_CTX context;
+  X509V3_set_ctx(&context, issuer, nullptr, nullptr, list, 0);
+  const OpenSslPointer<X509_EXTENSION> key_id(
+      X509V3_EXT_conf_nid(nullptr, &context, NID_authority_key_identifier, "keyid:always"),
+      X509_EXTENSION_free);
+  return number != nullptr && key_id != nullptr && X509_CRL_add_ext(list, key_id.get(), -1) == 1 &&
+         ASN1_INTEGER_set(number.get(), ASN1_INTEGER_get(last.get()) + 1) == 1 &&
+         X509_CRL_add1_ext_i2d(list, NID_crl_number, number.get(), 0, 0) == 1;
+}
+
 }  // namespace
 
 absl::StatusOr<CertifiedKey> IssueCertificate(const CertificateRequest& request,
@@ -211,25 +245,36 @@ bool IsRevocationListOf(std::string_view list, std::string_view issuer) {
 absl::StatusOr<std::string> RevokeCertificates(const CertifiedKey& issuer,
                                                std::string_view previous,
                                                const std::vector<std::string>& certificates,
-                                               absl::Time since, absl::Time next_update) {
+                                               absl::Time since, absl::Time next_update,
+                                               bool takes_back) {
   const absl::StatusOr<SigningCa> ca = LoadSigningCa(issuer);
   if (!ca.ok()) return ca.status();
-  const OpenSslPointer<X509_CRL> list =
+  const OpenSslPointer<X509_CRL> before =
       previous.empty() ? OpenSslPointer<X509_CRL>(X509_CRL_new(), X509_CRL_free)
                        : FromPem(previous, PEM_read_bio_X509_CRL, X509_CRL_free);
-  if (list == nullptr) return absl::InvalidArgumentError("it holds no PEM revocation list");
+  if (before == nullptr) return absl::InvalidArgumentError("it holds no PEM revocation list");
+  std::vector<OpenSslPointer<X509>> named;
+  for (const std::string& text : certificates) {
+    if (named.emplace_back(CertificateFromPem(text)) == nullptr)
+      return absl::InvalidArgumentError("it holds no PEM certificate");
+  }
+  const OpenSslPointer<X509_CRL> list(X509_CRL_new(), X509_CRL_free);
   const auto time = [](absl::Time when) {
     return OpenSslPointer<ASN1_TIME>(ASN1_TIME_set(nullptr, absl::ToTimeT(when)), ASN1_TIME_free);
   };
   bool made =
-      X509_CRL_set_version(list.get(), X509_CRL_VERSION_2) == 1 &&
+      list != nullptr && X509_CRL_set_version(list.get(), X509_CRL_VERSION_2) == 1 &&
       X509_CRL_set_issuer_name(list.get(), X509_get_subject_name(ca->certificate.get())) == 1 &&
       X509_CRL_set1_lastUpdate(list.get(), time(since).get()) == 1 &&
-      X509_CRL_set1_nextUpdate(list.get(), time(next_update).get()) == 1;
-  for (const std::string& text : certificates) {
-    const OpenSslPointer<X509> certificate = CertificateFromPem(text);
-    if (certificate == nullptr) return absl::InvalidArgumentError("it holds no PEM certificate");
-    made = made && AddRevocation(list.get(), certificate.get(), time(since).get());
+      X509_CRL_set1_nextUpdate(list.get(), time(next_update).get()) == 1 &&
+      AddListExtensions(ca->certificate.get(), before.get(), list.get());
+  if (takes_back) {
+    made = made && CopyRevocations(before.get(), named, list.get());
+  } else {
+    made = made && CopyRevocations(before.get(), {}, list.get()) &&
+           std::ranges::all_of(named, [&](const OpenSslPointer<X509>& certificate) {
+             return AddRevocation(list.get(), certificate.get(), time(since).get());
+           });
   }
   made = made && X509_CRL_sign(list.get(), ca->key.get(), EVP_sha256()) > 0;
   const Secret pem = made ? ToPem(PEM_write_bio_X509_CRL, list.get()) : Secret();

@@ -51,10 +51,13 @@ bool IsRevocationListOf(std::string_view list, std::string_view issuer);
 
 // Returns a revocation list, signed by `issuer`, with `certificates` and the entries of the list
 // `previous`, which may be empty. `since` is the date of the list and of its new entries, and
-// `next_update` is its nextUpdate field.
+// `next_update` is its nextUpdate field. With `takes_back`, it lacks `certificates` instead. The
+// list has the extensions that RFC 5280 requires, and its number is one more than that of
+// `previous`.
 absl::StatusOr<std::string> RevokeCertificates(const CertifiedKey& issuer,
                                                std::string_view previous,
                                                const std::vector<std::string>& certificates,
-                                               absl::Time since, absl::Time next_update);
+                                               absl::Time since, absl::Time next_update,
+                                               bool takes_back = false);
 
 }  // namespace holdfast::base

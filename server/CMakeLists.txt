@@ -75,7 +75,7 @@ add_library(holdfast_server STATIC
   auth/auth_service.cc auth/call_audit.cc auth/deny_file.cc auth/auth_interceptor.cc auth/identities.cc
   auth/jwt_tokens.cc auth/logins.cc auth/operator_files.cc auth/password_pool.cc
   auth/root_recovery.cc auth/rpc_permissions.cc auth/tokens.cc auth/auth_maintenance.cc
-  auth/ended_tokens.cc
+  auth/ended_tokens.cc auth/certificate_revocations.cc members/version_raiser.cc
   changes/change_plan.cc changes/changed_keys.cc changes/changes_service.cc changes/differences.cc
   changes/history_list.cc changes/revision_lookup.cc changes/plan_warnings.cc
   changes/revocations.cc rollouts/steering_plan.cc
@@ -105,6 +105,7 @@ add_library(holdfast_server STATIC
 target_link_libraries(holdfast_server
   PUBLIC holdfast_server_config holdfast_load_admission holdfast_workers_kv holdfast_wire_link
          holdfast_messages holdfast_mvcc holdfast_raft_log holdfast_raft holdfast_recovery_request
+         holdfast_certificate
          absl::any_invocable absl::flat_hash_set absl::function_ref absl::hash
          absl::inlined_vector absl::span
   PRIVATE holdfast_account_changes holdfast_deps::prometheus-cpp-core OpenSSL::Crypto holdfast_deps::xxhash)

@@ -144,6 +144,7 @@ absl::Status Replica::OpenMachine() {
   };
   options.pipeline = pipeline_.get();
   options.on_level = std::bind_front(&Replica::RaiseClusterVersion, this);
+  options.on_revoked = options_.on_revoked;
   absl::StatusOr<std::unique_ptr<KvStateMachine>> machine = KvStateMachine::Open(options);
   if (!machine.ok()) return storage::Annotate(machine.status(), "cannot open the store");
   machine_ = *std::move(machine);

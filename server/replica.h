@@ -56,6 +56,8 @@ class Replica {
     std::function<void(const absl::Status&)> on_fatal;
     // Asks for a restart of the server, at which the store is replaced. It may be null.
     std::function<void()> on_outdated = nullptr;
+    // As in KvStateMachine::Options.
+    std::function<void(std::shared_ptr<const base::CertificateSet>)> on_revoked = nullptr;
   };
   // Determines this member's identity and opens its data. Nothing runs until Run(), so listeners of
   // the state machine must register before that call.

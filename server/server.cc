@@ -129,7 +129,7 @@ class ServerImpl : public Server {
   std::unique_ptr<Messenger> messenger_;
   std::unique_ptr<Replica> replica_;
   std::unique_ptr<Peers> peers_;
-  std::unique_ptr<VersionGate> version_gate_;  // null if the store has the newest version
+  std::unique_ptr<VersionGate> version_gate_;  // null if the store needs none
   std::unique_ptr<NewStoreGate> gate_;
   MemberContext member_;
   std::unique_ptr<ServerMetrics> metrics_;
@@ -280,7 +280,8 @@ absl::Status ServerImpl::OpenReplica(const std::optional<RestorePlan>& restore) 
          .on_replaced = [this](const auto& newer) { succession_->ShutDownAsReplaced(newer); },
          .on_contested = [this](const auto& source) { gate_->OnRunningSource(source); },
          .on_fatal = DieIn(runtime_, config_.data_dir),
-         .on_outdated = on_outdated_});
+         .on_outdated = on_outdated_,
+         .on_revoked = std::bind_front(&MemberTls::SetRevoked, tls_.get())});
     if (!replica.ok()) return replica.status();
     replica_ = *std::move(replica);
     return absl::OkStatus();
@@ -421,7 +422,8 @@ void ServerImpl::MakeComponents(const absl::StatusOr<std::string>& root_hash) {
                                    .by_certificate = config_.client_tls.client_cert_auth},
                     .bcrypt_cost = config_.bcrypt_cost,
                     .password_min_length = config_.password_min_length,
-                    .root_hash = root_hash}));
+                    .root_hash = root_hash,
+                    .tls = {tls_->context(), tls_->peer_accepting()}}));
   Rollouts* const rollouts =
       Add<Rollouts>(config_.site, config_.max_request_bytes,
                     std::bind_front(&ClientTable::FindRevocations, mirrors->client_table()), board);

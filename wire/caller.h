@@ -8,6 +8,14 @@
 
 namespace holdfast::server {
 
+// The certificates of a client's connection, by base::NumberOfCertificate. 0 means none.
+struct CallerCertificates {
+  uint64_t own = 0;
+  uint64_t intermediate = 0;  // Its issuer, unless that is the top of the verified chain.
+
+  auto operator<=>(const CallerCertificates&) const = default;  // NOLINT(modernize-use-nullptr)
+};
+
 struct Caller {
   enum class Kind : uint64_t {
     kAnonymous,           // No user is identified, which is enough while auth is disabled.
@@ -28,6 +36,7 @@ struct Caller {
   // which the password was last set or the user's tokens were last ended, as of the login. Once the
   // user has a newer one, this caller is rejected.
   uint64_t password_id = 0;
+  CallerCertificates certificates = {};  // The transport sets these.
 
   auto operator<=>(const Caller&) const = default;  // NOLINT(modernize-use-nullptr): no pointer
 };

@@ -99,6 +99,7 @@ bool HttpConnection::Read() {
   const bool wanted =
       state_ == State::kReading || (state_ == State::kAnswering && streams_body_ && !complete_);
   if (!wanted) return true;
+  if (socket_.CertificateRevoked()) return false;
   std::array<char, kReadBytes> bytes;
   const Socket::IoResult count = socket_.Read(bytes);
   // In the middle of a request, or between two of them.
@@ -160,6 +161,7 @@ void HttpConnection::Handle() {
   request_.tls = socket_.tls();
   request_.peer = RemoteAddress::Of(socket_.fd()).ToString();
   request_.certificate_name = socket_.CertificateName();
+  request_.certificates = socket_.Certificates();
   auto reach = [shared = shared_, id = id_, number = exchange_number_](HttpExchange::Step step) {
     shared->loop->Post([shared, id, number, step = std::move(step)]() mutable {
       shared->With(id, [&](HttpConnection& connection) {
@@ -257,6 +259,7 @@ bool HttpConnection::Proceed() {
 }
 
 bool HttpConnection::Flush() {
+  if (socket_.CertificateRevoked()) return false;
   const Socket::IoResult count = socket_.Write(std::string_view(output_).substr(written_));
   if (!count.has_value()) return false;
   if (*count > 0) since_ = shared_->loop->now();

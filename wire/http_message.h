@@ -9,6 +9,8 @@
 #include <utility>
 #include <vector>
 
+#include "wire/caller.h"
+
 namespace holdfast::server {
 
 using HttpHeaders = std::vector<std::pair<std::string, std::string>>;
@@ -22,7 +24,8 @@ struct HttpRequest {
   bool tls = false;                   // it came under TLS
   std::string peer = {};              // HOST:PORT
   std::string certificate_name = {};  // as Socket::CertificateName
-  std::string raw_path = {};          // as it was written, for routes in which %2F is not a slash
+  CallerCertificates certificates = {};
+  std::string raw_path = {};  // as it was written, for routes in which %2F is not a slash
 
   // The first with that name; empty if there is none.
   std::string_view Header(std::string_view name) const;

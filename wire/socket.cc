@@ -16,6 +16,7 @@
 #include <climits>
 #include <utility>
 
+#include "base/certificate_id.h"
 #include "base/check.h"
 #include "wire/tls/openssl_objects.h"
 #include "wire/tls/tls_context.h"
@@ -252,6 +253,15 @@ std::string Socket::CertificateName() const {
   if (name.empty()) name = OnlyAlternativeName(certificate, GEN_URI);
   if (name.empty()) name = OnlyAlternativeName(certificate, GEN_DNS);
   return name;
+}
+
+CallerCertificates Socket::Certificates() const {
+  const STACK_OF(X509)* const chain = tls() ? SSL_get0_verified_chain(ssl_) : nullptr;
+  const auto number_at = [chain](int depth) {
+    return base::NumberOfCertificate(base::CertificateId(sk_X509_value(chain, depth)));
+  };
+  const int length = sk_X509_num(chain);
+  return {.own = length > 0 ? number_at(0) : 0, .intermediate = length > 2 ? number_at(1) : 0};
 }
 
 bool Socket::CertificateRevoked() {

@@ -13,6 +13,7 @@
 #include <string_view>
 
 #include "absl/status/statusor.h"
+#include "wire/caller.h"
 
 struct ssl_st;
 
@@ -88,6 +89,7 @@ class Socket {
   // Returns the name in the client's verified certificate: its common name, or else its only URI,
   // or else its only DNS name (Auth I2). Returns an empty string if there is none.
   std::string CertificateName() const;
+  CallerCertificates Certificates() const;
   // Returns whether the other end's certificate has been revoked. It is cheap unless the revocation
   // lists have changed since the last call.
   bool CertificateRevoked();

@@ -127,6 +127,7 @@ absl::Status Store::ReadCredentials(const server::HttpRequest& request) {
 absl::Status Store::Init(const server::HttpRequest& request) {
   peer_ = request.peer;
   certificate_name_ = request.certificate_name;
+  certificates_ = request.certificates;
   change_reason_ = request.Header("Holdfast-Why");
   if (!IsPrintableAscii(change_reason_)) return BadRequest("Holdfast-Why must be printable ASCII");
   if (const std::string_view text = request.Header("Holdfast-Max-Age-Ms"); !text.empty()) {
@@ -141,7 +142,8 @@ BackendCall Store::MakeCall(std::string_view method, const google::protobuf::Mes
                             absl::Duration timeout) const {
   BackendCall call = {.method = method,
                       .request = base::SerializeToBuffer(request),
-                      .options = {.peer = peer_,
+                      .options = {.caller = {.certificates = certificates_},
+                                  .peer = peer_,
                                   .certificate_name = certificate_name_,
                                   .timeout = timeout,
                                   .max_response_bytes = server::kHttpResponseBytesMax}};

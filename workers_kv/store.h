@@ -127,6 +127,7 @@ class Store {
   SharedState* const shared_;
   std::string peer_;
   std::string certificate_name_;
+  server::CallerCertificates certificates_;
   std::string identity_;
   // Empty if the caller has no token, and nullopt until it has logged in.
   std::optional<std::string> token_;

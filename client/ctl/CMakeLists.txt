@@ -19,6 +19,7 @@ add_library(holdfast_ctl STATIC
   certs/certs_command.cc
   certs/cluster_directory.cc
   certs/member_settings.cc
+  certs/revoke_command.cc
   certs/service_command.cc
   clients/cache_command.cc
   clients/clients_command.cc

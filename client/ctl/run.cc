@@ -148,7 +148,8 @@ bool ConnectsToServer(const CLI::App& app) {
   if (command.get_name() == "store") return !command.got_subcommand("undo");
   if (command.get_name() == "snapshot") return command.got_subcommand("save");
   if (command.get_name() == "backup") return command.get_subcommands().empty();
-  return command.get_name() != "cache" && command.get_name() != "certs";
+  if (command.get_name() == "certs") return LoginOfRevoke(app) == RevokeLogin::kUsual;
+  return command.get_name() != "cache";
 }
 
 // Returns whether the TLS options and their files are valid. Prints the error if they are not.

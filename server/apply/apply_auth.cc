@@ -73,6 +73,8 @@ CallerPermissions PermissionsOfSigner(const Command& command, const AuthTables& 
 }
 
 absl::Status CheckSigner(const Command& command, const CallerPermissions& permissions) {
+  if (permissions.tables().IsRevoked({command.certificate(), command.intermediate_certificate()}))
+    return ErrPermissionDenied();
   if (permissions.CheckUser().ok() || SignerNeededBy(command) == Signer::kNone)
     return absl::OkStatus();
   return command.user_id() == 0 ? ErrUserEmpty() : ErrAuthOldRevision();

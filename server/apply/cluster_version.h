@@ -2,8 +2,9 @@
 // log may contain, and how they are applied. It never falls. Stored formats, messages between
 // members and `holdfastctl status` call it the level.
 //
-// A running cluster has the newest version (server/members/version_gate.h). The older ones matter
-// because a log or a backup may have been written at any of them. Every condition on them is here.
+// A running cluster has at least kOldestPeerVersion (server/members/version_gate.h), and the newest
+// version once all its members support that (version_raiser.h). The older ones matter because a log
+// or a backup may have been written at any of them. Every condition on them is here.
 #pragma once
 
 #include <cstdint>
@@ -12,7 +13,7 @@
 
 namespace holdfast::server {
 
-inline constexpr uint32_t kNewestClusterVersion = 10;
+inline constexpr uint32_t kNewestClusterVersion = 11;
 // A member refuses a peer that does not support this version, which is that of release 1.0.0.
 inline constexpr uint32_t kOldestPeerVersion = 10;
 // The highest version that leaves the keys of server/apply/staging_keys.h to clients.
@@ -36,12 +37,15 @@ struct VersionRules {
   bool lets_corrections_pass = false;
   // The limits of prefixes are counted and enforced.
   bool enforces_limits = false;
+  // The log may revoke certificates (TLS T16).
+  bool has_revoked_certificates = false;
 
   static constexpr VersionRules Of(uint32_t version) {
     return {.exempts_marker_keys = version >= 3,
             .reserves_staging_keys = version >= 7,
             .lets_corrections_pass = version >= 8,
-            .enforces_limits = version >= 9};
+            .enforces_limits = version >= 9,
+            .has_revoked_certificates = version >= 11};
   }
 };
 
@@ -57,10 +61,12 @@ struct RestoredContents {
   bool has_rules = false;  // Limits count as rules.
   bool has_limits = false;
   bool has_byte_rates = false;
+  bool has_revoked_certificates = false;
 
   // The version with which the restored store begins. All members must import the same store, also
   // if some of them run 1.0.0 or were restored by an earlier release.
   constexpr uint32_t ClusterVersion() const {
+    if (has_revoked_certificates) return 11;
     if (has_byte_rates) return 10;
     if (has_limits) return 9;
     if (has_rules) return 7;

@@ -165,6 +165,7 @@ absl::StatusOr<AuthTables> AdoptAuth(const KvStateMachine::Options& options,
   absl::StatusOr<AuthTables> tables = ReadAuthTables(*store.NewView());
   if (!tables.ok()) return tables;
   if (absl::Status status = TellLevel(options, tables->state.level()); !status.ok()) return status;
+  if (options.on_revoked) options.on_revoked(tables->revoked);
   return tables;
 }
 
@@ -361,7 +362,7 @@ absl::Status KvStateMachineImpl::ApplyOneCommit(absl::Span<const raft::EntryRef>
   const bool events = ChooseEventListeners();
   const auto milestones = [this] {
     return std::tuple(tables_.never_modified(), tables_.state.token_key_number(),
-                      tables_.state.recoveries());
+                      tables_.state.recoveries(), tables_.state.certificate_changes());
   };
   const auto milestones_before = milestones();
   Index last = applied();
@@ -391,7 +392,8 @@ absl::Status KvStateMachineImpl::ApplyOneCommit(absl::Span<const raft::EntryRef>
   PublishEpoch();
   // The log's commit hint lags by a heartbeat: killed now and restarted alone, it would be open,
   // or without a key. Each `auth enable` brings a new one. And a recovery is told of only once.
-  // Whether there are users must be known before the log is replayed (Auth G4).
+  // Whether there are users must be known before the log is replayed (Auth G4), and so must
+  // the revoked certificates.
   if (milestones() != milestones_before) {
     if (absl::Status status = Flush().status(); !status.ok()) return status;
   }
@@ -525,6 +527,7 @@ absl::Status KvStateMachineImpl::PublishAuth(Index since) {
   if (tables_.state.level() != level()) {
     if (absl::Status told = TellLevel(options_, tables_.state.level()); !told.ok()) return told;
   }
+  if (options_.on_revoked) options_.on_revoked(tables_.revoked);
   tables_.valid_from = since;
   std::shared_ptr<const AuthTables> other = std::make_shared<AuthTables>(tables_);
   absl::MutexLock lock(&mutex_);

@@ -19,6 +19,7 @@
 #include <vector>
 
 #include "absl/status/statusor.h"
+#include "base/certificate_id.h"
 #include "etcd/rpc.pb.h"
 #include "protocol/store_id.h"
 #include "replication/raft_node.h"
@@ -50,6 +51,8 @@ class KvStateMachine : public raft::StateMachine {
     Proposer* pipeline = nullptr;
     // Auth G2: told of a level above 0 before the store holds it, and at Open. An error is fatal.
     std::function<absl::Status(uint32_t level)> on_level = nullptr;
+    // TLS T16: told of the revoked certificates at Open, and before any later data can be read.
+    std::function<void(std::shared_ptr<const base::CertificateSet>)> on_revoked = nullptr;
   };
   // DataLoss: the directory is not as this class leaves one. Otherwise the store's errors.
   static absl::StatusOr<std::unique_ptr<KvStateMachine>> Open(const Options& options);

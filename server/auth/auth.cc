@@ -12,8 +12,9 @@ Auth::Auth(AuthHost host, const Options& options)
       identities_(host_, options.identities),
       pool_(host_.runtime, {.cost = options.bcrypt_cost}),
       handler_(&host_, &pool_, options.password_min_length),
+      revocations_(&host_, options.tls),
       auth_service_(NewAuthService(&handler_, &logins_)),
-      access_service_(NewAccessService(&handler_, identities_.ended_tokens())),
+      access_service_(NewAccessService(&handler_, identities_.ended_tokens(), &revocations_)),
       deny_file_(options.data_dir),
       maintenance_(&host_, &blocking_calls_, options.root_hash),
       recovery_(&host_, &blocking_calls_, options.data_dir) {
@@ -32,6 +33,7 @@ void Auth::RunBackgroundTasks() {
   maintenance_.Step();
   recovery_.ProcessRequest();
   recovery_.LogCompletedRecovery();
+  revocations_.AddFromFiles();
 }
 
 void Auth::ReloadDenyFile() {
@@ -83,6 +85,7 @@ void Auth::RegisterMetrics(MetricsRegistry* registry) {
 void Auth::Stop() {
   if (deny_ticker_.has_value()) deny_ticker_->Stop();
   blocking_calls_.Stop();
+  revocations_.Stop();
   if (background_ticker_.has_value()) background_ticker_->Stop();
   recovery_.LogCompletedRecovery();
   pool_.Stop();

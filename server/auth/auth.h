@@ -13,6 +13,7 @@
 #include "server/auth/auth_handler.h"
 #include "server/auth/auth_interceptor.h"
 #include "server/auth/auth_maintenance.h"
+#include "server/auth/certificate_revocations.h"
 #include "server/auth/deny_file.h"
 #include "server/auth/logins.h"
 #include "server/auth/root_recovery.h"
@@ -38,6 +39,7 @@ class Auth : public Component {
     // used only if the member bootstraps auth, that is, enables it in a new cluster with this
     // password for root.
     absl::StatusOr<std::string> root_hash = std::string();
+    TlsSides tls = {};
   };
   Auth(AuthHost host, const Options& options);
   ~Auth() override { Auth::Stop(); }
@@ -49,8 +51,9 @@ class Auth : public Component {
   // bootstrapped or the token signing key is missing (Auth F1, T1).
   absl::Status CheckSetUp() const { return host_.CheckSetUp(*host_.machine->auth()); }
   // Runs auth bootstrap, rotation of the token signing key and root recovery (an operator's reset
-  // of root's password) if they are due. It may block while it waits for a leader. After OnServing,
-  // a timer calls this every kPollInterval.
+  // of root's password) if they are due, and gives the cluster the revocation lists of this
+  // member. It may block while it waits for a leader. After OnServing, a timer calls this every
+  // kPollInterval.
   void RunBackgroundTasks();
 
   std::vector<RpcService*> client_services() override {
@@ -69,6 +72,7 @@ class Auth : public Component {
   AuthInterceptor interceptor_{&host_, &identities_};
   Logins logins_{&host_, &identities_, &pool_};
   AuthHandler handler_;
+  CertificateRevocations revocations_;
   const std::unique_ptr<RpcService> auth_service_;
   const std::unique_ptr<RpcService> access_service_;
   DenyFile deny_file_;

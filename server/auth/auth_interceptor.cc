@@ -21,7 +21,8 @@ class MethodAuthorizer final : public CallInterceptor {
   bool AllowsImmediately(CallContext* context, const Message* request) const override {
     Caller caller;
     if (!CheckCallersStore(*context, host_.store).ok()) return false;
-    if (NeedsReadIndex() || !Authorize(*context, request, std::nullopt, &caller).ok()) return false;
+    if (NeedsReadIndex(*context) || !Authorize(*context, request, std::nullopt, &caller).ok())
+      return false;
     RecordDecision(context, request, caller, absl::OkStatus());
     return true;
   }
@@ -39,7 +40,7 @@ class MethodAuthorizer final : public CallInterceptor {
       return done(
           ToGrpc(is_provisional && absl::IsUnavailable(replaced) ? ErrNoLeader() : replaced));
     }
-    const bool needs_read_index = NeedsReadIndex();
+    const bool needs_read_index = NeedsReadIndex(*context);
     auto decide = [=, this, done = std::move(done)](const absl::Status& caught_up) {
       const std::optional<absl::Duration> age = host_.admission->Age();
       Caller caller;
@@ -59,9 +60,10 @@ class MethodAuthorizer final : public CallInterceptor {
 
  private:
   bool HasMode(RpcPermission::CheckMode mode) const { return permission_.mode == mode; }
-  bool NeedsReadIndex() const {
-    return host_.is_tentative() || (HasMode(RpcPermission::CheckMode::kAfterReadIndex) &&
-                                    !host_.machine->auth()->never_modified());
+  bool NeedsReadIndex(const CallContext& context) const {
+    return host_.is_tentative() ||
+           (HasMode(RpcPermission::CheckMode::kAfterReadIndex) &&
+            (!host_.machine->auth()->never_modified() || context.caller().certificates.own != 0));
   }
 
   bool WritesKeys(const Message* request) const {
@@ -102,6 +104,8 @@ class MethodAuthorizer final : public CallInterceptor {
     if (host_.is_replaying_log()) return ErrRightsTooOld("this member is still catching up");
     const std::shared_ptr<const AuthTables> tables = host_.machine->auth();
     if (absl::Status status = host_.CheckBootstrapped(*tables); !status.ok()) return status;
+    const CallerCertificates certificates = context.caller().certificates;
+    if (tables->IsRevoked(certificates)) return ErrPermissionDenied();
     if (permission_.check == nullptr) return absl::OkStatus();
     auto [caller, newer_than_tables] = identities_->Identify(context, *tables);
     if (newer_than_tables && (!caught_up.has_value() || (tables->enabled() && !caught_up->ok()))) {
@@ -127,6 +131,7 @@ class MethodAuthorizer final : public CallInterceptor {
         verdict = {};
       }
     }
+    caller.certificates = certificates;
     *found = caller;
     return verdict;
   }

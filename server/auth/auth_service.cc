@@ -241,14 +241,20 @@ class AuthService final : public RpcService {
 
 class AccessService final : public RpcService {
  public:
-  AccessService(AuthHandler* handler, EndedTokens* ended_tokens)
-      : RpcService("holdfast.v1.Access"), handler_(handler), ended_tokens_(ended_tokens) {
+  AccessService(AuthHandler* handler, EndedTokens* ended_tokens,
+                CertificateRevocations* revocations)
+      : RpcService("holdfast.v1.Access"),
+        handler_(handler),
+        ended_tokens_(ended_tokens),
+        revocations_(revocations) {
     Serve("WhoAmI", &AccessService::WhoAmI);
     Serve("SetLimit", &AccessService::SetLimit);
     Serve("Limits", &AccessService::Limits);
     Serve("EndTokens", &AccessService::EndTokens);
     Serve("LogOut", &AccessService::LogOut);
     Serve("RotateKey", &AccessService::RotateKey);
+    Serve("RevokeCertificates", &AccessService::RevokeCertificates);
+    Serve("CountRevokedCertificates", &AccessService::CountRevokedCertificates);
   }
 
  private:
@@ -330,8 +336,24 @@ class AccessService final : public RpcService {
     return handler_->Change(context, WithNewKey(Change::ROTATE_KEY), out->mutable_header());
   }
 
+  Reactor* RevokeCertificates(CallContext* context, const v1::RevokeCertificatesRequest* in,
+                              v1::RevokeCertificatesResponse* out) {
+    return revocations_->Change(context, *in, out->mutable_header());
+  }
+
+  Reactor* CountRevokedCertificates(CallContext* context,
+                                    const v1::CountRevokedCertificatesRequest*,
+                                    v1::CountRevokedCertificatesResponse* out) {
+    const auto fill = [out](const CallerPermissions& permissions) {
+      out->set_count(permissions.tables().revoked->size());
+      return permissions.CheckRoot();
+    };
+    return handler_->Query(context, QueryKind::kShort, out->mutable_header(), fill);
+  }
+
   AuthHandler* const handler_;
   EndedTokens* const ended_tokens_;
+  CertificateRevocations* const revocations_;
 };
 
 }  // namespace
@@ -340,8 +362,9 @@ std::unique_ptr<RpcService> NewAuthService(AuthHandler* handler, Logins* logins)
   return std::make_unique<AuthService>(handler, logins);
 }
 
-std::unique_ptr<RpcService> NewAccessService(AuthHandler* handler, EndedTokens* ended_tokens) {
-  return std::make_unique<AccessService>(handler, ended_tokens);
+std::unique_ptr<RpcService> NewAccessService(AuthHandler* handler, EndedTokens* ended_tokens,
+                                             CertificateRevocations* revocations) {
+  return std::make_unique<AccessService>(handler, ended_tokens, revocations);
 }
 
 }  // namespace holdfast::server

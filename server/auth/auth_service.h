@@ -6,6 +6,7 @@
 #include <memory>
 
 #include "server/auth/auth_handler.h"
+#include "server/auth/certificate_revocations.h"
 #include "server/auth/ended_tokens.h"
 #include "server/auth/logins.h"
 #include "wire/grpc/service.h"
@@ -16,6 +17,7 @@ namespace holdfast::server {
 std::unique_ptr<RpcService> NewAuthService(AuthHandler* handler, Logins* logins);
 // The Access service tells callers who they are, limits how stale a member's copy of permissions
 // may be, revokes tokens, and rotates the token signing key.
-std::unique_ptr<RpcService> NewAccessService(AuthHandler* handler, EndedTokens* ended_tokens);
+std::unique_ptr<RpcService> NewAccessService(AuthHandler* handler, EndedTokens* ended_tokens,
+                                             CertificateRevocations* revocations);
 
 }  // namespace holdfast::server

@@ -47,6 +47,8 @@ constexpr LoggedField kLoggedFields[] = {
     {"action", "action"},
     {"alarm", "alarm"},
     {"version", "version"},
+    {"ids", "ids"},
+    {"take_back", "take_back"},
 };
 
 // Formats a field's value. `hex` is set for ids, which command-line tools show in hexadecimal.

@@ -156,6 +156,8 @@ constexpr RpcPermission kRpcPermissions[] = {
     {"/holdfast.v1.Access/Limits", RootOnly},
     {"/holdfast.v1.Access/EndTokens", RootOnly},
     {"/holdfast.v1.Access/RotateKey", RootOnly},
+    {"/holdfast.v1.Access/RevokeCertificates", RootOnly},
+    {"/holdfast.v1.Access/CountRevokedCertificates", RootOnly},
 };
 
 }  // namespace

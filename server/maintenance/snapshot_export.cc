@@ -171,7 +171,8 @@ absl::Status SnapshotExportImpl::AddHeader() {
     step_ = Step::kLeases;
     if (absl::Status status = AddRevisionTimes(*view_, origin_.times_after, &counts_); !status.ok())
       return status;
-  } else if (origin_.auth != nullptr && !origin_.auth->never_modified()) {
+  } else if (origin_.auth != nullptr &&
+             (!origin_.auth->never_modified() || !origin_.auth->revoked->empty())) {
     auth_ = std::make_unique<AuthExport>(origin_.auth);
     header.set_format(protocol::FullBackupFormat(/*has_auth=*/true));
     if (origin_.auth_only) header.set_after_revision(header.revision());

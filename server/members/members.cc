@@ -49,10 +49,12 @@ void Members::OnServing(const std::vector<Url>& bound,
       MemberAttributes{
           .name = options_.name, .client_urls = ToStrings(advertised), .disk_id = options_.disk_id},
       std::move(birth), options_.data_dir != nullptr ? options_.data_dir->path() : "");
+  version_raiser_ = std::make_unique<VersionRaiser>(ungated);
 }
 
 void Members::Stop() {
   if (publisher_ != nullptr) publisher_->Stop();
+  if (version_raiser_ != nullptr) version_raiser_->Stop();
   changer_.Stop();
 }
 

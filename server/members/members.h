@@ -17,6 +17,7 @@
 #include "server/members/publisher.h"
 #include "server/members/revision_service.h"
 #include "server/members/store_service.h"
+#include "server/members/version_raiser.h"
 #include "server/request/admission.h"
 #include "server/request/request_pipeline.h"
 #include "server/request/response_helpers.h"
@@ -67,7 +68,8 @@ class Members : public Component {
   MemberService members_;
   RevisionService revisions_;
   StoreService stores_;
-  std::unique_ptr<Publisher> publisher_;  // Created once clients can connect.
+  std::unique_ptr<Publisher> publisher_;           // Created once clients can connect.
+  std::unique_ptr<VersionRaiser> version_raiser_;  // Likewise.
 };
 
 }  // namespace holdfast::server

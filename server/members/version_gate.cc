@@ -6,29 +6,15 @@
 
 #include "base/log.h"
 #include "base/strings.h"
-#include "holdfast/auth.pb.h"
 #include "server/apply/cluster_version.h"
 #include "server/apply/staging_records.h"
 #include "server/apply/state_machine.h"
+#include "server/members/version_raiser.h"
 #include "server/rights/auth_tables.h"
 #include "wire/etcd/etcd_errors.h"
 
 namespace holdfast::server {
 namespace {
-
-static_assert(kNewestClusterVersion == kOldestPeerVersion,
-              "a version that a peer may lack must wait until every member has reported it in "
-              "MembersReply.level, so that an upgrade can be abandoned until its last member");
-
-command::v1::Command RaiseVersionCommand(uint32_t version) {
-  auth::v1::Change raise;
-  raise.set_kind(auth::v1::Change::RAISE_LEVEL);
-  raise.set_level(version);
-  command::v1::Command command;
-  command.set_auth(raise.SerializeAsString());
-  command.set_by_member(true);
-  return command;
-}
 
 bool ChangesRules(const std::vector<command::v1::Command>& commands) {
   return std::ranges::any_of(commands, [](const command::v1::Command& command) {
@@ -39,7 +25,7 @@ bool ChangesRules(const std::vector<command::v1::Command>& commands) {
 }  // namespace
 
 bool VersionGate::IsNeeded(const KvStateMachine& machine) {
-  return machine.level() < kNewestClusterVersion || !machine.has_attributes();
+  return machine.level() < kOldestPeerVersion || !machine.has_attributes();
 }
 
 VersionGate::VersionGate(MemberContext member) : CallGate(std::move(member)) { Wake(); }
@@ -69,12 +55,11 @@ absl::Status VersionGate::Raise() {
   }
   absl::Status reserved_keys = CheckReservedKeys();
   if (!reserved_keys.ok() && reserved_keys_.ok()) {
-    LOG_WARN("the cluster version stays below {}: {}", kNewestClusterVersion,
+    LOG_WARN("the cluster version stays below {}: {}", kOldestPeerVersion,
              base::Message(reserved_keys));
   }
   reserved_keys_ = std::move(reserved_keys);
-  const uint32_t version =
-      reserved_keys_.ok() ? kNewestClusterVersion : kVersionWithoutReservedKeys;
+  const uint32_t version = reserved_keys_.ok() ? kOldestPeerVersion : kVersionWithoutReservedKeys;
   if (machine.level() >= version) return absl::OkStatus();
   return waits().Propose(pipeline, RaiseVersionCommand(version));
 }

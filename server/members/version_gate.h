@@ -1,12 +1,12 @@
-// Raises the cluster to the newest version and to store format 4, as soon as this member has a
+// Raises the cluster to kOldestPeerVersion and to store format 4, as soon as this member has a
 // leader (Auth G1). The member's other proposals wait here until that is applied, so no other code
-// has to ask whether a feature is available. Reads never wait.
+// has to ask whether a feature of those versions is available. Reads never wait.
 //
-// It asks no other member, because the transport admits only those that support the newest version.
-// Any number of members may propose the same entries, and all but the first have no effect.
+// It asks no other member, because the transport admits only those that support that version. Any
+// number of members may propose the same entries, and all but the first have no effect.
 //
-// If clients have stored keys that the newest version reserves, the cluster stays below it until
-// they are deleted. Only changes of rules and limits are rejected meanwhile.
+// If clients have stored keys that the version reserves, the cluster stays below it until they are
+// deleted. Only changes of rules and limits are rejected meanwhile.
 #pragma once
 
 #include "absl/status/status.h"
@@ -22,7 +22,7 @@ class VersionGate final : public CallGate {
   static constexpr absl::Duration kLeaderPoll = absl::Milliseconds(100);
   static constexpr absl::Duration kRetryPause = absl::Seconds(1);
 
-  // Returns false if the store has the newest version and format, and so needs no gate.
+  // Returns false if the store has that version and format, and so needs no gate.
   static bool IsNeeded(const KvStateMachine& machine);
 
   explicit VersionGate(MemberContext member);
@@ -35,7 +35,7 @@ class VersionGate final : public CallGate {
   absl::Duration Step() override;
   // Returns OK if the cluster has the highest version that its keys allow.
   absl::Status Raise();
-  // Names the keys that keep the cluster from the newest version, if there are any.
+  // Names the keys that keep the cluster from that version, if there are any.
   absl::Status CheckReservedKeys() const;
 
   // Whether the cluster is as far as its reserved keys allow. The gate's lock guards it.

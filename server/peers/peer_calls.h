@@ -37,6 +37,8 @@ inline constexpr std::string_view kCensusPath = "/holdfast.raft.v1.PeerRollouts/
 inline constexpr std::string_view kCheckupPath = "/holdfast.raft.v1.PeerOverview/Checkup";
 // The unary call that tells a member of a token whose holder has logged out.
 inline constexpr std::string_view kEndTokenPath = "/holdfast.raft.v1.PeerAuth/EndToken";
+// The unary call that asks a member whether a revocation of certificates concerns it.
+inline constexpr std::string_view kCertificateUsePath = "/holdfast.raft.v1.PeerAuth/CertificateUse";
 
 // Returns FailedPrecondition if the binary of `member` is too old (Peers N12, Auth G2), that is, if
 // `supported_version`, the highest cluster version that it supports, is below kOldestPeerVersion or

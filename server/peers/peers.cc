@@ -11,7 +11,7 @@ constexpr PeerRpc<raft::v1::RelayRequest, raft::v1::RelayedReply> kAskThroughRel
     "/holdfast.raft.v1.PeerRelay/Ask"};
 constexpr std::array kRelayedPaths = {kAskMembers.path, kAskDigests.path,  kAskFence.path,
                                       kAskTime.path,    kAskOverview.path, kCensusPath,
-                                      kCheckupPath,     kEndTokenPath};
+                                      kCheckupPath,     kEndTokenPath,     kCertificateUsePath};
 
 // REQUIRES: the call has ended.
 absl::StatusOr<std::string> ReplyOf(PeerCall* call) {

@@ -12,6 +12,8 @@ namespace holdfast::server {
 void Sign(const Caller& caller, command::v1::Command* command) {
   command->set_user_id(caller.user_id);
   command->set_password_id(caller.password_id);
+  command->set_certificate(caller.certificates.own);
+  command->set_intermediate_certificate(caller.certificates.intermediate);
   command->set_by_member(caller.kind == Caller::Kind::kMember);
   if (caller.kind != Caller::Kind::kDeniedUser) return;
   command->set_denied(true);

@@ -42,6 +42,8 @@ std::optional<SavedAuth::Item> AuthExport::Next() {
   if (!std::exchange(begun_, true)) {
     item.mutable_state()->set_enabled(tables_->enabled());
     item.mutable_state()->set_revision(tables_->state.revision());
+    for (const auto& [number, id] : *tables_->revoked)
+      item.mutable_state()->add_revoked_certificates(id);
   } else if (role != nullptr && permissions_done_ < role->permissions.size()) {
     CopyPermission(role->permissions[permissions_done_++]->record, item.mutable_permission());
   } else if (roles_done_ < roles_.size()) {
@@ -71,7 +73,13 @@ absl::Status AuthImport::Add(const SavedAuth::Item& item) {
     *this = AuthImport();
     tables_.state.set_enabled(item.state().enabled());
     revision_ += item.state().revision();
-    tables_.state.set_revision(revision_);
+    // A store that has only revoked certificates has still never had a user.
+    if (item.state().enabled() || item.state().revision() != 1)
+      tables_.state.set_revision(revision_);
+    const auto revoked = std::make_shared<base::CertificateSet>();
+    for (const std::string& id : item.state().revoked_certificates())
+      revoked->emplace(base::NumberOfCertificate(id), id);
+    tables_.revoked = revoked;
   } else if (item.has_role()) {
     CopyRole(item.role(), &role_);
     role_.set_id(++last_id_);
@@ -100,7 +108,8 @@ void AuthImport::FinishRole() {
 
 void AuthImport::DropUsers() {
   FinishRole();
-  tables_ = AuthTables();
+  const AuthTables before = std::exchange(tables_, AuthTables());
+  tables_.revoked = before.revoked;
 }
 
 absl::StatusOr<AuthTables> AuthImport::Finish(const std::string& root_hash) && {

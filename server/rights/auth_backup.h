@@ -48,7 +48,7 @@ class AuthImport {
   // REQUIRES: items arrive in the order in which AuthExport lists them, which
   // protocol::BackupRules (protocol/backup_rules.h) checks.
   absl::Status Add(const backup::v1::Auth::Item& item);
-  // Discards all users and roles, as if there had never been any.
+  // Discards all users and roles, as if there had never been any. Certificates stay revoked.
   void DropUsers();
   // Returns the tables, which have no token signing key and no cluster version (feature level). If
   // `root_hash` is not empty, it becomes root's password hash and auth is enabled. Returns DataLoss

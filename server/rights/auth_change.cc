@@ -74,6 +74,7 @@ class AuthEditor {
   absl::Status EndAllTokens(uint64_t now_ms);
   absl::Status Bootstrap(uint64_t now_ms);
   absl::Status RecoverRoot(uint64_t now_ms);
+  absl::Status ChangeRevokedCertificates();
 
   void InstallNewKey(uint64_t now_ms);
   // Returns a copy of the user without the change's role and without deleted roles.
@@ -135,6 +136,9 @@ absl::Status AuthEditor::Run(uint64_t now_ms) {
       return Bootstrap(now_ms);
     case Change::RECOVER_ROOT:
       return RecoverRoot(now_ms);
+    case Change::REVOKE_CERTIFICATES:
+    case Change::UNREVOKE_CERTIFICATES:
+      return ChangeRevokedCertificates();
     default:
       return ErrInvalidAuthManagement();
   }
@@ -348,6 +352,23 @@ absl::Status AuthEditor::RecoverRoot(uint64_t now_ms) {
   if (tally.votes < tally.needed) return StoreState();
   tables_.state.set_recoveries(tables_.state.recoveries() + 1);
   return StoreRoot();
+}
+
+absl::Status AuthEditor::ChangeRevokedCertificates() {
+  const bool revokes = change_.kind() == Change::REVOKE_CERTIFICATES;
+  const auto revoked = std::make_shared<base::CertificateSet>(*tables_.revoked);
+  for (const std::string& id : change_.certificates()) {
+    const uint64_t number = base::NumberOfCertificate(id);
+    if (revokes ? !revoked->emplace(number, id).second : revoked->erase(number) == 0) continue;
+    writes_.push_back({std::string(kMetaRevokedPrefix) + id,
+                       revokes ? std::optional<std::string>("") : std::nullopt});
+  }
+  if (writes_.empty()) return absl::OkStatus();
+  if (revoked->size() > kRevokedCertificatesMax)
+    return TooMany("revoked certificates", kRevokedCertificatesMax);
+  tables_.revoked = revoked;
+  tables_.state.set_certificate_changes(tables_.state.certificate_changes() + 1);
+  return StoreState();
 }
 
 absl::Status AuthEditor::StoreRoot() {

@@ -18,6 +18,7 @@ namespace holdfast::server {
 // members must use the same values. A change that would exceed a count fails with
 // FailedPrecondition, and one that exceeds a length with InvalidArgument.
 inline constexpr size_t kUsersMax = 200'000;
+inline constexpr size_t kRevokedCertificatesMax = 100'000;
 inline constexpr size_t kRolesMax = 10'000;
 inline constexpr size_t kPermissionsOfRoleMax = 10'000;
 inline constexpr size_t kRolesOfUserMax = 1'000;

@@ -56,6 +56,13 @@ absl::StatusOr<AuthTables> ReadAuthTables(const storage::MvccStore::View& view) 
               [](const auto& a, const auto& b) { return a->range() < b->range(); });
     tables.Put(std::move(head), std::move(permissions));
   }));
+  const auto revoked = std::make_shared<base::CertificateSet>();
+  status.Update(view.ScanMeta(kMetaRevokedPrefix, [&](std::string_view key, std::string_view) {
+    const std::string_view id = key.substr(kMetaRevokedPrefix.size());
+    revoked->emplace(base::NumberOfCertificate(id), id);
+    return true;
+  }));
+  tables.revoked = revoked;
   if (!status.ok()) return status;
   return tables;
 }
@@ -75,6 +82,9 @@ absl::Status WriteAuthTables(
     for (const auto& one : role.permissions)
       write(PermissionMetaKey(role.record.id(), one->record), one->record);
   });
+  for (const auto& [number, id] : *tables.revoked) {
+    if (status.ok()) status = put(std::string(kMetaRevokedPrefix) + id, "");
+  }
   return status;
 }
 

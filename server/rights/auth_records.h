@@ -7,6 +7,7 @@
 //   auth/user/ + name                                        User
 //   auth/role/ + name                                        Role
 //   auth/permission/ + role id + key size + key + range end  Permission
+//   auth/revoked/ + certificate id                           empty
 //
 // The role id and the key size are 8 bytes each, big endian. Each permission has its own record, so
 // a grant writes no more for a role with ten thousand permissions than for a new role.
@@ -14,6 +15,7 @@
 
 #include <cstdint>
 #include <string>
+#include <string_view>
 
 #include "absl/functional/function_ref.h"
 #include "absl/status/statusor.h"
@@ -25,6 +27,7 @@ namespace holdfast::server {
 inline constexpr char kMetaAuthState[] = "auth/state";
 inline constexpr char kMetaUserPrefix[] = "auth/user/";
 inline constexpr char kMetaRolePrefix[] = "auth/role/";
+inline constexpr std::string_view kMetaRevokedPrefix = "auth/revoked/";
 // Returns the key of a permission's record, as in the table above.
 std::string PermissionMetaKey(uint64_t role_id, const auth::v1::Permission& permission);
 

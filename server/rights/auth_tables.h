@@ -11,10 +11,12 @@
 #include <tuple>
 #include <vector>
 
+#include "base/certificate_id.h"
 #include "base/ids.h"
 #include "holdfast/auth.pb.h"
 #include "server/rights/key_intervals.h"
 #include "server/rights/shared_map.h"
+#include "wire/caller.h"
 
 namespace holdfast::server {
 
@@ -61,6 +63,10 @@ class AuthTables {
   uint64_t PasswordId(const UserRecord& user) const {
     return std::max(user.password_id(), state.tokens_ended_at());
   }
+  bool IsRevoked(const CallerCertificates& certificates) const {
+    return certificates.own != 0 &&
+           (revoked->contains(certificates.own) || revoked->contains(certificates.intermediate));
+  }
   // These return null if there is no such user or role. A result is valid until this object is
   // changed or destroyed.
   const UserRecord* FindUser(uint64_t id) const { return users_by_id_.Find(id); }
@@ -90,6 +96,9 @@ class AuthTables {
 
   // Everything besides users and roles, such as the auth revision and the token signing key.
   auth::v1::State state;
+  // The revoked certificates. A change replaces the set, and does not count as one of users or
+  // roles.
+  std::shared_ptr<const base::CertificateSet> revoked = std::make_shared<base::CertificateSet>();
   Index valid_from;  // In a published copy, the first log index whose data these tables apply to.
 
  private:

@@ -377,6 +377,7 @@ absl::Status Importer::WriteAuth() {
   absl::StatusOr<AuthTables> tables = std::move(auth_).Finish(plan_.root_password_hash);
   if (!tables.ok()) return tables.status();
   contents_.has_users = !tables->never_modified();
+  contents_.has_revoked_certificates = !tables->revoked->empty();
   if (contents_.ClusterVersion() == 0) return absl::OkStatus();
   tables->state.set_level(contents_.ClusterVersion());
   LOG_INFO("restoring {} user(s) and {} role(s); auth is {}", tables->users().size(),

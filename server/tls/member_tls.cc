@@ -65,6 +65,10 @@ absl::StatusOr<std::unique_ptr<MemberTls>> MemberTls::Open(base::Runtime* runtim
   return tls;
 }
 
+void MemberTls::SetRevoked(const std::shared_ptr<const base::CertificateSet>& revoked) const {
+  for (const Side* side : active_sides_) side->context->SetRevokedByCluster(revoked);
+}
+
 void MemberTls::WarnOfExposures(bool auth_enabled) const {
   for (const Exposure& exposure : exposures_[auth_enabled]) {
     if (!exposure.warning.empty()) LOG_WARN("{}", exposure.warning);
@@ -188,7 +192,7 @@ void MemberTls::RegisterMetrics(MetricsRegistry* registry, std::function<bool()>
         return samples;
       });
   registry->AddSamples("holdfast_tls_revoked_certificates",
-                       "Certificates on the revocation lists that this port uses.",
+                       "Revoked certificates of this port's CAs, in the cluster or in its file.",
                        MetricKind::kGauge, [this] {
                          std::vector<MetricSample> samples;
                          for (const Side* const side : active_sides_) {

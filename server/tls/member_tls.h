@@ -47,6 +47,8 @@ class MemberTls {
   // Config::HasPeerTls(). One context serves both directions.
   std::shared_ptr<TlsContext> peer_accepting() const { return peers_.context; }
   std::shared_ptr<TlsContext> peer_connecting() const { return peers_.context; }
+  // Makes both sides reject the certificates that the cluster has revoked.
+  void SetRevoked(const std::shared_ptr<const base::CertificateSet>& revoked) const;
   // This object must outlive the registry's last scrape. `auth_enabled` returns whether auth is
   // currently enabled, for the metric of unprotected ports.
   void RegisterMetrics(MetricsRegistry* registry, std::function<bool()> auth_enabled);

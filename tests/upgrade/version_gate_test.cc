@@ -75,7 +75,7 @@ TEST_F(VersionGateTest, TheFirstWriteIsAppliedAtTheNewestVersion) {
   OpenGate();
   EXPECT_EQ(Propose(kPutWithMetadata), absl::OkStatus());
   EXPECT_EQ(Get("k").metadata, "label");
-  EXPECT_EQ(machine_->level(), kNewestClusterVersion);
+  EXPECT_EQ(machine_->level(), kOldestPeerVersion);
   EXPECT_FALSE(VersionGate::IsNeeded(*machine_));
   EXPECT_FALSE(Propose("put { key: 'holdfast/rules/mine' }").ok());
 }
@@ -114,7 +114,7 @@ TEST_F(VersionGateTest, KeysUnderTheReservedPrefixesHoldBackOnlyRules) {
   EXPECT_EQ(Propose("delete_range { key: 'holdfast/sets/mine' }"), absl::OkStatus());
   // It passes the gate, and the state machine checks it by the newest rules.
   EXPECT_THAT(Propose(kRuleChange).ToString(), HasSubstr("not under a staged prefix"));
-  EXPECT_EQ(machine_->level(), kNewestClusterVersion);
+  EXPECT_EQ(machine_->level(), kOldestPeerVersion);
 }
 
 TEST_F(VersionGateTest, AStoppedGateRejectsWrites) {

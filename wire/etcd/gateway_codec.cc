@@ -133,7 +133,8 @@ std::string StreamErrorLine(const grpc::Status& status) {
 }
 
 LocalCallOptions TermsOfRequest(const HttpRequest& request) {
-  LocalCallOptions terms = {.peer = request.peer,
+  LocalCallOptions terms = {.caller = {.certificates = request.certificates},
+                            .peer = request.peer,
                             .certificate_name = request.certificate_name,
                             .max_response_bytes = kHttpResponseBytesMax};
   for (const auto& [name, value] : request.headers) {

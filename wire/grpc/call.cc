@@ -52,7 +52,9 @@ class GrpcCall final : public Http2Stream,
         staged_charge_(account_.get()),
         connection_(connection),
         charge_(account_.get()),
-        since_(worker_->loop->now()) {}
+        since_(worker_->loop->now()) {
+    set_caller({.certificates = account_->certificates()});
+  }
 
   // Overrides of Http2Stream.
   void OnHead() override;

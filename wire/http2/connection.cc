@@ -175,6 +175,7 @@ void Http2Connection::Open(Http2Worker* worker, Socket socket) {
         worker->loop->Post([weak, action] {
           if (const auto present = weak.lock()) present->HandleAction(action);
         });
+        self->account_->set_certificates(self->socket_.Certificates());
       });
   worker->loop->Post(
       [worker, self = std::move(self)] { worker->loop->AddChore([self] { self->Start(); }); });
@@ -239,7 +240,7 @@ void Http2Connection::OnEvents(uint32_t events) {
 }
 
 void Http2Connection::Read() {
-  if (!serving() || !unsent_.empty()) return;
+  if (!serving() || !unsent_.empty() || FailIfRevoked()) return;
   if (shared_state_->work.has_backlog()) return ReadSoon();
   std::array<char, kRoundReadBytes> bytes;
   const Socket::IoResult count = socket_.Read(bytes);
@@ -298,6 +299,7 @@ void Http2Connection::Flush() {
 }
 
 bool Http2Connection::Write(std::string_view bytes) {
+  if (FailIfRevoked()) return false;
   const Socket::IoResult count = socket_.Write(bytes);
   if (!count.has_value()) {
     Close();
@@ -318,6 +320,14 @@ void Http2Connection::ScheduleCheck(Time time) {
   worker_->deadline_checks.emplace(time, this);
 }
 
+// It is called before each read and each write (TLS T16). Returns true if the connection has
+// failed.
+bool Http2Connection::FailIfRevoked() {
+  if (!socket_.CertificateRevoked()) return false;
+  Fail({Rejections::kRevoked, NGHTTP2_INADEQUATE_SECURITY, "certificate_revoked"});
+  return true;
+}
+
 void Http2Connection::CheckDeadlines() {
   if (state_ == State::kLingering) {
     return now() >= state_deadline_ || socket_.AllAcknowledged() ? Close() : ScheduleCheck(now());
@@ -328,9 +338,7 @@ void Http2Connection::CheckDeadlines() {
     WriteFinalGoAway(NGHTTP2_REFUSED_STREAM, worker_->turn_away->why);
     return Linger(kFinalGoAwayLinger);
   }
-  if (socket_.CertificateRevoked()) {
-    return Fail({Rejections::kRevoked, NGHTTP2_INADEQUATE_SECURITY, "certificate_revoked"});
-  }
+  if (FailIfRevoked()) return;
   // While reading is paused, the rest of the headers may be waiting in the socket.
   const Time until = unsent_.empty() ? head_deadline_ : last_activity_ + worker_->limits.stall_max;
   if (now() >= until) return Fail({Rejections::kTime, NGHTTP2_ENHANCE_YOUR_CALM, "too_slow"});

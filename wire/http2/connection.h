@@ -135,6 +135,7 @@ class Http2Connection : public std::enable_shared_from_this<Http2Connection> {
   // Returns false if the socket is full or the connection has closed.
   bool Write(std::string_view bytes);
   void CheckDeadlines();
+  bool FailIfRevoked();
   void HandleAction(ConnectionTracker::Action action);
 
   // nghttp2's callbacks call these. Those that detect an error store it in `error_`.

@@ -48,6 +48,9 @@ class ConnectionTracker final : public IdleConnections {
     Account& operator=(const Account&) = delete;
 
     const RemoteAddress& remote() const { return remote_; }
+    // Set it before the first call.
+    void set_certificates(const CallerCertificates& certificates) { certificates_ = certificates; }
+    const CallerCertificates& certificates() const { return certificates_; }
     const std::string& certificate_name() const { return certificate_name_; }
     // Returns whether the connection may take no more memory: it is over its own limit, or it holds
     // more than a little while the port is over the total limit.
@@ -64,6 +67,7 @@ class ConnectionTracker final : public IdleConnections {
     ConnectionTracker* const tracker_;
     const RemoteAddress remote_;
     const std::string certificate_name_;
+    CallerCertificates certificates_;
     const std::function<void(Action)> on_action_;
     uint64_t number_ = 0;
     std::atomic<size_t> bytes_ = 0;

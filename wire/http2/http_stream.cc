@@ -90,6 +90,7 @@ std::optional<HttpResponse> HttpStream::ReadHead() {
   request_.tls = connection_->socket().tls();
   request_.peer = connection_->account()->remote().ToString();
   request_.certificate_name = connection_->account()->certificate_name();
+  request_.certificates = connection_->account()->certificates();
   const std::optional<std::string_view> authority = head_.Find(":authority");
   if (authority.has_value()) request_.headers.emplace_back("host", *authority);
   for (size_t i = 0; i < head_.size(); ++i) {

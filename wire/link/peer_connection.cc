@@ -19,6 +19,7 @@
 namespace holdfast::server {
 namespace {
 
+constexpr char kRevokedPeer[] = "its certificate is revoked";
 // The limits for one read event, after which the loop serves its other connections.
 constexpr size_t kPeerReadBytes = size_t{64} << 10;
 constexpr int kPeerReadsPerEvent = 8;
@@ -155,6 +156,7 @@ void PeerConnection::FailWithSocket() {
 // --- receiving ---
 
 void PeerConnection::Receive() {
+  if (socket_.CertificateRevoked()) return Fail(kRevokedPeer);
   std::array<char, kPeerReadBytes> bytes;
   for (int i = 0; i < kPeerReadsPerEvent && failure_.ok(); ++i) {
     const Socket::IoResult count = socket_.Read(bytes);
@@ -255,6 +257,7 @@ void PeerConnection::Flush() {
     more = batch_.size() >= unsent_limit_;
   }
   if (batch_.empty()) return;
+  if (socket_.CertificateRevoked()) return Fail(kRevokedPeer);
   changed_.SignalAll();
   const Socket::IoResult count = socket_.Write(std::string_view(batch_).substr(batch_sent_));
   if (!count.has_value()) {
@@ -325,7 +328,7 @@ void PeerConnection::Sweep() {
     Fail("the connection was idle");
   }
   for (const CallRef& call : std::vector(calls_)) call->CheckDeadline(now);
-  if (socket_.CertificateRevoked()) Fail("its certificate is revoked");
+  if (socket_.CertificateRevoked()) Fail(kRevokedPeer);
   if (socket_.fd() >= 0 && failure_.ok()) {
     LimitUnsentBytes();
     KeepAlive(now);

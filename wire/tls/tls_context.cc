@@ -46,16 +46,34 @@ std::string PrintableX509Name(const X509_NAME* name) {
   return text;
 }
 
-// Returns whether a certificate of the chain is revoked (TLS T4). OpenSSL's own check is not used,
-// because it rejects every certificate whose CA has no list or an expired one.
-bool AnyRevoked(const STACK_OF(X509) * chain, const RevocationLists& lists) {
-  for (int i = 0; i < sk_X509_num(chain); ++i) {
-    for (const auto& list : lists) {
-      X509_REVOKED* entry = nullptr;
-      if (X509_CRL_get0_by_cert(list.get(), &entry, sk_X509_value(chain, i)) == 1) return true;
+// What a side rejects at one moment.
+struct Revocations {
+  const RevocationLists& lists;
+  std::shared_ptr<const base::CertificateSet> of_cluster;
+
+  // Returns whether a certificate of the chain is revoked (TLS T4). OpenSSL's own check is not
+  // used, because it rejects every certificate whose CA has no list or an expired one.
+  bool IsListed(const STACK_OF(X509) * chain) const {
+    for (int i = 0; i < sk_X509_num(chain); ++i) {
+      for (const auto& list : lists) {
+        X509_REVOKED* entry = nullptr;
+        if (X509_CRL_get0_by_cert(list.get(), &entry, sk_X509_value(chain, i)) == 1) return true;
+      }
     }
+    return false;
   }
-  return false;
+  bool IsRevokedByCluster(const STACK_OF(X509) * chain) const {
+    for (int i = 0; i < sk_X509_num(chain) && !of_cluster->empty(); ++i) {
+      const std::string id = base::CertificateId(sk_X509_value(chain, i));
+      if (of_cluster->contains(base::NumberOfCertificate(id))) return true;
+    }
+    return false;
+  }
+};
+
+void AddToSet(std::string id, base::CertificateSet* set) {
+  const uint64_t number = base::NumberOfCertificate(id);
+  set->emplace(number, std::move(id));
 }
 
 // The names of the flags and of the other end, for use in messages.
@@ -145,8 +163,7 @@ absl::Status CheckComplete(const TlsOptions& options) {
 // left in `verification` selects the alert. `server_name` is null unless this end has connected to
 // a host name.
 std::string RejectionReason(X509_STORE_CTX* verification, const TlsOptions& options,
-                            const RevocationLists& revocations, TlsRole role,
-                            const char* server_name) {
+                            const Revocations& revocations, TlsRole role, const char* server_name) {
   if (X509_verify_cert(verification) != 1) return DescribeVerifyFailure(verification, role);
   X509* presented = X509_STORE_CTX_get0_cert(verification);
   if (server_name != nullptr && !base::CertificateIsFor(presented, server_name)) {
@@ -157,8 +174,12 @@ std::string RejectionReason(X509_STORE_CTX* verification, const TlsOptions& opti
     X509_STORE_CTX_set_error(verification, error);
     return fmt::format("{} (--{})", X509_verify_cert_error_string(error), flag);
   };
-  if (AnyRevoked(X509_STORE_CTX_get0_chain(verification), revocations)) {
+  if (revocations.IsListed(X509_STORE_CTX_get0_chain(verification))) {
     return reject(X509_V_ERR_CERT_REVOKED, TlsFlagNamesOf(options).crl);
+  }
+  if (revocations.IsRevokedByCluster(X509_STORE_CTX_get0_chain(verification))) {
+    X509_STORE_CTX_set_error(verification, X509_V_ERR_CERT_REVOKED);
+    return "certificate revoked (in the whole cluster)";
   }
   const std::vector<std::string>& hosts = options.allowed_hostnames;
   const auto is_for = [presented](const std::string& host) {
@@ -178,7 +199,7 @@ std::string RejectionReason(X509_STORE_CTX* verification, const TlsOptions& opti
 // and usages.
 std::string PredictRejection(X509* certificate, const Certificates& intermediates,
                              const SSL_CTX* context, const TlsOptions& options,
-                             const RevocationLists& revocations) {
+                             const Revocations& revocations) {
   STACK_OF(X509)* untrusted = sk_X509_new_null();
   for (const auto& one : intermediates) sk_X509_push(untrusted, one.get());
   const openssl::Owned<X509_STORE_CTX> verification(X509_STORE_CTX_new());
@@ -306,8 +327,7 @@ struct OwnIdentity {
 // The members of a cluster are usually configured alike, so each can predict whether the others
 // will reject its certificate.
 void WarnOfRejectionByMembers(const std::vector<OwnIdentity>& identities, const TlsOptions& options,
-                              const RevocationLists& revocations,
-                              std::vector<std::string>* warnings) {
+                              const Revocations& revocations, std::vector<std::string>* warnings) {
   const auto warn = [warnings](std::string_view who, const OwnIdentity& own, std::string_view why) {
     warnings->push_back(fmt::format("members {} will refuse --{}={}: {}", who, own.files.cert_flag,
                                     own.files.cert, why));
@@ -334,6 +354,7 @@ struct TlsContext::State {
   std::vector<OwnIdentity> identities;  // In the order of IdentityFilesOf.
   Loaded<Certificates> authorities;
   Loaded<RevocationLists> revocations;
+  std::shared_ptr<const base::CertificateSet> listed = std::make_shared<base::CertificateSet>();
 };
 
 TlsContext::TlsContext(TlsOptions options, std::string tls12_suites)
@@ -468,6 +489,11 @@ absl::Status TlsContext::LoadRevocations(State* state) const {
   // Otherwise the first lookup would sort the list on a serving thread, while other threads read
   // it.
   for (const auto& list : *lists) sk_X509_REVOKED_sort(X509_CRL_get_REVOKED(list.get()));
+  const auto listed = std::make_shared<base::CertificateSet>();
+  for (const auto& list : *lists) {
+    for (std::string& id : base::IdsRevokedBy(list.get())) AddToSet(std::move(id), listed.get());
+  }
+  state->listed = listed;
   state->revocations = {std::make_shared<RevocationLists>(*std::move(lists)), file.Digest()};
   return absl::OkStatus();
 }
@@ -502,10 +528,10 @@ int TlsContext::VerifyOtherEnd(x509_store_ctx_st* verification, void* context) {
   auto* session = static_cast<SSL*>(
       X509_STORE_CTX_get_ex_data(verification, SSL_get_ex_data_X509_STORE_CTX_idx()));
   const bool is_client = SSL_is_server(session) == 0;
-  const std::string rejection =
-      RejectionReason(verification, self->options_, *self->state()->revocations.all,
-                      is_client ? TlsRole::kServer : TlsRole::kClient,
-                      is_client ? SSL_get_servername(session, TLSEXT_NAMETYPE_host_name) : nullptr);
+  const std::string rejection = RejectionReason(
+      verification, self->options_, {*self->state()->revocations.all, self->revoked_by_cluster()},
+      is_client ? TlsRole::kServer : TlsRole::kClient,
+      is_client ? SSL_get_servername(session, TLSEXT_NAMETYPE_host_name) : nullptr);
   const X509* presented = X509_STORE_CTX_get0_cert(verification);
   int fd = -1;
   BIO_get_fd(SSL_get_rbio(session), &fd);
@@ -526,17 +552,55 @@ int TlsContext::VerifyOtherEnd(x509_store_ctx_st* verification, void* context) {
   return 0;
 }
 
+void TlsContext::SetRevokedByCluster(std::shared_ptr<const base::CertificateSet> revoked) {
+  const std::lock_guard lock(mutex_);
+  if (revoked == revoked_by_cluster_) return;
+  revoked_by_cluster_.swap(revoked);
+  ++revocations_version_;
+}
+
+std::shared_ptr<const base::CertificateSet> TlsContext::revoked_by_cluster() const {
+  const std::lock_guard lock(mutex_);
+  return revoked_by_cluster_;
+}
+
+std::shared_ptr<const base::CertificateSet> TlsContext::revoked_by_file() const {
+  return state()->listed;
+}
+
+base::CertificateSet TlsContext::OwnCertificates() const {
+  const std::shared_ptr<const State> now = state();
+  base::CertificateSet own;
+  for (const OwnIdentity& identity : now->identities) {
+    for (const auto& certificate : *identity.chain.all) {
+      AddToSet(base::CertificateId(certificate.get()), &own);
+      for (const auto& authority : *now->authorities.all) {
+        if (X509_check_issued(authority.get(), certificate.get()) == X509_V_OK)
+          AddToSet(base::CertificateId(authority.get()), &own);
+      }
+    }
+  }
+  return own;
+}
+
 bool TlsContext::IsRevoked(const ssl_st* session) const {
-  return AnyRevoked(SSL_get0_verified_chain(session), *state()->revocations.all);
+  const std::shared_ptr<const State> now = state();
+  const Revocations revocations = {*now->revocations.all, revoked_by_cluster()};
+  const STACK_OF(X509)* const chain = SSL_get0_verified_chain(session);
+  return revocations.IsListed(chain) || revocations.IsRevokedByCluster(chain);
 }
 
 std::optional<size_t> TlsContext::CountRevoked() const {
   if (options_.trusted_ca_file.empty()) return std::nullopt;
   const std::shared_ptr<const State> now = state();
-  size_t count = 0;
-  for (const auto& list : *now->revocations.all)
-    count += std::max(sk_X509_REVOKED_num(X509_CRL_get_REVOKED(list.get())), 0);  // -1 if empty.
-  return count;
+  std::vector<std::string> issuers;
+  for (const auto& authority : *now->authorities.all)
+    issuers.push_back(base::CertificateIdStartFor(authority.get()));
+  const auto is_further = [&](const auto& revoked) {
+    const auto is_issuer = [&revoked](const auto& one) { return revoked.second.starts_with(one); };
+    return std::ranges::any_of(issuers, is_issuer) && !now->listed->contains(revoked.first);
+  };
+  return now->listed->size() + std::ranges::count_if(*revoked_by_cluster(), is_further);
 }
 
 std::vector<TlsContext::Validity> TlsContext::validities() const {
@@ -571,7 +635,8 @@ std::vector<std::string> TlsContext::Warnings() const {
                                    options_.cert_file, unfit));
   }
   if (options_.between_members && !options_.skip_verify) {
-    WarnOfRejectionByMembers(now->identities, options_, *now->revocations.all, &warnings);
+    WarnOfRejectionByMembers(now->identities, options_,
+                             {*now->revocations.all, revoked_by_cluster()}, &warnings);
   }
   if (!tls12_suites_.empty() && !HasTls12SuiteFor(port.context.get(), port.key.get())) {
     warnings.push_back(fmt::format(
@@ -598,7 +663,7 @@ bool TlsContext::AcceptsClientsOf(const TlsContext& other) const {
   const std::shared_ptr<const Certificates> theirs = other.state()->authorities.all;
   return std::ranges::any_of(*theirs, [&](const auto& authority) {
     return PredictRejection(authority.get(), *theirs, now->identities.front().context.get(),
-                            options_, *now->revocations.all)
+                            options_, {*now->revocations.all, revoked_by_cluster()})
         .empty();
   });
 }

@@ -23,6 +23,7 @@
 #include "absl/status/statusor.h"
 #include "absl/time/clock.h"
 #include "absl/time/time.h"
+#include "base/certificate_id.h"
 #include "base/log_limit.h"
 #include "wire/tls/tls_options.h"
 
@@ -83,13 +84,20 @@ class TlsContext {
   // says so (TLS T5). `now` is the time at which the certificates are checked.
   absl::Status Reload(absl::Time now = absl::Now());
 
-  // Returns a number that changes when the revocation lists do. It costs one atomic load.
+  // Also rejects these certificates, in place of those of the last call (TLS T16).
+  void SetRevokedByCluster(std::shared_ptr<const base::CertificateSet> revoked);
+  // Returns the entries of the lists in the file. The pointer changes only with the file.
+  std::shared_ptr<const base::CertificateSet> revoked_by_file() const;
+  // Returns the certificates that this side presents, and the trusted CAs that have issued them.
+  base::CertificateSet OwnCertificates() const;
+
+  // Returns a number that changes when the revoked certificates do. It costs one atomic load.
   uint64_t revocations_version() const { return revocations_version_.load(); }
-  // Returns whether a certificate in the other end's chain is on the current revocation lists. Call
+  // Returns whether a certificate in the other end's chain is revoked. Call
   // it when revocations_version() has changed, and after a handshake during which it changed.
   bool IsRevoked(const ssl_st* session) const;
-  // Returns the number of certificates on the current revocation lists, or nullopt if this side
-  // checks no certificates.
+  // Returns the number of certificates that are on the file's lists, or that the cluster has
+  // revoked and a trusted CA has issued. Returns nullopt if this side checks no certificates.
   std::optional<size_t> CountRevoked() const;
 
   // The period in which all certificates that are in use from one file are valid.
@@ -110,6 +118,7 @@ class TlsContext {
 
   TlsContext(TlsOptions options, std::string tls12_suites);
   std::shared_ptr<const State> state() const;
+  std::shared_ptr<const base::CertificateSet> revoked_by_cluster() const;
   // Each of these leaves `state` unchanged if it fails.
   absl::Status LoadIdentity(size_t index, absl::Time now, State* state) const;
   absl::Status LoadAuthorities(absl::Time now, State* state) const;
@@ -122,7 +131,9 @@ class TlsContext {
   // Held while files are read. It is separate from mutex_, so that no handshake waits for a disk.
   std::mutex reload_mutex_;
   mutable std::mutex mutex_;
-  std::shared_ptr<const State> state_;  // Guarded by mutex_.
+  std::shared_ptr<const State> state_;  // Guarded by mutex_, like the next field.
+  std::shared_ptr<const base::CertificateSet> revoked_by_cluster_ =
+      std::make_shared<base::CertificateSet>();
   std::atomic<uint64_t> revocations_version_ = 0;
   base::LogLimit rejection_log_limit_;
   std::function<void(const Rejected&)> on_rejected_;

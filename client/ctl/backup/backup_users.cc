@@ -4,6 +4,7 @@
 #include <nlohmann/json.hpp>
 
 #include "client/ctl/backup/snapshot_stream.h"
+#include "holdfast/access.grpc.pb.h"
 
 namespace holdfast::ctl {
 namespace {
@@ -23,8 +24,14 @@ absl::StatusOr<AuthPart> FetchAuthPart(Remote& remote, const StoreState& expecte
   AuthPart part;
   const auto state = remote.AuthStatus();
   if (!state.ok()) return state.status();
-  // The cluster has no users. If it were asked for them, it would start to send all of its keys.
-  if (!state->enabled && state->revision <= 1) return part;
+  if (!state->enabled && state->revision <= 1) {
+    v1::CountRevokedCertificatesResponse revoked;
+    const absl::Status status =
+        remote.Call(&v1::Access::Stub::CountRevokedCertificates, {}, &revoked);
+    if (!status.ok() && !absl::IsUnimplemented(status)) return status;
+    // If the cluster were asked for what it does not have, it would start to send all of its keys.
+    if (revoked.count() == 0) return part;
+  }
   const auto keep = [&](const backup::v1::Frame& frame) {
     if (frame.has_auth()) part.frames.push_back(frame);
     return frame.has_header() ? CheckAuthHeader(frame.header(), expected) : absl::OkStatus();

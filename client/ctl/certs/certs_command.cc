@@ -1,15 +1,12 @@
 #include "client/ctl/certs/certs_command.h"
 
-#include <algorithm>
 #include <filesystem>
-#include <set>
 
 #include <fmt/format.h>
 #include <CLI/CLI.hpp>
 #include <nlohmann/json.hpp>
 
 #include "absl/time/clock.h"
-#include "base/user_text.h"
 #include "client/ctl/certs/cluster_directory.h"
 
 namespace holdfast::ctl {
@@ -69,58 +66,14 @@ CertsResult IssueMemberCerts(ClusterDirectory& directory, const std::string& tex
                                  "renewed; copy its .crt and .key files to the member"}};
 }
 
-// Returns the certificate files that `args` name. A directory stands for the certificates in it.
-absl::StatusOr<std::set<std::string>> CertificateFilesOf(const CertsArgs& args) {
-  std::set<std::string> files;
-  for (const std::string& item : args.items) {
-    std::error_code error;
-    bool found = false;
-    for (std::filesystem::directory_iterator entry(item, error), end; !error && entry != end;
-         entry.increment(error)) {
-      if (entry->path().extension() != ".crt") continue;
-      files.insert(entry->path());
-      found = true;
-    }
-    if (found) continue;
-    if (!std::filesystem::exists(item, error) || std::filesystem::is_directory(item, error)) {
-      return absl::InvalidArgumentError(
-          fmt::format("there is no certificate at \"{0}\"; name a file, {1}/issued/clients/NAME or "
-                      "{1}/issued/members/NAME",
-                      base::EscapeForMessage(item), base::EscapeForMessage(args.dir)));
-    }
-    files.insert(item);
-  }
-  return files;
-}
-
-CertsResult RevokeCerts(ClusterDirectory& directory, const CertsArgs& args, Io io) {
-  const absl::StatusOr<std::set<std::string>> files = CertificateFilesOf(args);
-  if (!files.ok()) return files.status();
-  if (absl::Status status = directory.Revoke({files->begin(), files->end()}); !status.ok()) {
-    return status;
-  }
-  for (const std::string& file : *files)
-    io.err << "Revoked " << base::EscapeForMessage(file) << "\n";
-  if (std::ranges::any_of(*files, [](auto& file) { return file.find("issued/") == file.npos; })) {
-    io.err << "holdfastctl: warning: earlier certificates of the same name stay valid; to revoke "
-              "them too, name their directory under "
-           << base::EscapeForMessage(args.dir) << "/issued\n";
-  }
-  return std::vector{CertsOutput{
-      "members", "the revocation takes effect when you copy the .crl files to every member"}};
-}
-
 CertsResult RunCertsCommand(std::string_view command, const CertsArgs& args, Io io) {
   if (command == "init") return InitCerts(args, io);
   auto directory = OpenClusterDirectory(args);
   if (!directory.ok()) return directory.status();
   const std::string& first = args.items.front();
   if (command == "member") return IssueMemberCerts(*directory, first);
-  if (command == "client") {
-    if (absl::Status status = directory->IssueClient(first); !status.ok()) return status;
-    return std::vector{OutputForClient(first)};
-  }
-  return RevokeCerts(*directory, args, io);
+  if (absl::Status status = directory->IssueClient(first); !status.ok()) return status;
+  return std::vector{OutputForClient(first)};
 }
 
 }  // namespace
@@ -136,7 +89,9 @@ void DeclareCerts(CLI::App& group, CertsArgs& args) {
       "  holdfastctl certs init prod a=10.0.0.1 b=10.0.0.2 c=10.0.0.3\n"
       "  holdfastctl certs client prod edge\n"
       "  holdfastctl certs revoke prod prod/issued/clients/edge\n\n"
-      "Exit codes:\n  0  success\n  2  invalid arguments\n  5  a file cannot be read or written");
+      "Exit codes:\n  0  success\n  2  invalid arguments\n"
+      "  3  the cluster has not stored a revocation\n  4  it is unknown whether it has\n"
+      "  5  a file cannot be read or written, or the revocation is refused");
   const auto add = [&](const std::string& name, const std::string& help, const std::string& item,
                        const std::string& item_help) {
     CLI::App* command = group.add_subcommand(name, help);
@@ -144,11 +99,9 @@ void DeclareCerts(CLI::App& group, CertsArgs& args) {
     command->add_option("DIR", args.dir, "The directory that holds the cluster's CAs")
         ->required()
         ->check([](const std::string& text) { return text.empty() ? "it is empty" : ""; });
-    if (name != "revoke") {
-      command->add_option("--days", args.days, "How long the certificates are valid, up to 3650")
-          ->check(CLI::Range(1, ClusterDirectory::kCaDays).description(""))
-          ->capture_default_str();
-    }
+    command->add_option("--days", args.days, "How long the certificates are valid, up to 3650")
+        ->check(CLI::Range(1, ClusterDirectory::kCaDays).description(""))
+        ->capture_default_str();
     return command->add_option(item, args.items, item_help)->required();
   };
   add("init", "Create the CAs, each member's certificates and settings, and a client for root",
@@ -160,11 +113,11 @@ void DeclareCerts(CLI::App& group, CertsArgs& args) {
   add("client", "Issue or renew a client certificate", "USER", "The user as which it logs in")
       ->expected(1)
       ->allow_extra_args(false);
-  add("revoke", "Add certificates to the revocation lists", "FILE",
-      "A certificate, or a directory of them such as DIR/issued/clients/NAME");
+  DeclareRevoke(group, args.revoke);
 }
 
 ExitCode RunCerts(std::string_view command, const Common& common, const CertsArgs& args, Io io) {
+  if (command.ends_with("revoke")) return RunRevoke(common, args.revoke, command == "unrevoke", io);
   const CertsResult written = RunCertsCommand(command, args, io);
   if (!written.ok()) return Complain(written.status(), io.err);
   nlohmann::json paths = nlohmann::json::array();

@@ -1,5 +1,5 @@
 // Implements `holdfastctl certs`, which creates the certificates and settings of a cluster with TLS
-// and authentication. It works on local files and contacts no server.
+// and authentication. Except for revocations, it works on local files and contacts no server.
 #pragma once
 
 #include <string>
@@ -7,6 +7,7 @@
 #include <vector>
 
 #include "client/ctl/certs/cluster_directory.h"
+#include "client/ctl/certs/revoke_command.h"
 #include "client/ctl/commands.h"
 
 namespace CLI {
@@ -18,10 +19,10 @@ namespace holdfast::ctl {
 struct CertsArgs {
   std::string dir = {};  // The directory that holds the cluster's CAs.
   // For init, NAME=HOST[,HOST...] for each member. For member, exactly one of those, or only NAME
-  // for a renewal. For client, exactly one user name. For revoke, certificate files or directories
-  // of them.
+  // for a renewal. For client, exactly one user name.
   std::vector<std::string> items = {};
   int days = 730;  // How long new certificates are valid.
+  RevokeArgs revoke = {};
 };
 
 // Adds the subcommands and their options to `group`. Parsing stores the options in `args`, which
@@ -31,7 +32,7 @@ void DeclareCerts(CLI::App& group, CertsArgs& args);
 absl::StatusOr<ClusterDirectory> OpenClusterDirectory(const CertsArgs& args);
 
 // Runs a subcommand, and prints its result or error to `io`. `command` is "init", "member",
-// "client" or "revoke". Of holdfastctl's global options in `common`, it uses only `json`.
+// "client", "revoke" or "unrevoke".
 ExitCode RunCerts(std::string_view command, const Common& common, const CertsArgs& args, Io io);
 
 }  // namespace holdfast::ctl

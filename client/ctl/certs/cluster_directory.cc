@@ -33,12 +33,6 @@ std::string RandomHex(size_t bytes) {
   return fmt::format("{:02x}", fmt::join(random, ""));
 }
 
-absl::StatusOr<std::string> ReadPemFile(const std::string& path) {
-  const base::OwnedFd file(open(path.c_str(), O_RDONLY | O_CLOEXEC));
-  if (!file.valid()) return base::DiskError("read", path, errno);
-  return base::ReadAll(file.get(), path, base::kPemFileBytesMax, base::DiskError);
-}
-
 absl::Status CreatePrivateDirectories(const std::string& path) {
   if (access(path.c_str(), F_OK) == 0) return absl::OkStatus();
   const std::string parent = base::DirectoryOf(path);
@@ -50,6 +44,12 @@ absl::Status CreatePrivateDirectories(const std::string& path) {
 }
 
 }  // namespace
+
+absl::StatusOr<std::string> ReadPemFile(const std::string& path) {
+  const base::OwnedFd file(open(path.c_str(), O_RDONLY | O_CLOEXEC));
+  if (!file.valid()) return base::DiskError("read", path, errno);
+  return base::ReadAll(file.get(), path, base::kPemFileBytesMax, base::DiskError);
+}
 
 ClusterDirectory::ClusterDirectory(std::string path, absl::Time now, int days)
     : path_(std::move(path)), now_(now), days_(days) {
@@ -144,7 +144,8 @@ absl::Status ClusterDirectory::RecordPrefixes(const std::string& name,
                prefixes.ToText());
 }
 
-absl::Status ClusterDirectory::Revoke(const std::vector<std::string>& certificate_files) {
+absl::StatusOr<ClusterDirectory::Lists> ClusterDirectory::ListsAfter(
+    const std::vector<std::string>& certificate_files, bool takes_back) const {
   std::vector<std::string> of_clients;
   std::vector<std::string> of_members;
   for (const std::string& file : certificate_files) {
@@ -166,18 +167,45 @@ absl::Status ClusterDirectory::Revoke(const std::vector<std::string>& certificat
                                                     base::EscapeForMessage(path_)));
     }
   }
+  Lists lists;
   const auto extend = [&](const Ca& ca, const std::vector<std::string>& certificates) {
     if (certificates.empty()) return absl::OkStatus();
     const std::string name = ca.name + "/revoked.crl";
     absl::StatusOr<std::string> list = Read(name);
     if (list.ok()) {
-      list = base::RevokeCertificates(ca.pair, *list, certificates, now_ - kBackdatedBy, ca.end);
+      list = base::RevokeCertificates(ca.pair, *list, certificates, now_ - kBackdatedBy, ca.end,
+                                      takes_back);
     }
-    return list.ok() ? Write(name, *list) : About(name, list.status());
+    if (!list.ok()) return About(name, list.status());
+    lists[name] = *std::move(list);
+    return absl::OkStatus();
   };
   absl::Status status = extend(client_ca_, of_clients);
   if (status.ok()) status = extend(member_ca_, of_members);
-  return status.ok() ? Distribute() : status;
+  if (!status.ok()) return status;
+  return lists;
+}
+
+absl::Status ClusterDirectory::WriteLists(const Lists& lists) {
+  for (const auto& [name, list] : lists) {
+    if (absl::Status status = Write(name, list); !status.ok()) return status;
+  }
+  return Distribute();
+}
+
+absl::StatusOr<std::vector<std::string>> ClusterDirectory::CurrentCertificates() const {
+  std::vector<std::string> paths;
+  for (const auto& [kind, file] :
+       {std::pair("clients", "client.crt"), std::pair("members", "server.crt"),
+        std::pair("members", "peer.crt")}) {
+    const absl::StatusOr<std::vector<std::string>> names = Subdirectories(kind);
+    if (!names.ok()) return names.status();
+    for (const std::string& name : *names) {
+      std::string path = fmt::format("{}/{}/{}/{}", path_, kind, name, file);
+      if (access(path.c_str(), F_OK) == 0) paths.push_back(std::move(path));
+    }
+  }
+  return paths;
 }
 
 absl::Status ClusterDirectory::Lock() {

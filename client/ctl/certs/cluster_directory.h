@@ -15,6 +15,7 @@
 // InvalidArgument if the caller's request is invalid.
 #pragma once
 
+#include <map>
 #include <string>
 #include <string_view>
 #include <vector>
@@ -27,6 +28,9 @@
 #include "client/ctl/certs/member_settings.h"
 
 namespace holdfast::ctl {
+
+// Reads a file of certificates, a key or revocation lists.
+absl::StatusOr<std::string> ReadPemFile(const std::string& path);
 
 class ClusterDirectory {
  public:
@@ -48,9 +52,14 @@ class ClusterDirectory {
   absl::Status IssueClient(const std::string& name);
   // Replaces the record of what the service `name` mirrors.
   absl::Status RecordPrefixes(const std::string& name, const internal::ServicePrefixes& prefixes);
-  // Adds certificates to the revocation lists. Revokes nothing unless every file holds a
-  // certificate from one of the two CAs.
-  absl::Status Revoke(const std::vector<std::string>& certificate_files);
+  // Returns the revocation lists that change if these certificates are added, or with `takes_back`
+  // removed. It fails unless every file holds a certificate from one of the two CAs.
+  using Lists = std::map<std::string, std::string>;  // The PEM text by file name.
+  absl::StatusOr<Lists> ListsAfter(const std::vector<std::string>& certificate_files,
+                                   bool takes_back) const;
+  absl::Status WriteLists(const Lists& lists);
+  // Returns the paths of the certificates under members/ and clients/, without those of the CAs.
+  absl::StatusOr<std::vector<std::string>> CurrentCertificates() const;
   // Copies the CAs and revocation lists to members and clients, and rewrites `hosts` and each
   // client's endpoints. The methods above do this too.
   absl::Status Distribute();

@@ -164,14 +164,6 @@ class ServiceAccount {
   etcdserverpb::AuthRoleGetResponse role_;
 };
 
-absl::Status LogInFrom(const std::string& dir, Common& common) {
-  ClientOptions options = {.endpoints = common.endpoints, .tls = common.tls};
-  absl::Status status = internal::UseServiceLogin(dir, &options);
-  common.endpoints = options.endpoints;
-  common.tls = options.tls;
-  return status;
-}
-
 absl::Status CheckServiceArgs(const ServiceArgs& args) {
   if (args.name == "root") return absl::InvalidArgumentError("a service cannot be named root");
   if (args.read.empty() && args.write.empty() && args.accounts.empty()) {
@@ -196,6 +188,14 @@ absl::Status CheckServiceArgs(const ServiceArgs& args) {
 }
 
 }  // namespace
+
+absl::Status LogInFrom(const std::string& dir, Common& common) {
+  ClientOptions options = {.endpoints = common.endpoints, .tls = common.tls};
+  absl::Status status = internal::UseServiceLogin(dir, &options);
+  common.endpoints = options.endpoints;
+  common.tls = options.tls;
+  return status;
+}
 
 void DeclareService(CLI::App& app, ServiceArgs& args) {
   const auto check = [](const std::string& text) -> std::string {
@@ -231,7 +231,9 @@ void DeclareService(CLI::App& app, ServiceArgs& args) {
 }
 
 bool ApplyServiceDir(const CLI::App& app, const ServiceArgs& args, Common& common) {
-  if (args.login_dir.empty() && !app.got_subcommand("service")) return false;
+  const bool names_cluster =
+      app.got_subcommand("service") || LoginOfRevoke(app) == RevokeLogin::kOfDirectory;
+  if (args.login_dir.empty() && !names_cluster) return false;
   const auto keep_if_typed = [&app](const char* name, auto& value) {
     if (std::ranges::count(app.parse_order(), app.get_option(name)) == 0) value.clear();
   };

@@ -18,6 +18,9 @@ struct ServiceArgs {
   std::vector<std::string> accounts = {};
 };
 
+// Takes the certificates from the directory of a client, and its endpoints unless there are some.
+absl::Status LogInFrom(const std::string& dir, Common& common);
+
 void DeclareService(CLI::App& app, ServiceArgs& args);
 // Call it after parsing. If the command line names a directory, that replaces the cluster and the
 // identity which the environment selects, and the result is true. Throws a CLI11 error.
