@@ -96,7 +96,7 @@ add_library(holdfast_server STATIC
   ui/cause_finder.cc ui/endpoint_coverage.cc ui/problem_summary.cc ui/store_usage.cc
   ui/client_census.cc ui/overview_service.cc ui/page_files.cc ui/shared_rounds.cc
   ui/deleted_live_keys.cc ui/write_status.cc ui/checkup.cc ui/client_diagnosis.cc ui/diagnosis.cc
-  request/client_access.cc request/slow_requests.cc
+  request/client_access.cc request/slow_requests.cc request/visibility.cc
   start/backup_reader.cc start/fatal.cc start/first_identity.cc start/force_new_cluster.cc
   start/identity.cc start/join.cc start/repair.cc start/restore_import.cc start/thread_policy.cc
   start/founding.cc

@@ -51,6 +51,12 @@ absl::Status ByAction(const CallerPermissions& permissions, const Message* reque
   return ChangesAlarm(request) ? permissions.CheckRoot() : permissions.CheckAuthenticated();
 }
 
+// A caller that does not expect a limited list would take it for the whole.
+absl::Status RootUnlessLimited(const CallerPermissions& permissions, const Message* request) {
+  return As<v1::ClientsRequest>(request).allow_limited() ? permissions.CheckUser()
+                                                         : permissions.CheckRoot();
+}
+
 absl::Status RootOrSelf(const CallerPermissions& permissions, const Message* request) {
   return permissions.CheckRootOrUser(As<etcdserverpb::AuthUserGetRequest>(request).name());
 }
@@ -77,7 +83,7 @@ constexpr RpcPermission kRpcPermissions[] = {
     {"/etcdserverpb.Watch/Watch", kServiceChecksKeys, CheckMode::kDeniedPerRequest},
     {"/holdfast.v1.Mirror/Load", ByPrefix},
     {"/holdfast.v1.Mirror/Report", AnyUser},
-    {"/holdfast.v1.Mirror/Clients", RootOnly},
+    {"/holdfast.v1.Mirror/Clients", RootUnlessLimited},
 
     {"/holdfast.v1.Changes/History", kServiceChecksKeys},
     {"/holdfast.v1.Changes/Diff", kServiceChecksKeys},
@@ -163,7 +169,8 @@ constexpr RpcPermission kRpcPermissions[] = {
 }  // namespace
 
 bool RpcPermission::IsAdminCall(const Message* request) const {
-  return check == RootOnly || (check == ByAction && ChangesAlarm(request));
+  return check == RootOnly || check == RootUnlessLimited ||
+         (check == ByAction && ChangesAlarm(request));
 }
 
 const RpcPermission* FindRpcPermission(std::string_view path) {

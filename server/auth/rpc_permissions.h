@@ -36,7 +36,7 @@ struct RpcPermission {
                         const google::protobuf::Message* request);
   CheckMode mode = CheckMode::kDefault;
 
-  // Returns true if only the root role may send this request.
+  // Returns true if only the root role may send this request, or get its whole response.
   bool IsAdminCall(const google::protobuf::Message* request) const;
 };
 

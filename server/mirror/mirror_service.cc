@@ -9,6 +9,7 @@
 #include "holdfast/client.pb.h"
 #include "server/mirror/approvals.h"
 #include "server/mirror/load_stream.h"
+#include "server/request/visibility.h"
 #include "wire/etcd/etcd_errors.h"
 #include "wire/grpc/service.h"
 
@@ -68,15 +69,18 @@ class MirrorServiceImpl : public MirrorService, public RpcService {
     if (!status.ok()) return FinishWith(context, ToGrpc(status));
     UnaryReactor* const reactor = context->DefaultReactor();
     // Megabytes of reports: not on the port's thread.
-    const absl::Status posted = listings_.Post([this, response, reactor] {
-      etcdserverpb::ResponseHeader* header = response->mutable_header();
-      header->set_cluster_id(host_.ids.cluster_id);
-      header->set_member_id(host_.ids.self.value);
-      header->set_raft_term(host_.node->status().term.value);
-      header->set_revision(host_.machine->applied_state().revision);
-      clients_.Fill(response);
-      reactor->Finish(grpc::Status::OK);
-    });
+    const absl::Status posted =
+        listings_.Post([this, response, reactor, caller = context->caller()] {
+          etcdserverpb::ResponseHeader* header = response->mutable_header();
+          header->set_cluster_id(host_.ids.cluster_id);
+          header->set_member_id(host_.ids.self.value);
+          header->set_raft_term(host_.node->status().term.value);
+          header->set_revision(host_.machine->applied_state().revision);
+          clients_.Fill(response);
+          const Visibility visibility(host_.admission->RightsOf(caller, *host_.machine));
+          if (visibility.is_limited()) *response = visibility.PartOf(*response);
+          reactor->Finish(grpc::Status::OK);
+        });
     if (!posted.ok()) reactor->Finish(ToGrpc(posted));
     return reactor;
   }

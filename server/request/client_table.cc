@@ -19,6 +19,9 @@ namespace {
 constexpr size_t kLinkBytesMax = 32;
 // What an entry takes beside its report.
 constexpr size_t kEntryBytes = 256;
+// The memory for the prefixes of a client that has gone, and what each takes beside its bytes.
+constexpr size_t kFormerPrefixesBytesMax = 1024;
+constexpr size_t kFormerPrefixBytes = 48;
 
 bool IsPrintable(std::string_view text) {
   return std::ranges::all_of(text, [](char c) { return c > ' ' && c < '\x7f'; });
@@ -87,6 +90,7 @@ absl::Status ClientTable::Take(v1::ReportRequest report, std::string_view peer) 
   if (report.endpoints_size() > kReportedEndpointsMax) report.clear_endpoints();
   for (auto& endpoint : *report.mutable_endpoints())
     CutText(endpoint.mutable_address(), kTextBytesMax);
+  report.clear_former_prefixes();
   report.DiscardUnknownFields();
   std::bitset<kPrefixesMax> watched;
   for (int i = 0; i < report.prefixes_size(); ++i)
@@ -141,6 +145,12 @@ void ClientTable::Remember(const Client& client, bool has_left) {
   former.report.set_name(client.report.name());
   former.report.set_leaving(has_left);
   former.report.set_disconnected(true);
+  size_t bytes = 0;
+  for (const v1::PrefixReport& mirror : client.report.prefixes()) {
+    bytes += kFormerPrefixBytes + mirror.prefix().size();
+    if (bytes > kFormerPrefixesBytesMax) break;
+    former.report.add_former_prefixes(mirror.prefix());
+  }
   former_.push_front(std::make_shared<Client>(std::move(former)));
 }
 

@@ -113,8 +113,9 @@ class ClientTable {
   mutable std::mutex mutex_;
   Clients clients_;                                            // under mutex_
   std::unordered_map<std::string, Clients::iterator> lookup_;  // under mutex_; by client id
-  Clients former_;    // under mutex_; with only the id and the name, and at most Options::clients
-  size_t bytes_ = 0;  // under mutex_
+  // Under mutex_; with only the id, the name and former_prefixes, and at most Options::clients.
+  Clients former_;
+  size_t bytes_ = 0;       // under mutex_
   uint64_t refusals_ = 0;  // under mutex_
 };
 

@@ -63,7 +63,8 @@ Problems FindUnguardedAccounts(const MemberContext& member,
                 fmt::format("one mistaken write can delete all accounts under {}", shown),
                 "Set the guard against a mass deletion",
                 base::ShellLine("holdfastctl rule limit", shown == prefix ? prefix : "PREFIX",
-                                fmt::format("--max-delete {}%", protocol::kAccountsDeletePercent))},
+                                fmt::format("--max-delete {}%", protocol::kAccountsDeletePercent)),
+                v1::Diagnosis::Problem::NONE, prefix},
                &problems);
   }
   return problems;

@@ -157,7 +157,8 @@ class MemberExaminer {
            "and the store has room, raise the limit with `rule limit`. This lists its latest "
            "writes",
            base::ShellLine("holdfastctl history", is_exact ? prefix : "PREFIX", ""),
-           is_exact ? v1::Diagnosis::Problem::PREFIX_WRITERS : v1::Diagnosis::Problem::NONE},
+           is_exact ? v1::Diagnosis::Problem::PREFIX_WRITERS : v1::Diagnosis::Problem::NONE,
+           UnescapedStartOf(prefix)},
           problems_);
     }
     for (const MetricSample& overdue : metrics_.Read("holdfast_rollout_overdue_seconds")) {
@@ -168,7 +169,8 @@ class MemberExaminer {
                               RoughDuration(absl::Seconds(overdue.value))),
                   "Provide what it waits for. Only if the change is not wanted, use `rollout "
                   "halt`. This shows its state",
-                  base::ShellLine("holdfastctl rollout status", prefix, "")},
+                  base::ShellLine("holdfastctl rollout status", prefix, ""),
+                  v1::Diagnosis::Problem::NONE, UnescapedStartOf(prefix)},
                  problems_);
     }
   }
@@ -176,6 +178,10 @@ class MemberExaminer {
  private:
   static std::string LabelOf(const MetricSample& sample) {
     return sample.labels.empty() ? "" : sample.labels.front().second;
+  }
+  // Whoever may read this start of a label may read all of the prefix that it stands for.
+  static std::string_view UnescapedStartOf(std::string_view label) {
+    return label.substr(0, label.find('\\'));
   }
   void Add(std::string_view kind, std::string_view text, std::string_view advice,
            std::string_view command,
@@ -241,6 +247,7 @@ v1::ReportRequest CommonPartOf(const v1::ReportRequest& report) {
   v1::ReportRequest common;
   common.set_name(report.name());
   *common.mutable_never_stale() = report.never_stale();
+  *common.mutable_former_prefixes() = report.former_prefixes();
   // Each client shuffles its endpoints.
   auto& endpoints = *common.mutable_endpoints() = report.endpoints();
   std::sort(endpoints.begin(), endpoints.end(),
@@ -260,6 +267,7 @@ v1::ReportRequest CommonPartOf(const v1::ReportRequest& report) {
 
 void AddClientsToCheckup(ClientTable& clients, absl::Duration now, v1::Checkup* checkup) {
   constexpr size_t kTagAndLengthBytes = 4;
+  checkup->set_names_prefixes(true);
   checkup->set_uptime_ms(absl::ToInt64Milliseconds(clients.uptime()));
   size_t bytes = checkup->ByteSizeLong();
   std::map<std::string, int> indexes;
@@ -287,11 +295,17 @@ void AddClientsToCheckup(ClientTable& clients, absl::Duration now, v1::Checkup* 
   });
   std::set<std::string> unreported;
   for (const auto& [prefix, peers] : AllMirrorWatches(clients)) {
+    v1::Checkup::Unreported mirrors;
     for (const auto& [peer, count] : peers) {
-      if (reporting_peers.contains(peer)) continue;
-      unreported.insert(prefix);
-      checkup->set_unreported(checkup->unreported() + count);
+      if (!reporting_peers.contains(peer)) mirrors.set_count(mirrors.count() + count);
     }
+    if (mirrors.count() == 0) continue;
+    unreported.insert(prefix);
+    checkup->set_unreported(checkup->unreported() + mirrors.count());
+    mirrors.set_prefix(prefix.substr(0, ClientTable::kPrefixBytesMax));
+    bytes += kTagAndLengthBytes + mirrors.ByteSizeLong();
+    bytes > kCensusBytesMax ? checkup->set_is_truncated(true)
+                            : checkup->mutable_unreported_by_prefix()->Add(std::move(mirrors));
   }
   clients.watches().Select([&](const std::string& prefix) { return unreported.contains(prefix); },
                            /*prompt=*/1, now);

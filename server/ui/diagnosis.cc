@@ -241,6 +241,14 @@ void LimitProblems(v1::Diagnosis* diagnosis) {
   }
 }
 
+void AddGapsOfLimitedView(const std::vector<v1::Checkup>& checkups, v1::Diagnosis* diagnosis) {
+  diagnosis->add_gaps(
+      "what needs the role root: the prefixes that you may not read entirely and their clients, "
+      "other users, the backups, and the members' settings, space and certificates");
+  if (!std::ranges::all_of(checkups, &v1::Checkup::names_prefixes))
+    diagnosis->add_gaps("limits, rollouts and new mirrors, as far as members of 1.0.0 know them");
+}
+
 }  // namespace
 
 void AddProblem(const Finding& finding, Problems* problems) {
@@ -251,6 +259,7 @@ void AddProblem(const Finding& finding, Problems* problems) {
   problem->set_advice(std::string(finding.advice));
   problem->set_command(std::string(finding.command));
   problem->set_cause(finding.cause);
+  if (finding.prefix.has_value()) problem->set_prefix(std::string(*finding.prefix));
 }
 
 void AddMemberProblem(const Finding& finding, Problems* problems) {
@@ -282,7 +291,8 @@ v1::Diagnosis Diagnose(const v1::OverviewResponse& overview,
   cluster.CheckRevocations(checkups);
   for (const v1::Checkup& checkup : checkups)
     diagnosis.mutable_problems()->MergeFrom(checkup.problems());
-  cluster.CheckBackup(checkups, &diagnosis);
+  options.is_limited ? AddGapsOfLimitedView(checkups, &diagnosis)
+                     : cluster.CheckBackup(checkups, &diagnosis);
   DiagnoseClients(checkups, cluster.TimeWithoutQuorum(), &diagnosis, overview);
   if (std::ssize(checkups) < overview.members_size())
     diagnosis.add_gaps("the members that do not respond, and their clients");

@@ -5,6 +5,7 @@
 
 #include <functional>
 #include <map>
+#include <optional>
 #include <string>
 #include <string_view>
 #include <vector>
@@ -28,6 +29,8 @@ inline constexpr absl::Duration kCertificateWarning = absl::Hours(14 * 24);
 struct Finding {
   std::string_view kind, subject, text, advice, command;
   v1::Diagnosis::Problem::Cause cause = v1::Diagnosis::Problem::NONE;
+  // As in Diagnosis.Problem. Without it, only root sees a problem that is part of a checkup.
+  std::optional<std::string_view> prefix = std::nullopt;
 };
 using Problems = google::protobuf::RepeatedPtrField<v1::Diagnosis::Problem>;
 void AddProblem(const Finding& finding, Problems* problems);
@@ -58,6 +61,8 @@ struct DiagnosisOptions {
   Platform platform = kSystemd;
   // Returns sentences about the cause of a problem, without the last period. It may be null.
   std::function<std::string(const v1::Diagnosis::Problem&)> find_cause = nullptr;
+  // The checkups have only what one user may see (server/request/visibility.h).
+  bool is_limited = false;
 };
 
 // The rest is pure, apart from `find_cause`.

@@ -57,7 +57,8 @@ void CheckMissingRates(const LimitRules& rules, Problems* problems) {
                 fmt::format("the limits of {} have no rate in bytes, so overwrites can erase the "
                             "recent history of all keys",
                             prefix),
-                "Set one", LimitCommand(rule.prefix(), "25%")},
+                "Set one", LimitCommand(rule.prefix(), "25%"), v1::Diagnosis::Problem::NONE,
+                rule.prefix()},
                problems);
   }
 }

@@ -12,6 +12,7 @@
 #include "base/strings.h"
 #include "base/version.h"
 #include "server/peers/peers.h"
+#include "server/request/visibility.h"
 #include "server/ui/accounts_checkup.h"
 #include "server/ui/deleted_live_keys.h"
 #include "server/ui/write_status.h"
@@ -75,6 +76,8 @@ void OverviewService::RegisterMetrics(MetricsRegistry* registry) {
 
 void OverviewService::Stop() {
   waits_.Stop();
+  limited_diagnoses_.Stop();
+  limited_clients_.Stop();
   scraped_diagnoses_.Stop();
   diagnoses_.Stop();
   with_clients_.Stop();
@@ -98,24 +101,46 @@ UnaryReactor* OverviewService::Get(CallContext* context, const v1::OverviewReque
     if (!posted.ok()) reactor->Finish(ToGrpc(posted));
     return reactor;
   }
-  // Requires root, as Mirror.Clients does. Client reports name prefixes, and the reason for a
-  // rejected update may quote a value.
-  const bool denied =
-      (request->with_clients() || request->diagnose()) &&
-      !member_.admission->RightsOf(context->caller(), *member_.machine).CheckRoot().ok();
+  UnaryReactor* const reactor = context->DefaultReactor();
+  const CallerPermissions caller = member_.admission->RightsOf(context->caller(), *member_.machine);
+  const bool denied = (request->with_clients() || request->diagnose()) && !caller.CheckRoot().ok();
+  if (denied && request->allow_limited() && caller.CheckUser().ok()) {
+    JoinLimitedRound(context->caller(), request->diagnose(), response, reactor);
+    return reactor;
+  }
   SharedRounds& rounds = denied                    ? without_clients_
                          : request->diagnose()     ? diagnoses_
                          : request->with_clients() ? with_clients_
                                                    : without_clients_;
-  UnaryReactor* const reactor = context->DefaultReactor();
-  rounds.Join([denied, response, reactor](const SharedRounds::Result& overview) {
-    if (overview.ok()) {
-      *response = *overview;
+  rounds.Join([denied, response, reactor](const SharedRounds::Result& survey) {
+    if (survey.ok()) {
+      *response = survey->overview;
       response->set_clients_denied(denied);
     }
-    reactor->Finish(ToGrpc(overview.status()));
+    reactor->Finish(ToGrpc(survey.status()));
   });
   return reactor;
+}
+
+void OverviewService::JoinLimitedRound(const Caller& caller, bool diagnose,
+                                       v1::OverviewResponse* response, UnaryReactor* reactor) {
+  SharedRounds& rounds = diagnose ? limited_diagnoses_ : limited_clients_;
+  rounds.Join([=, this](const SharedRounds::Result& survey) {
+    if (!survey.ok()) return reactor->Finish(ToGrpc(survey.status()));
+    const Visibility visibility(member_.admission->RightsOf(caller, *member_.machine));
+    *response = survey->overview;
+    response->set_limited(true);
+    response->clear_clients();
+    GroupClients(visibility.PartOf(survey->censuses), response);
+    if (diagnose) {
+      // It looks for no causes, because those name other prefixes and users.
+      DiagnosisOptions how = HowToDiagnose();
+      how.is_limited = true;
+      *response->mutable_diagnosis() =
+          Diagnose(*response, visibility.PartOf(survey->checkups), how);
+    }
+    reactor->Finish(grpc::Status::OK);
+  });
 }
 
 absl::Status OverviewService::CollectWriteStatus(const Caller& caller, const v1::WriteQuery& query,
@@ -187,36 +212,49 @@ SharedRounds::Result OverviewService::CollectOverview(bool with_clients) {
   FillAlarms(member_.machine->alarms(), &overview);
   FillClusterHeader(member_.ids, status.term, overview.mutable_header());
   overview.mutable_header()->set_revision(member_.machine->applied_state().revision);
-  return overview;
+  return Survey{std::move(overview), std::move(censuses)};
 }
 
-SharedRounds::Result OverviewService::CollectDiagnosis(bool with_causes) {
-  SharedRounds::Result overview;
+SharedRounds::Result OverviewService::CollectCheckups() {
+  SharedRounds::Result survey;
   std::vector<v1::Checkup> checkups;
   auto replies = waits_.Await<absl::StatusOr<Peers::Replies<v1::Checkup>>>([&](auto on_replies) {
     member_.peers->AskAll(kAskCheckup, v1::CheckupRequest(), kQueryTimeout, on_replies);
     checkups.push_back(TakeCheckup(member_, *metrics_, *options_.client_table, options_.setup));
-    overview = CollectOverview(/*with_clients=*/false);
+    survey = CollectOverview(/*with_clients=*/false);
   });
   if (!replies.ok()) return replies.status();
-  if (!overview.ok()) return overview;
+  if (!survey.ok()) return survey;
   for (auto& [id, checkup] : *replies) {
     if (checkup.ok()) checkups.push_back(*std::move(checkup));
   }
   // Only this member has the reports of all clients.
   checkups.front().mutable_problems()->MergeFrom(FindUnguardedAccounts(member_, checkups));
+  survey->checkups = std::move(checkups);
+  return survey;
+}
+
+DiagnosisOptions OverviewService::HowToDiagnose() const {
   const raft::NodeStatus status = member_.node->status();
   DiagnosisOptions how = {.platform = options_.setup.platform};
-  if (with_causes) how.find_cause = std::bind_front(&CauseFinder::Find, &causes_);
   for (const auto& [joiner, replaced] : status.membership->promotions)
     how.successors[replaced.value] = joiner.value;
-  *overview->mutable_diagnosis() = Diagnose(*overview, checkups, how);
+  return how;
+}
+
+SharedRounds::Result OverviewService::CollectDiagnosis(bool with_causes) {
+  SharedRounds::Result survey = CollectCheckups();
+  if (!survey.ok()) return survey;
+  DiagnosisOptions how = HowToDiagnose();
+  if (with_causes) how.find_cause = std::bind_front(&CauseFinder::Find, &causes_);
+  v1::OverviewResponse& overview = survey->overview;
+  *overview.mutable_diagnosis() = Diagnose(overview, survey->checkups, how);
   std::map<std::string, double> counts;
-  for (const auto& problem : overview->diagnosis().problems()) ++counts[problem.kind()];
+  for (const auto& problem : overview.diagnosis().problems()) ++counts[problem.kind()];
   const std::lock_guard lock(mutex_);
   problem_counts_.resize(1);  // The series without a kind is always 0.
   for (const auto& [kind, count] : counts) problem_counts_.push_back({{{"kind", kind}}, count});
-  return overview;
+  return survey;
 }
 
 v1::MemberOverview OverviewService::Describe(NodeId id, const raft::Membership& membership) const {

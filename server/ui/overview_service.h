@@ -44,7 +44,7 @@ class OverviewService : public Component, public RpcService {
   static constexpr absl::Duration kQueryTimeout = absl::Seconds(1);
   // The minimum time between the starts of two rounds of queries. Concurrent calls share a round.
   static constexpr absl::Duration kRoundSpacing = absl::Milliseconds(100);
-  // Each other member has at most two queries in flight, plus those that it has abandoned.
+  // Each other member has a few queries in flight, plus those that it has abandoned.
   static constexpr size_t kWaitingQueriesMax = 256;
   // Every write of holdfastctl waits this long for an unreachable member.
   static constexpr absl::Duration kQuickQueryTimeout = absl::Milliseconds(200);
@@ -74,10 +74,15 @@ class OverviewService : public Component, public RpcService {
  private:
   UnaryReactor* Get(CallContext* context, const v1::OverviewRequest* request,
                     v1::OverviewResponse* response);
-  // These four functions block.
+  // Responds to a user without the role root.
+  void JoinLimitedRound(const Caller& caller, bool diagnose, v1::OverviewResponse* response,
+                        UnaryReactor* reactor);
+  DiagnosisOptions HowToDiagnose() const;
+  // These five functions block.
   absl::Status CollectWriteStatus(const Caller& caller, const v1::WriteQuery& query,
                                   v1::WriteStatus* result);
   SharedRounds::Result CollectOverview(bool with_clients);
+  SharedRounds::Result CollectCheckups();
   SharedRounds::Result CollectDiagnosis(bool with_causes);
   raft::v1::GlanceReply LocalStatus(bool with_clients) const;
 
@@ -105,6 +110,11 @@ class OverviewService : public Component, public RpcService {
                           [this] { return CollectDiagnosis(true); }};
   SharedRounds scraped_diagnoses_{member_.runtime, kRoundSpacing,
                                   [this] { return CollectDiagnosis(false); }};
+  // Each caller of these gets its own part of the result. That work must not delay root.
+  SharedRounds limited_clients_{member_.runtime, kRoundSpacing,
+                                [this] { return CollectOverview(true); }};
+  SharedRounds limited_diagnoses_{member_.runtime, kRoundSpacing,
+                                  [this] { return CollectCheckups(); }};
 };
 
 }  // namespace holdfast::server

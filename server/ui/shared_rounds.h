@@ -16,13 +16,21 @@
 #include "absl/time/time.h"
 #include "base/timer.h"
 #include "holdfast/overview.pb.h"
+#include "holdfast/raft.pb.h"
 
 namespace holdfast::server {
+
+// The result of a round: the overview, and what the members have sent for its clients or diagnosis.
+struct Survey {
+  v1::OverviewResponse overview;
+  std::vector<raft::v1::ClientCensus> censuses = {};
+  std::vector<v1::Checkup> checkups = {};
+};
 
 class SharedRounds {
  public:
   static constexpr size_t kWaitingMax = 256;
-  using Result = absl::StatusOr<v1::OverviewResponse>;
+  using Result = absl::StatusOr<Survey>;
   using Done = std::function<void(const Result&)>;
 
   // `spacing` is the minimum time from the start of one round to the start of the next. `round`

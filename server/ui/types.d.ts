@@ -87,7 +87,7 @@ interface Overview extends Reply {
     summary?: {kind: string, text: string, advice: string, command?: string}[],
     outlook?: {survives: string, ended_by?: string, text: string}[], gaps?: string[],
   },
-  clients_cut?: boolean, clients_denied?: boolean,
+  clients_cut?: boolean, clients_denied?: boolean, limited?: boolean,
 }
 
 /** The metadata of a revision: who made the change, when and why. */

@@ -223,8 +223,8 @@ class Logins(Base):
         self.write("token", self.ctl(f"{ROOT} auth token").encode())
         self.write("cut", (self.folder / "token").read_bytes()[:-5])
         users = ("get app/k", "put app/k v", "del app/x", "txn", "status", "endpoint health", "member list",
-                 "auth whoami")
-        roots = ("put k v", "clients", f"move-leader {leader}", "snapshot save file", "snapshot save -", "backup dir",
+                 "auth whoami", "clients")
+        roots = ("put k v", f"move-leader {leader}", "snapshot save file", "snapshot save -", "backup dir",
                  "user list", "role add r", f"member add b --learner --peer-urls http://{self.address()}")
         for line in (*users, *roots, "watch k"):
             with self.subTest(line):

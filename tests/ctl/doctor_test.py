@@ -411,7 +411,7 @@ class Clients(Doctor):
         self.sound()
         self.enable()
         self.login = ROOT
-        self.assertIn("role root", self.ctl(f"{ANN} doctor", REFUSED))
+        self.assertIn("role root", self.ctl(f"{ANN} doctor"))
         self.ctl("--user ann:typo get app/k", REFUSED)
         self.ctl(f"{ROOT} role grant-permission app read /c/ --prefix")
         self.names()

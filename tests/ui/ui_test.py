@@ -679,7 +679,9 @@ class RejectedChanges(CheckedPages):
         tab.sees("rejected: permission denied", "dialog")
         tab.click("Preview again")
         tab.sees("The preview failed: permission denied", "dialog")
-        tab.sees("Only users with the root role", "#clients")
+        tab.sees("limited to the prefixes that you may read", "#clients")
+        tab.sees("too many deletions", "#clients")
+        tab.sees("limited to what your permissions cover", "#problems")
         self.assertIsNone(member.value("/c/9", root))
 
 
@@ -776,7 +778,7 @@ class Outage(CheckedPages):
         tab.sees("authentication failed", "#login")
         tab.click("User")
         self.log_in("deploy")
-        tab.sees("Only users with the root role", "#clients")
+        tab.sees("No mirror that you may see", "#clients")
         self.assertEqual(tab.js("[document.cookie, localStorage.length]"), ["", 0])
         tab.click("Keys")
         tab.sees("permission to read only these keys", "#keys")

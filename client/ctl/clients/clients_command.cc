@@ -27,13 +27,19 @@ using Reporter = v1::ClientsResponse::Client;
 absl::StatusOr<v1::ClientsResponse> AskOne(const std::string& text, const Common& common) {
   const auto endpoint = EndpointOf(text, common.tls);
   if (!endpoint.ok()) return endpoint.status();
+  v1::ClientsRequest request;
+  request.set_allow_limited(true);
   v1::ClientsResponse response;
   const absl::Status status =
       AskEndpoint(common, *endpoint, common.timeout, [&](const auto& channel, auto* context) {
-        return v1::Mirror::NewStub(channel)->Clients(context, {}, &response);
+        return v1::Mirror::NewStub(channel)->Clients(context, request, &response);
       });
   if (absl::IsUnimplemented(status)) {
     return absl::UnimplementedError("it keeps no list of clients: it is etcd");
+  }
+  if (absl::IsPermissionDenied(status)) {
+    return absl::PermissionDeniedError(fmt::format(
+        "{} (this needs a user, and at a member of 1.0.0 the role root)", base::Message(status)));
   }
   if (!status.ok()) return status;
   return response;
@@ -137,9 +143,11 @@ std::vector<Reporter> MergeClients(const std::vector<EndpointClients>& all) {
 ExitCode Clients(const Common& common, Io io) {
   const std::vector<EndpointClients> all = AskClients(common);
   size_t answered = 0;
+  bool is_limited = false;
   for (const EndpointClients& one : all) {
     if (one.response.ok()) {
       ++answered;
+      is_limited = is_limited || one.response->limited();
     } else {
       io.err << fmt::format("holdfastctl: {}: {}\n", one.endpoint,
                             base::Message(one.response.status()));
@@ -153,8 +161,13 @@ ExitCode Clients(const Common& common, Io io) {
     return kUnavailable;
   }
   const std::vector<Reporter> clients = MergeClients(all);
+  if (is_limited) {
+    io.err << "holdfastctl: this list is limited to the prefixes that you may read entirely. The "
+              "role root sees all clients\n";
+  }
   if (common.json) {
     json out = {{"clients", json::array()}};
+    if (is_limited) out["limited"] = true;
     for (const Reporter& client : clients) out["clients"].push_back(ToJson(client));
     io.out << out.dump(-1, ' ', false, json::error_handler_t::replace) << "\n" << std::flush;
     return kOk;

@@ -23,11 +23,16 @@ constexpr std::chrono::milliseconds kWaitForReports{500};
 
 using Diagnosed = absl::StatusOr<v1::OverviewResponse>;
 
+absl::Status NoDiagnosisError() {
+  return absl::PermissionDeniedError("doctor needs a user, and at a member of 1.0.0 the role root");
+}
+
 Diagnosed DiagnoseAt(const std::string& text, const Common& common) {
   const auto endpoint = EndpointOf(text, common.tls);
   if (!endpoint.ok()) return endpoint.status();
   v1::OverviewRequest request;
   request.set_diagnose(true);
+  request.set_allow_limited(true);
   for (int waits = 0;; ++waits) {
     v1::OverviewResponse overview;
     const absl::Status status =
@@ -37,7 +42,7 @@ Diagnosed DiagnoseAt(const std::string& text, const Common& common) {
     if (absl::IsUnimplemented(status))
       return absl::UnimplementedError("it is etcd, and doctor needs a member of Holdfast");
     if (!status.ok()) return status;
-    if (overview.clients_denied()) return absl::PermissionDeniedError("doctor needs the role root");
+    if (overview.clients_denied()) return NoDiagnosisError();
     if (overview.diagnosis().unreported() == 0 || waits == kWaitsForReports) return overview;
     std::this_thread::sleep_for(kWaitForReports);
   }
@@ -55,12 +60,13 @@ void AddOwnProblem(const v1::Diagnosis::Problem& problem, v1::Diagnosis& diagnos
 }
 
 // Adds what only the caller can see: an endpoint that is of no use to it, although the members
-// have not reported that one as down or paused.
+// have not reported that one as down or paused. A member that only withholds its diagnosis works.
 void CheckEndpoint(const std::string& endpoint, const Diagnosed& response,
                    v1::OverviewResponse& best) {
   if (response.ok()
           ? response->header().cluster_id() == best.header().cluster_id()
           : absl::IsUnimplemented(response.status()) || IsPausedMember(response.status()) ||
+                response.status() == NoDiagnosisError() ||
                 MembersReached(best) < best.members_size())
     return;
   v1::Diagnosis::Problem problem;
@@ -100,7 +106,7 @@ v1::Diagnosis DiagnosisWithoutMembers() {
   return diagnosis;
 }
 
-std::string DiagnosisJson(const v1::Diagnosis& diagnosis) {
+std::string DiagnosisJson(const v1::Diagnosis& diagnosis, bool is_limited = false) {
   using nlohmann::json;
   json all = {{"problems", json::array()}, {"outlook", json::array()}, {"gaps", json::array()}};
   for (const auto& one : diagnosis.problems()) {
@@ -120,11 +126,14 @@ std::string DiagnosisJson(const v1::Diagnosis& diagnosis) {
     if (one.survives() == "limited") all["outlook"].back()["seconds"] = one.seconds();
   }
   for (const std::string& gap : diagnosis.gaps()) all["gaps"].push_back(gap);
+  if (is_limited) all["limited"] = true;
   return all.dump(-1, ' ', false, json::error_handler_t::replace) + "\n";
 }
 
-std::string DiagnosisText(const v1::Diagnosis& diagnosis) {
-  std::string text = diagnosis.problems().empty() ? "No problems found.\n" : "";
+std::string DiagnosisText(const v1::Diagnosis& diagnosis, bool is_limited) {
+  std::string text = is_limited ? "This report is limited to what your permissions cover.\n" : "";
+  if (diagnosis.problems().empty())
+    text += is_limited ? "That part has no problems.\n" : "No problems found.\n";
   for (const auto& one : diagnosis.summary()) {
     text += fmt::format("{}: {}. {}{}\n", one.kind(), one.text(), one.advice(),
                         one.command().empty() ? "." : ": " + one.command());
@@ -136,13 +145,13 @@ std::string DiagnosisText(const v1::Diagnosis& diagnosis) {
   return text;
 }
 
-ExitCode PrintDiagnosis(v1::Diagnosis diagnosis, const Common& common, Io io) {
+ExitCode PrintDiagnosis(v1::Diagnosis diagnosis, bool is_limited, const Common& common, Io io) {
   constexpr std::string_view kProgram = "holdfastctl";
   for (auto& one : *(common.json ? diagnosis.mutable_problems() : diagnosis.mutable_summary())) {
     if (one.command().starts_with(kProgram))
       one.mutable_command()->replace(0, kProgram.size(), common.program);
   }
-  io.out << (common.json ? DiagnosisJson : DiagnosisText)(diagnosis);
+  io.out << (common.json ? DiagnosisJson : DiagnosisText)(diagnosis, is_limited);
   return diagnosis.problems().empty() ? kOk : kHasProblems;
 }
 
@@ -160,7 +169,7 @@ ExitCode RunDoctor(const Common& common, Io io) {
   if (v1::Diagnosis pauses; !best.ok()) {
     for (size_t i = 0; i < count; ++i) CheckPause(common.endpoints[i], responses[i], pauses);
     pauses.add_gaps("the other members and all clients, because no other endpoint has responded");
-    if (!pauses.problems().empty()) return PrintDiagnosis(pauses, common, io);
+    if (!pauses.problems().empty()) return PrintDiagnosis(pauses, /*is_limited=*/false, common, io);
   }
   ExitCode failure = kUnavailable;
   for (size_t i = 0; i < count; ++i) {
@@ -179,7 +188,7 @@ ExitCode RunDoctor(const Common& common, Io io) {
     if (common.json) io.out << DiagnosisJson(DiagnosisWithoutMembers());
     return failure;
   }
-  return PrintDiagnosis(best->diagnosis(), common, io);
+  return PrintDiagnosis(best->diagnosis(), best->limited(), common, io);
 }
 
 }  // namespace holdfast::ctl

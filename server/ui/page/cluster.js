@@ -90,12 +90,14 @@ function limitsCard(limited) {
 function doctorCards(doctor) {
   if (!doctor.data?.diagnosis) return null;
   const {summary, outlook, gaps} = doctor.data.diagnosis;
+  const {limited} = doctor.data;
   return [
     card('problems', h('h2.grow', 'Problems'), doctor.statusLine(),
+      limited && h('p.dim', 'This report is limited to what your permissions cover.'),
       summary?.map(one => h('p', h('b.warn', text(one.kind), ': '),
         text(`${one.text}. ${one.advice}`),
         one.command ? [': ', h('code', text(one.command))] : '.')) ??
-        h('p.good', 'No problems found.'),
+        (limited ? h('p', 'That part has no problems.') : h('p.good', 'No problems found.')),
       gaps?.map(gap => h('p.dim', text(`Not examined: ${gap}.`)))),
     card('outlook', h('h2.grow', 'If all members failed now'),
       outlook?.map(one =>
@@ -122,8 +124,11 @@ function clusterCards(progress, doctor) {
     card('clients', [h('h2.grow', 'Clients'), h('small', 'as reported by their mirrors')],
       clients ? table(['Name', 'Prefix', 'Connection', 'Serving revision', 'Rejected', 'Actions'],
         clients.map(clientRow)) :
-        h('p.dim', data.clients_denied ? 'Only users with the root role can see clients.' :
-          'No mirror has reported in the last two minutes.'),
+        h('p.dim', data.clients_denied ? 'Log in as a user to see clients.' :
+          `No mirror ${data.limited ? 'that you may see ' : ''}has reported in the last two ` +
+          'minutes.'),
+      data.limited &&
+        h('p.dim', 'This list is limited to the prefixes that you may read entirely.'),
       data.clients_cut && h('p.dim', 'This list is incomplete. Run holdfastctl clients for all.')),
   ];
 }
@@ -133,7 +138,7 @@ export function clusterView() {
   /** @type {Source<RolloutStatus>} */
   const progress = new Source('holdfast/rollout/status', {serializable: true, limits: true});
   /** @type {Source<Overview>} */
-  const doctor = new Source('holdfast/overview', {diagnose: true});
+  const doctor = new Source('holdfast/overview', {diagnose: true, allow_limited: true});
   return {
     tab: 'Cluster',
     refresh: force => [progress, doctor].forEach(source => source.load(force)),

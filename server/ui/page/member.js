@@ -8,7 +8,7 @@ const clusterSources = () => ({
   /** @type {Source<WhoAmI>} */
   who: new Source('holdfast/whoami', {with_readable: true}),
   /** @type {Source<Overview>} */
-  overview: new Source('holdfast/overview', {with_clients: true}),
+  overview: new Source('holdfast/overview', {with_clients: true, allow_limited: true}),
   /** @type {Source<Repairs>} */
   repairs: new Source('holdfast/change/repairs'),
 });

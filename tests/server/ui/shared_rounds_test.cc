@@ -23,7 +23,7 @@ class SharedRoundsTest : public ::testing::Test {
     may_end_.WaitForNotification();
     v1::OverviewResponse overview;
     overview.mutable_header()->set_revision(number);
-    return overview;
+    return Survey{overview};
   }
   static std::future<SharedRounds::Result> Join(SharedRounds& rounds) {
     const auto promise = std::make_shared<std::promise<SharedRounds::Result>>();
@@ -44,8 +44,8 @@ TEST_F(SharedRoundsTest, CallersShareTheRunningRoundAndLaterOnesGetANewOne) {
   while (callers.size() < SharedRounds::kWaitingMax) callers.push_back(Join(rounds));
   EXPECT_EQ(Join(rounds).get().status(), ErrTooManyRequests());
   may_end_.Notify();
-  for (auto& caller : callers) EXPECT_EQ(caller.get().value().header().revision(), 1);
-  EXPECT_EQ(Join(rounds).get().value().header().revision(), 2);
+  for (auto& caller : callers) EXPECT_EQ(caller.get().value().overview.header().revision(), 1);
+  EXPECT_EQ(Join(rounds).get().value().overview.header().revision(), 2);
 }
 
 TEST_F(SharedRoundsTest, TheNextRoundWaitsForTheIntervalButStopDoesNot) {
