@@ -39,6 +39,7 @@ add_library(holdfast_client STATIC
   call/send_queue.cc call/server_check.cc call/session.cc call/session_exit.cc
   call/steady_timers.cc call/try_table.cc call/wire.cc
   call/address_keeper.cc call/endpoint_monitor.cc reach/address_file.cc reach/probe_record.cc reach/seen_stores.cc
+  call/member_follower.cc reach/known_members.cc reach/learned_endpoints.cc reach/members_file.cc
   disk/cache_directory.cc disk/disk_file.cc disk/disk_keeper.cc
   disk/generation_file.cc disk/last_good.cc disk/cache_reader.cc mirror/cache_endpoints.cc
   mirror/endpoint_aliases.cc

@@ -3,6 +3,7 @@
 #include <utility>
 
 #include "base/rng.h"
+#include "client/common/fixed_endpoints.h"
 #include "client/common/fork_support.h"
 #include "client/common/process.h"
 #include "client/disk/machine_clock.h"
@@ -12,7 +13,10 @@
 namespace holdfast::internal {
 
 absl::Status Engine::OpenMirrors(const ClientOptions& options, MirrorHosting hosting) {
-  if (options.prefixes.empty()) return absl::OkStatus();
+  if (options.prefixes.empty()) {
+    dispatcher_.FollowMembers(/*has_mirrors=*/false);
+    return absl::OkStatus();
+  }
   scheduler_ = std::make_shared<ThreadScheduler>();
   auto log = [logs = std::map<const MirrorImpl*, MirrorLog>(), scheduler = scheduler_,
               has_observer = options.observer != nullptr](const MirrorImpl& mirror,
@@ -21,7 +25,7 @@ absl::Status Engine::OpenMirrors(const ClientOptions& options, MirrorHosting hos
   };
   mirrors_ = std::make_shared<MirrorSet>(
       MirrorSet::Options{
-          .endpoints = dispatcher_.endpoints(),
+          .endpoints = dispatcher_.endpoints().configured(),
           .prefixes = options.prefixes,
           .disk_dir = options.disk_dir.empty() ? DefaultCacheDir() : options.disk_dir,
           .handle_termination = options.handle_termination,
@@ -35,6 +39,7 @@ absl::Status Engine::OpenMirrors(const ClientOptions& options, MirrorHosting hos
           .monitor = &dispatcher_.monitor(),
           .first_endpoint =
               [this](absl::AnyInvocable<void(size_t) &&> then) {
+                dispatcher_.FollowMembers(/*has_mirrors=*/true);
                 dispatcher_.monitor().AfterFirstChoice([this, then = std::move(then)]() mutable {
                   std::move(then)(dispatcher_.router().InUse());
                 });
@@ -42,7 +47,8 @@ absl::Status Engine::OpenMirrors(const ClientOptions& options, MirrorHosting hos
           .hosting = std::move(hosting),
           .labels = options.labels,
           .stores = &dispatcher_.stores(),
-          .log = std::move(log)},
+          .log = std::move(log),
+          .endpoint_list = &dispatcher_.endpoints()},
       scheduler_, MakeGrpcUplinks(scheduler_));
   return mirrors_->Open();
 }
@@ -72,6 +78,13 @@ void Engine::Close() {
   if (mirrors_ != nullptr) mirrors_->Close();
   if (scheduler_ != nullptr) scheduler_->Stop();
   dispatcher_.Close();
+}
+
+absl::StatusOr<std::unique_ptr<Client>> OpenWithFixedEndpoints(ClientOptions options) {
+  Dispatcher::has_fixed_endpoints = true;
+  auto client = Client::Open(std::move(options));
+  Dispatcher::has_fixed_endpoints = false;
+  return client;
 }
 
 void SetConnected(Client& client, bool is_connected) {

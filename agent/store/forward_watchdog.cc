@@ -7,7 +7,7 @@ namespace holdfast::agent {
 
 ForwardWatchdog::Entry ForwardWatchdog::Add(size_t endpoint, Kind kind,
                                             std::function<void()> abandon) {
-  if (members_.size() == 1) return nullptr;  // There is no other member to try.
+  if (dispatcher_.endpoints().count() == 1) return nullptr;  // There is no other member to try.
   const std::lock_guard lock(mutex_);
   Calls& calls = kind == Kind::kWait ? members_[endpoint].waits : members_[endpoint].prompt;
   const auto added = calls.emplace_hint(

@@ -40,7 +40,7 @@ class ForwardWatchdog {
   // members. It must outlive this object, and its event loop must be stopped before this object is
   // destroyed.
   ForwardWatchdog(base::Runtime* runtime, internal::Dispatcher* dispatcher)
-      : runtime_(runtime), dispatcher_(*dispatcher), members_(dispatcher->endpoints().size()) {}
+      : runtime_(runtime), dispatcher_(*dispatcher), members_(internal::kEndpointsMax) {}
 
   // Add monitors a call for as long as the returned Entry lives. `endpoint` is the member's index
   // in the dispatcher's endpoints. `abandon` has to cancel the call. It runs at most once, possibly

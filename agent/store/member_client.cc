@@ -85,7 +85,7 @@ void MemberClient::FindConnection(Identity identity, OnConnection done,
 
 void MemberClient::FindMemberWithLeader(Identity identity, OnConnection done,
                                         internal::EndpointFlags excluded) {
-  const bool has_choice = dispatcher_.endpoints().size() > 1;
+  const bool has_choice = dispatcher_.endpoints().count() > 1;
   Begin(std::make_unique<Search>(Search{identity, std::move(done), excluded, has_choice}));
 }
 
@@ -113,9 +113,11 @@ void MemberClient::TryNext(std::unique_ptr<Search> search) {
     if (search->without_leader.has_value())
       return std::move(search->done)(*std::move(search->without_leader));
     std::vector<std::string> names;
-    for (size_t i = 0; i < dispatcher_.endpoints().size(); ++i) {
+    const std::vector<internal::Endpoint> endpoints = dispatcher_.endpoints().All();
+    for (size_t i = 0; i < endpoints.size(); ++i) {
+      if (endpoints[i].is_vacant()) continue;
       const std::string cause = dispatcher_.connections().Cause(i);
-      names.push_back(dispatcher_.endpoints()[i].name + (cause.empty() ? "" : " (" + cause + ")"));
+      names.push_back(endpoints[i].name + (cause.empty() ? "" : " (" + cause + ")"));
     }
     return std::move(search->done)(absl::UnavailableError(
         fmt::format("no member can be reached: {}", fmt::join(names, ", "))));

@@ -62,7 +62,7 @@ class MemberClient {
 
   // An established connection to a member.
   struct Connection {
-    // The member's index in the configured endpoints.
+    // The member's index in the dispatcher's endpoints.
     size_t endpoint = 0;
     std::shared_ptr<grpc::Channel> channel;
     internal::Logins::IssuedToken agent_token;  // Set only with Identity::kAgent.

@@ -3,7 +3,6 @@
 #include <algorithm>
 #include <utility>
 
-#include "absl/synchronization/notification.h"
 #include "base/proto_buffer.h"
 #include "base/steady.h"
 #include "client/call/channel.h"
@@ -41,27 +40,52 @@ bool NeedsDns(const Endpoint& endpoint) { return endpoint.address->host() != "lo
 AddressKeeper::AddressKeeper(const std::vector<Endpoint>& endpoints, EventLoop* loop,
                              std::string dir, Callbacks callbacks)
     : loop_(*loop), dir_(std::move(dir)), callbacks_(std::move(callbacks)) {
-  for (const Endpoint& endpoint : endpoints) {
-    if (endpoint.address == nullptr) continue;
-    addresses_.push_back(endpoint.address);
-    endpoint.address->SetListener([this] {
-      const absl::MutexLock lock(&mutex_);
-      Hurry();
-    });
-  }
+  for (const Endpoint& endpoint : endpoints) Listen(endpoint);
   const absl::MutexLock lock(&mutex_);
-  const absl::Duration now = base::SteadyNow();
-  for (const Endpoint& endpoint : endpoints) {
-    NamedEndpoint& name = names_.emplace_back();
-    name.endpoint = endpoint;
-    if (endpoint.address == nullptr) continue;
-    name.check_at = now;
-    name.successes = endpoint.address->state().successes;
-    if (!dir_.empty() && NeedsDns(endpoint)) name.known = ReadAddressFile(dir_, endpoint.name);
-  }
+  for (const Endpoint& endpoint : endpoints) names_.push_back(NewName(endpoint));
   if (addresses_.empty()) return;
-  first_wait_ends_at_ = now + kFirstAddressWaitMax;
+  first_wait_ends_at_ = base::SteadyNow() + kFirstAddressWaitMax;
   timer_ = loop_.After(absl::ZeroDuration(), [this] { OnTimer(); });
+}
+
+void AddressKeeper::Listen(const Endpoint& endpoint) {
+  if (endpoint.address == nullptr) return;
+  addresses_.push_back(endpoint.address);
+  endpoint.address->SetListener([this] {
+    const absl::MutexLock lock(&mutex_);
+    Hurry();
+  });
+}
+
+AddressKeeper::NamedEndpoint AddressKeeper::NewName(const Endpoint& endpoint) const {
+  NamedEndpoint name;
+  name.endpoint = endpoint;
+  if (endpoint.address == nullptr) return name;
+  name.check_at = base::SteadyNow();
+  name.successes = endpoint.address->state().successes;
+  if (!dir_.empty() && NeedsDns(endpoint)) name.known = ReadAddressFile(dir_, endpoint.name);
+  return name;
+}
+
+void AddressKeeper::SetLearned(size_t index, const Endpoint& endpoint) {
+  Listen(endpoint);
+  NamedEndpoint name = NewName(endpoint);
+  {
+    const absl::MutexLock lock(&mutex_);
+    if (index >= names_.size()) names_.resize(index + 1);
+    std::swap(name, names_[index]);
+    for (const Attempt* const attempt : {&name.by_name, &name.by_address}) {
+      if (attempt->rpc == nullptr) continue;
+      attempt->rpc->Cancel();
+      ++abandoned_rpcs_;
+    }
+    Hurry();
+    if (timer_ == nullptr && endpoint.address != nullptr)
+      timer_ = loop_.After(absl::ZeroDuration(), [this] { OnTimer(); });
+  }
+  if (name.endpoint.address == nullptr) return;
+  name.endpoint.address->SetListener(nullptr);
+  std::erase(addresses_, name.endpoint.address);
 }
 
 void AddressKeeper::Close() {
@@ -75,15 +99,12 @@ void AddressKeeper::Close() {
       if (name.by_name.rpc != nullptr) name.by_name.rpc->Cancel();
       if (name.by_address.rpc != nullptr) name.by_address.rpc->Cancel();
     }
-    while (timer_ != nullptr || std::ranges::any_of(names_, &NamedEndpoint::has_rpc))
+    while (timer_ != nullptr || abandoned_rpcs_ > 0 ||
+           std::ranges::any_of(names_, &NamedEndpoint::has_rpc))
       ended_.Wait(&mutex_);
     writer = std::move(writer_);
   }
-  if (writer == nullptr) return;
-  absl::Notification written;
-  writer->Post([&written] { written.Notify(); });
-  written.WaitForNotification();
-  writer->Stop();
+  if (writer != nullptr) writer->FinishAndStop();
 }
 
 void AddressKeeper::Check(size_t endpoint) {
@@ -164,6 +185,7 @@ absl::Duration AddressKeeper::EndOfFirstWait(absl::Duration now) {
   bool has_address = false;
   bool expects_address = false;
   for (const NamedEndpoint& name : names_) {
+    if (name.endpoint.is_vacant()) continue;
     const HostAddress* const address = name.endpoint.address.get();
     const auto state = address != nullptr ? std::optional(address->state()) : std::nullopt;
     if (!state.has_value() || !state->target.empty()) {
@@ -186,17 +208,22 @@ void AddressKeeper::StartAttempt(size_t endpoint, Route route, const std::string
 
 void AddressKeeper::SendRpc(size_t endpoint, Route route, Method method) {
   Attempt& attempt = names_[endpoint].attempt(route);
-  attempt.rpc =
-      Rpc::Start(&loop_, attempt.channel,
-                 {.method = method, .body = {}, .require_leader = true, .timeout = kRpcDeadline},
-                 [this, endpoint, route, method](RpcReply reply) {
-                   OnReply(endpoint, route, method, std::move(reply));
-                 });
+  attempt.rpc = Rpc::Start(
+      &loop_, attempt.channel,
+      {.method = method, .body = {}, .require_leader = true, .timeout = kRpcDeadline},
+      [this, endpoint, address = names_[endpoint].endpoint.address, route, method](RpcReply reply) {
+        OnReply(endpoint, address, route, method, std::move(reply));
+      });
 }
 
-void AddressKeeper::OnReply(size_t endpoint, Route route, Method method, RpcReply reply) {
+void AddressKeeper::OnReply(size_t endpoint, const std::shared_ptr<HostAddress>& address,
+                            Route route, Method method, RpcReply reply) {
   const std::optional<KnownAddress> found = IdentifyServer(method, reply);
   const absl::MutexLock lock(&mutex_);
+  if (names_[endpoint].endpoint.address != address) {
+    --abandoned_rpcs_;
+    return ended_.SignalAll();
+  }
   // AuthStatus needs no user, but it needs a leader, and etcd 3.4 lacks it. MemberList needs no
   // leader, but a Holdfast member with authentication enabled requires a user for it.
   if (!closed_ && !found.has_value() && reply.sent && method == Method::kAuthStatus) {

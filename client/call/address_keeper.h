@@ -61,6 +61,9 @@ class AddressKeeper {
   AddressKeeper(const std::vector<Endpoint>& endpoints, EventLoop* loop, std::string dir,
                 Callbacks callbacks);
 
+  // Adds, replaces or removes the learned endpoint with this index. Call it on the loop's thread,
+  // and before Close.
+  void SetLearned(size_t index, const Endpoint& endpoint);
   // Schedules an early check of the endpoint, because a connection to it has failed or is slow.
   void Check(size_t endpoint);
   // Waits for the RPCs of checks and for disk writes, but not for lookups. Call it once before the
@@ -93,7 +96,11 @@ class AddressKeeper {
   };
 
   void OnTimer();
-  void OnReply(size_t endpoint, Route route, Method method, RpcReply reply);
+  void Listen(const Endpoint& endpoint) ABSL_LOCKS_EXCLUDED(mutex_);
+  NamedEndpoint NewName(const Endpoint& endpoint) const;
+  // `address` tells whether the index still has the endpoint to which the RPC was sent.
+  void OnReply(size_t endpoint, const std::shared_ptr<HostAddress>& address, Route route,
+               Method method, RpcReply reply);
   // Has OnTimer run soon.
   void Hurry() ABSL_EXCLUSIVE_LOCKS_REQUIRED(mutex_);
   // Takes the next step of the endpoint's check, and returns when another one is due.
@@ -116,6 +123,8 @@ class AddressKeeper {
   absl::Mutex mutex_;
   absl::CondVar ended_;
   std::vector<NamedEndpoint> names_ ABSL_GUARDED_BY(mutex_);
+  // The cancelled RPCs to endpoints that have been forgotten.
+  int abandoned_rpcs_ ABSL_GUARDED_BY(mutex_) = 0;
   // Empty once the wait for the first addresses is over.
   std::optional<absl::Duration> first_wait_ends_at_ ABSL_GUARDED_BY(mutex_);
   // Writes the address files. It is started by the first change, and each check queues at most one

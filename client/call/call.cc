@@ -273,7 +273,7 @@ Call::MaybeVerdict Call::Pause(absl::Duration delay, GiveUpReason too_long) {
 absl::Duration Call::TryTimeout(absl::Duration left) const {
   // A write that was sent cannot be sent elsewhere, so there is nothing to save time for. Nor is
   // there with a single endpoint.
-  if (spec_.at_most_once() || dispatcher_->endpoints().size() == 1 || left <= kShortestTry)
+  if (spec_.at_most_once() || dispatcher_->endpoints().count() == 1 || left <= kShortestTry)
     return left;
   // Nobody was quick: passwords wait in a queue, and who leaves it begins at its end (Auth L4).
   if (spec_.is_login() && progress_.swept) return left / 2;
@@ -347,7 +347,7 @@ Call::Try& Call::StartTry(size_t endpoint, bool hedge, const Instant& now) {
 // The first read of one member's own data, if there is another member.
 void Call::ArmHedge() {
   if (!spec_.hedge || rung().linearizable || hedged_attempt_ != 0 ||
-      dispatcher_->endpoints().size() == 1) {
+      dispatcher_->endpoints().count() == 1) {
     return;
   }
   hedged_attempt_ = attempts_;
@@ -489,7 +489,7 @@ Call::MaybeVerdict Call::HandleNoLogin(const Try& of, const RpcReply& reply,
   Logins* const logins = dispatcher_->logins();
   if (logins == nullptr) {
     // The certificate may name a user that is younger than the batch stream.
-    const bool plain = dispatcher_->endpoints()[of.endpoint].tls == nullptr;
+    const bool plain = dispatcher_->endpoints().At(of.endpoint).tls == nullptr;
     if (plain || std::exchange(logged_in_again_, true)) return errors_.NoCredentials();
     next_endpoint_ = of.endpoint;
     return NextTry(Now());

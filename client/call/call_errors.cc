@@ -87,7 +87,7 @@ std::string DescribeConnectFailure(Dispatcher& dispatcher, size_t endpoint, cons
     return before.empty() ? message : fmt::format("{} ({})", message, before);
   }
   const std::optional<std::string> cause =
-      ExplainHandshake(dispatcher.endpoints()[endpoint], message);
+      ExplainHandshake(dispatcher.endpoints().At(endpoint), message);
   dispatcher.connections().SetCause(endpoint, cause.value_or(""));
   return cause.has_value() ? *cause : DescribeFailedAttempt(reply, timeout);
 }
@@ -96,7 +96,7 @@ std::string DescribeConnectFailure(Dispatcher& dispatcher, size_t endpoint, cons
 
 void CallErrors::OnAttemptFailed(size_t endpoint, Outcome outcome, bool sent,
                                  const std::string& message) {
-  log_.resize(dispatcher_.endpoints().size());
+  if (endpoint >= log_.size()) log_.resize(endpoint + 1);
   log_[endpoint].message = message;
   ++log_[endpoint].times;
   pushed_back_ = outcome == Outcome::kOverloaded;
@@ -123,14 +123,14 @@ void CallErrors::OnPushBack(absl::Duration retry_after) {
 
 std::string CallErrors::DescribeCall() const { return spec_.what.ToText(); }
 
-const std::string& CallErrors::NameOf(size_t endpoint) const {
-  return dispatcher_.endpoints()[endpoint].name;
+std::string CallErrors::NameOf(size_t endpoint) const {
+  return dispatcher_.endpoints().At(endpoint).name;
 }
 
 std::string CallErrors::DescribeAttempts() const {
   std::string out;
   std::string skipped;
-  for (size_t i = 0; i < dispatcher_.endpoints().size(); ++i) {
+  for (size_t i = 0; i < kEndpointsMax; ++i) {
     if (i >= log_.size() || log_[i].times == 0) {
       if (dispatcher_.monitor().IsUnresponsive(i))
         skipped += (skipped.empty() ? "" : ", ") + NameOf(i);

@@ -126,7 +126,7 @@ class CallErrors {
   };
 
   std::string DescribeCall() const;
-  const std::string& NameOf(size_t endpoint) const;
+  std::string NameOf(size_t endpoint) const;
   std::string DescribeAttempts() const;
   absl::Status OutcomeStillUnknown(std::string_view why) const;
 

@@ -35,17 +35,30 @@ bool Redial::Take(size_t endpoint, absl::Duration now) {
 }
 
 Connections::Connections(std::vector<Endpoint> endpoints, std::shared_ptr<const base::Clock> clock)
-    : endpoints_(std::move(endpoints)),
-      clock_(std::move(clock)),
+    : clock_(std::move(clock)),
+      endpoints_(std::move(endpoints)),
       redial_(endpoints_.size()),
       slots_(endpoints_.size()) {
   for (size_t i = 0; i < slots_.size(); ++i) {
     slots_[i] = NewSlot(i, /*patient=*/false);
+    if (endpoints_[i].tls != nullptr) uses_tls_ = true;
   }
+}
+
+void Connections::SetLearned(size_t index, const Endpoint& endpoint) {
+  const absl::MutexLock lock(&mutex_);
+  endpoints_.resize(std::max(endpoints_.size(), index + 1));
+  slots_.resize(endpoints_.size());
+  redial_.Resize(endpoints_.size());
+  endpoints_[index] = endpoint;
+  if (endpoint.tls != nullptr) uses_tls_ = true;
+  redial_.OnReached(index);
+  Renew(index, /*patient=*/false);
 }
 
 Connections::Slot Connections::NewSlot(size_t endpoint, bool patient) const {
   const Endpoint& to = endpoints_[endpoint];
+  if (to.is_vacant()) return {};
   Slot slot{.channel = nullptr, .patient = patient};
   if (to.tls != nullptr) slot.made_with = to.tls->Read().material;
   slot.channel = MakeChannel(to, patient ? Dialing::kPatiently : Dialing::kLessAndLess);
@@ -66,14 +79,16 @@ void Connections::Rest(size_t endpoint) {
 
 void Connections::TakeNewFiles(size_t endpoint) {
   const absl::Duration now = Now();
+  std::shared_ptr<TlsFiles> tls;
   {
     const absl::MutexLock lock(&mutex_);
     Slot& slot = slots_[endpoint];
-    if (now < slot.read_files_at) return;
+    if (now < slot.read_files_at || endpoints_[endpoint].tls == nullptr) return;
     slot.read_files_at = now + kReadFilesEvery;
     if (slot.channel->GetState(/*try_to_connect=*/false) == GRPC_CHANNEL_READY) return;
+    tls = endpoints_[endpoint].tls;
   }
-  const TlsFiles::State files = endpoints_[endpoint].tls->Read();
+  const TlsFiles::State files = tls->Read();
   const absl::MutexLock lock(&mutex_);
   if (files.material != slots_[endpoint].made_with) Renew(endpoint, /*patient=*/false);
 }
@@ -91,10 +106,10 @@ bool Connections::Rests(Slot& slot, absl::Duration now) {
 }
 
 std::shared_ptr<grpc::Channel> Connections::ForTry(size_t endpoint) {
-  if (endpoints_[endpoint].tls != nullptr) TakeNewFiles(endpoint);
+  if (uses_tls_.load(std::memory_order_relaxed)) TakeNewFiles(endpoint);
   absl::MutexLock lock(&mutex_);
   Slot& slot = slots_[endpoint];
-  if (!redial_.IsOut(endpoint)) return slot.channel;
+  if (!redial_.IsOut(endpoint) || slot.channel == nullptr) return slot.channel;
   const absl::Duration now = Now();
   const std::optional<absl::Duration> out = redial_.OutFor(endpoint, now);
   if (!out.has_value() || *out < Redial::kOwnFor || !Rests(slot, now)) return slot.channel;
@@ -125,7 +140,8 @@ void Connections::OnTry(size_t endpoint, bool reached) {
 void Connections::OnResponds(size_t endpoint) {
   const absl::MutexLock lock(&mutex_);
   redial_.OnReached(endpoint);
-  if (HasFailed(*slots_[endpoint].channel)) Renew(endpoint, /*patient=*/false);
+  const std::shared_ptr<grpc::Channel>& channel = slots_[endpoint].channel;
+  if (channel != nullptr && HasFailed(*channel)) Renew(endpoint, /*patient=*/false);
 }
 
 void Connections::Replace(size_t endpoint) {

@@ -14,6 +14,7 @@
 // Threads: all methods from any thread.
 #pragma once
 
+#include <atomic>
 #include <cstddef>
 #include <cstdint>
 #include <memory>
@@ -43,6 +44,7 @@ class Redial {
 
   explicit Redial(size_t endpoints) : out_since_(endpoints) {}
 
+  void Resize(size_t endpoints) { out_since_.resize(endpoints); }
   void OnReached(size_t endpoint) { out_since_[endpoint].reset(); }
   // True: it is out since now.
   bool OnUnreachable(size_t endpoint, absl::Duration now);
@@ -76,6 +78,8 @@ class Connections {
   void OnResponds(size_t endpoint);
   // The endpoint has another address. Calls that are under way keep the old channel.
   void Replace(size_t endpoint);
+  // Adds, replaces or removes the learned endpoint with this index. Tries to a vacant one fail.
+  void SetLearned(size_t index, const Endpoint& endpoint);
   // Why it could not be reached, for the tries that fail while it rests; empty: nothing to tell.
   void SetCause(size_t endpoint, std::string cause);
   std::string Cause(size_t endpoint) const;
@@ -85,8 +89,8 @@ class Connections {
 
  private:
   struct Slot {
-    std::shared_ptr<grpc::Channel> channel;
-    bool patient = false;  // Made for one attempt in a long outage.
+    std::shared_ptr<grpc::Channel> channel = nullptr;  // Null if the index is vacant.
+    bool patient = false;                              // Made for one attempt in a long outage.
     bool resting = false;  // Idle in place of a failed patient channel, until the outage ends.
     // Since when it was always found connecting.
     std::optional<absl::Duration> connecting_since = std::nullopt;
@@ -96,7 +100,7 @@ class Connections {
   };
 
   absl::Duration Now() const { return absl::Nanoseconds(clock_->Sample().boot_ns); }
-  Slot NewSlot(size_t endpoint, bool patient) const;
+  Slot NewSlot(size_t endpoint, bool patient) const ABSL_SHARED_LOCKS_REQUIRED(mutex_);
   void Renew(size_t endpoint, bool patient) ABSL_EXCLUSIVE_LOCKS_REQUIRED(mutex_);
   // Replaces a patient channel that has failed, so that gRPC does not try it again.
   void Rest(size_t endpoint) ABSL_EXCLUSIVE_LOCKS_REQUIRED(mutex_);
@@ -104,9 +108,10 @@ class Connections {
   // Whether a call would find no connection there, soon or at once.
   bool Rests(Slot& slot, absl::Duration now) ABSL_EXCLUSIVE_LOCKS_REQUIRED(mutex_);
 
-  const std::vector<Endpoint> endpoints_;
   const std::shared_ptr<const base::Clock> clock_;
+  std::atomic<bool> uses_tls_ = false;  // For any endpoint.
   mutable absl::Mutex mutex_;
+  std::vector<Endpoint> endpoints_ ABSL_GUARDED_BY(mutex_);
   Redial redial_ ABSL_GUARDED_BY(mutex_);
   std::vector<Slot> slots_ ABSL_GUARDED_BY(mutex_);
   uint64_t redials_ ABSL_GUARDED_BY(mutex_) = 0;

@@ -58,7 +58,7 @@ std::vector<Endpoint> Shuffled(const ClientOptions& options) {
   base::Rng rng(SeedOf(options));
   auto tls = std::make_shared<TlsFiles>(options.tls);
   if (Dispatcher::parent != nullptr) {
-    for (const Endpoint& one : Dispatcher::parent->endpoints()) {
+    for (const Endpoint& one : Dispatcher::parent->endpoints().configured()) {
       if (one.tls != nullptr) tls = one.tls;
     }
   }
@@ -154,10 +154,14 @@ std::string TlsMetrics(const TlsFiles::State& files) {
 
 }  // namespace
 
-Dispatcher::Network::Network(const Dispatcher& owner, const ClientOptions& options)
-    : connections(owner.endpoints_, owner.clock_),
-      router(owner.endpoints_.size(), owner.policy_, options.hedge, owner.clock_, SeedOf(options)),
-      monitor({.endpoints = owner.endpoints_,
+Dispatcher::Network::Network(Dispatcher& owner, const std::vector<Endpoint>& endpoints,
+                             const ClientOptions& options)
+    : connections(endpoints, owner.clock_),
+      router(endpoints.size(), owner.policy_, options.hedge, owner.clock_, SeedOf(options),
+             VacanciesOf(endpoints)),
+      follower(&owner, &loop, &owner.following_),
+      monitor({.endpoints = endpoints,
+               .configured = owner.endpoints_.configured().size(),
                .loop = &loop,
                .router = &router,
                .connections = &connections,
@@ -165,14 +169,17 @@ Dispatcher::Network::Network(const Dispatcher& owner, const ClientOptions& optio
                .clock = owner.clock_,
                .seed = SeedOf(options),
                .prefer_nearest = options.endpoint_choice == EndpointChoice::kNearest,
-               .address_dir = options.disk_dir}) {
-  for (size_t i = 0; options.batch_stream && i < owner.endpoints_.size(); ++i)
+               .address_dir = options.disk_dir,
+               .on_connection_lost = [this] { follower.OnConnectionLost(); }}) {
+  const size_t indexes =
+      owner.endpoints_.configured().size() + (owner.follows_members_ ? kLearnedUrlsMax : 0);
+  for (size_t i = 0; options.batch_stream && i < indexes; ++i)
     links.push_back(std::make_unique<ExchangeLink>(&loop));
 }
 
-std::unique_ptr<Dispatcher::Network> Dispatcher::MakeNetwork() const {
+std::unique_ptr<Dispatcher::Network> Dispatcher::MakeNetwork() {
   const SignalsBlocked blocked;
-  return std::make_unique<Network>(*this, network_options_);
+  return std::make_unique<Network>(*this, endpoints_.All(), network_options_);
 }
 
 Dispatcher::Dispatcher(const ClientOptions& options)
@@ -180,14 +187,24 @@ Dispatcher::Dispatcher(const ClientOptions& options)
       policy_(options.retry),
       max_clock_slow_(options.max_clock_slow),
       clock_(ClockOf(options)),
+      follows_members_(!has_fixed_endpoints),
       endpoints_(Shuffled(options)),
-      stores_(AddressDirOf(options), endpoints_.size()),
+      stores_(AddressDirOf(options), endpoints_.configured().size()),
+      following_(&endpoints_, &stores_, follows_members_ ? AddressDirOf(options) : "",
+                 SeedOf(options)),
       network_options_(NetworkOptionsOf(options)),
       network_(MakeNetwork()) {
   if (options.credentials.given()) {
     logins_ = std::make_unique<Logins>(this, options.credentials, SeedOf(options));
     if (parent != nullptr && parent->logins_ != nullptr) logins_->InheritSecret(*parent->logins_);
   }
+}
+
+void Dispatcher::FollowMembers(bool has_mirrors) {
+  // A unix socket is never advertised.
+  const auto is_socket = [](const Endpoint& one) { return one.target.starts_with("unix:"); };
+  if (follows_members_ && !std::ranges::all_of(endpoints_.configured(), is_socket))
+    network_->follower.Start(has_mirrors);
 }
 
 void Dispatcher::CancelCalls() {
@@ -205,6 +222,7 @@ void Dispatcher::Close() {
   CHECK_MSG(!network_->loop.OnLoopThread(),
             "a holdfast::Client was destroyed from one of its own callbacks");
   const SignalsBlocked blocked;
+  network_->follower.Close();
   {
     absl::MutexLock lock(&mutex_);
     closing_ = true;
@@ -233,8 +251,11 @@ void Dispatcher::Disconnect() {
 
 void Dispatcher::Reconnect() {
   network_ = MakeNetwork();
-  const absl::MutexLock lock(&mutex_);
-  closing_ = false;
+  {
+    const absl::MutexLock lock(&mutex_);
+    closing_ = false;
+  }
+  network_->follower.Resume();
 }
 
 bool Dispatcher::InOwnProcess() const { return ProcessGeneration() == process_; }
@@ -302,7 +323,7 @@ TryHandle Dispatcher::StartTry(size_t endpoint, const std::shared_ptr<grpc::Chan
 }
 
 TlsFiles* Dispatcher::tls() const {
-  for (const Endpoint& endpoint : endpoints_) {
+  for (const Endpoint& endpoint : endpoints_.configured()) {
     if (endpoint.tls != nullptr) return endpoint.tls.get();
   }
   return nullptr;
@@ -310,18 +331,21 @@ TlsFiles* Dispatcher::tls() const {
 
 void Dispatcher::DumpTo(std::string* out) {
   stats_.DumpTo(out);
-  for (size_t i = 0; i < endpoints_.size(); ++i) {
+  const std::vector<Endpoint> endpoints = endpoints_.All();
+  for (size_t i = 0; i < endpoints.size(); ++i) {
+    if (endpoints[i].is_vacant()) continue;
     const Router::EndpointView view = network_->router.View(i);
     const std::optional<absl::Duration> left_out = network_->connections.OutFor(i);
     *out += fmt::format(
-        "endpoint {}{}: {}{}{}{}\n", endpoints_[i].name, view.in_use ? " (in use)" : "",
+        "{}endpoint {}{}: {}{}{}{}\n", i < endpoints_.configured().size() ? "" : "learned ",
+        endpoints[i].name, view.in_use ? " (in use)" : "",
         left_out.has_value() ? fmt::format("unreachable for {}", Rounded(*left_out))
                              : (view.reachable ? "reachable" : "backing off"),
         view.reachable && view.quorum_suspect ? ", cut off from the quorum" : "",
         view.alone_for > absl::ZeroDuration()
             ? fmt::format(", asked this client to back off for {}", Rounded(view.alone_for))
             : "",
-        ProbeDump(network_->monitor, endpoints_[i], i));
+        ProbeDump(network_->monitor, endpoints[i], i));
     if (const std::string cause = network_->connections.Cause(i); !cause.empty())
       *out += "  " + cause + "\n";
   }
@@ -338,13 +362,15 @@ void Dispatcher::MetricsTo(std::string* out) {
   *out +=
       "# HELP holdfast_client_endpoint_up 1 if the last attempt reached the endpoint.\n"
       "# TYPE holdfast_client_endpoint_up gauge\n";
-  for (size_t i = 0; i < endpoints_.size(); ++i) {
+  const std::vector<Endpoint> endpoints = endpoints_.All();
+  for (size_t i = 0; i < endpoints.size(); ++i) {
+    if (endpoints[i].is_vacant()) continue;
     const bool up =
         !network_->connections.OutFor(i).has_value() && network_->router.View(i).reachable;
     *out += fmt::format("holdfast_client_endpoint_up{{endpoint=\"{}\"}} {}\n",
-                        base::EscapeForLabel(endpoints_[i].name), up ? 1 : 0);
+                        base::EscapeForLabel(endpoints[i].name), up ? 1 : 0);
   }
-  *out += RoundTripMetrics(network_->monitor, endpoints_);
+  *out += RoundTripMetrics(network_->monitor, endpoints);
   if (TlsFiles* const files = tls()) *out += TlsMetrics(files->Read());
   if (logins_ != nullptr) logins_->MetricsTo(out);
 }

@@ -19,8 +19,10 @@
 #include "client/call/exchange_link.h"
 #include "client/call/hedge_queue.h"
 #include "client/call/logins.h"
+#include "client/call/member_follower.h"
 #include "client/call/router.h"
 #include "client/config/endpoint.h"
+#include "client/reach/endpoint_list.h"
 #include "client/reach/seen_stores.h"
 #include "holdfast/options.h"
 
@@ -35,12 +37,17 @@ class Dispatcher {
   // one.
   // A worker that has dropped its privileges may be unable to read their files.
   static inline thread_local const Dispatcher* parent = nullptr;
+  // While this is set, a new dispatcher on this thread does not follow the members.
+  static inline thread_local bool has_fixed_endpoints = false;
   // REQUIRES: Close() was called.
   ~Dispatcher() = default;
 
   // Cancels every call, waits until every `done` has run, stops the thread. Once; REQUIRES: not on
   // the loop's thread.
   void Close();
+
+  // Begins to learn further endpoints from the members; see MemberFollower::Start. Call it once.
+  void FollowMembers(bool has_mirrors);
 
   // Cancels the calls that are in flight, and does not wait for them.
   void CancelCalls();
@@ -76,7 +83,7 @@ class Dispatcher {
   void Forget(const Call& call);
   EventLoop& loop() { return network_->loop; }
   Router& router() { return network_->router; }
-  const std::vector<Endpoint>& endpoints() const { return endpoints_; }
+  const EndpointList& endpoints() const { return endpoints_; }
   // `owner` is told exactly once, never inside this.
   TryHandle StartTry(size_t endpoint, const std::shared_ptr<grpc::Channel>& channel,
                      RpcRequest request, std::shared_ptr<TryOwner> owner, bool hedge);
@@ -91,18 +98,20 @@ class Dispatcher {
 
  private:
   struct Network {
-    Network(const Dispatcher& owner, const ClientOptions& options);
+    Network(Dispatcher& owner, const std::vector<Endpoint>& endpoints,
+            const ClientOptions& options);
 
     Connections connections;  // In the order of the endpoints.
     Router router;
     EventLoop loop;
     HedgeQueue hedges{&loop};
+    MemberFollower follower;  // Before the monitor, which calls it.
     EndpointMonitor monitor;
-    // By endpoint; none without ClientOptions::batch_stream.
+    // For each possible index; none without ClientOptions::batch_stream.
     std::vector<std::unique_ptr<ExchangeLink>> links;
   };
 
-  std::unique_ptr<Network> MakeNetwork() const;
+  std::unique_ptr<Network> MakeNetwork();
   // One timer looks after all slow calls, because nearly every call ends long before it is slow.
   void ArmSweep() ABSL_EXCLUSIVE_LOCKS_REQUIRED(mutex_);
   void Sweep();
@@ -111,8 +120,10 @@ class Dispatcher {
   const RetryPolicy policy_;
   const double max_clock_slow_;
   const std::shared_ptr<const base::Clock> clock_;
-  std::vector<Endpoint> endpoints_;  // shuffled
-  mutable SeenStores stores_;        // The monitor of each Network reports to it.
+  const bool follows_members_;
+  EndpointList endpoints_;  // shuffled
+  SeenStores stores_;       // The monitor of each Network reports to it.
+  MemberFollower::State following_;
   CallStats stats_;
   const ClientOptions network_options_;
   std::unique_ptr<Network> network_;  // Null while disconnected.

@@ -15,17 +15,26 @@ constexpr absl::Duration kPollIntervalWhileChoosing = absl::Milliseconds(5);
 constexpr absl::Duration kMonitorPollInterval = absl::Seconds(1);
 constexpr absl::Duration kLeaderCheckValidFor = absl::Seconds(3);
 
+ProbeRecord NewProbeRecord(const EndpointMonitor::Options& options, base::Rng* rng) {
+  const absl::Duration now = base::SteadyNow();
+  ProbeRecord record(options.configured, now, rng);
+  for (size_t i = options.configured; i < options.endpoints.size(); ++i)
+    record.SetLearned(i, !options.endpoints[i].is_vacant(), now);
+  return record;
+}
+
 }  // namespace
 
 EndpointMonitor::EndpointMonitor(Options options)
     : options_(std::move(options)),
-      last_response_ns_(options_.endpoints.size()),
-      member_ids_(options_.endpoints.size()),
+      count_(options_.endpoints.size() - VacanciesOf(options_.endpoints).count()),
+      sends_probes_(count_ > 1),
       resolving_(std::ranges::any_of(options_.endpoints,
                                      [](const Endpoint& one) { return one.address != nullptr; })),
       choosing_(resolving_ || (sends_probes() && options_.prefer_nearest)),
+      endpoints_(options_.endpoints),
       rng_(options_.seed),
-      record_(options_.endpoints.size(), base::SteadyNow(), &rng_),
+      record_(NewProbeRecord(options_, &rng_)),
       probe_channels_(options_.endpoints.size()),
       addresses_(options_.endpoints, options_.loop, options_.address_dir,
                  {.on_change = [this](size_t endpoint) { OnAddressChanged(endpoint); },
@@ -51,6 +60,44 @@ void EndpointMonitor::Close() {
   };
   while (timer_ != nullptr || std::ranges::any_of(probe_channels_, probing)) ended_.Wait(&mutex_);
   for (ProbeChannel& channel_state : probe_channels_) channel_state.channel = nullptr;
+}
+
+void EndpointMonitor::SetLearned(size_t index, const Endpoint& endpoint) {
+  addresses_.SetLearned(index, endpoint);
+  const absl::MutexLock lock(&mutex_);
+  endpoints_.resize(std::max(endpoints_.size(), index + 1));
+  probe_channels_.resize(endpoints_.size());
+  endpoints_[index] = endpoint;
+  count_ = endpoints_.size() - VacanciesOf(endpoints_).count();
+  sends_probes_ = true;
+  last_response_ns_[index] = 0;
+  member_ids_[index] = 0;
+  ProbeChannel& channel_state = probe_channels_[index];
+  channel_state.channel = nullptr;
+  channel_state.has_leader_until = -absl::InfiniteDuration();
+  channel_state.was_connected = false;
+  ++channel_state.replacements;
+  channel_state.moved = channel_state.probe != nullptr;
+  if (channel_state.moved) channel_state.probe->Cancel();
+  if (channel_state.leader_check != nullptr) channel_state.leader_check->Cancel();
+  record_.SetLearned(index, !endpoint.is_vacant(), base::SteadyNow());
+  options_.router->SetPresent(index, !endpoint.is_vacant());
+  Update();
+}
+
+std::optional<size_t> EndpointMonitor::BestToAsk(const EndpointFlags& asked) const {
+  const absl::MutexLock lock(&mutex_);
+  std::optional<size_t> best;
+  for (size_t i = 0; i < endpoints_.size(); ++i) {
+    if (asked[i] || endpoints_[i].is_vacant() || record_.HasFailed(i)) continue;
+    if (!best.has_value() || Distance(i) < Distance(*best)) best = i;
+  }
+  return best;
+}
+
+std::shared_ptr<grpc::Channel> EndpointMonitor::ProbeChannelTo(size_t endpoint) const {
+  const absl::MutexLock lock(&mutex_);
+  return probe_channels_[endpoint].channel;
 }
 
 void EndpointMonitor::AfterFirstChoice(absl::AnyInvocable<void() &&> then) {
@@ -101,16 +148,20 @@ void EndpointMonitor::OnNotConnected(size_t endpoint) {
 
 bool EndpointMonitor::ShouldAvoid(size_t endpoint) const {
   const EndpointFlags unresponsive(unresponsive_.load());
-  return unresponsive[endpoint] && unresponsive.count() < options_.endpoints.size();
+  return unresponsive[endpoint] && unresponsive.count() < count_;
 }
 
 bool EndpointMonitor::Responds(size_t endpoint) const {
   const absl::MutexLock lock(&mutex_);
-  return record_.Distance(endpoint) < options_.endpoints.size();
+  return record_.state(endpoint) == ProbeRecord::State::kResponds;
 }
 
+// A learned endpoint comes after the configured ones, but before any whose probes fail.
 size_t EndpointMonitor::Distance(size_t endpoint) const {
-  return options_.prefer_nearest ? record_.Distance(endpoint) : 0;
+  const size_t distance = options_.prefer_nearest ? record_.Distance(endpoint) : 0;
+  if (count_ == options_.configured) return distance;
+  const size_t tier = record_.HasFailed(endpoint) ? 2 : endpoint >= options_.configured ? 1 : 0;
+  return tier * (kEndpointsMax + 1) + distance;
 }
 
 size_t EndpointMonitor::AlternativeTo(size_t endpoint) const {
@@ -118,6 +169,7 @@ size_t EndpointMonitor::AlternativeTo(size_t endpoint) const {
   size_t best = endpoint;
   for (size_t step = 1; step < probe_channels_.size(); ++step) {
     const size_t other = (endpoint + step) % probe_channels_.size();
+    if (endpoints_[other].is_vacant()) continue;
     if (!IsUnresponsive(other) && (best == endpoint || Distance(other) < Distance(best)))
       best = other;
   }
@@ -131,7 +183,7 @@ std::optional<size_t> EndpointMonitor::FindNearer(size_t current) {
 }
 
 // A member that is partitioned from its leader still responds to probes. The check therefore uses
-// AuthStatus, which needs a leader but no permission.
+// AuthStatus, which needs a leader but no permission. A member of another store fails it too.
 std::optional<size_t> EndpointMonitor::NearerWithLeader(size_t current, absl::Duration now) {
   const std::optional<size_t> nearer = record_.FindNearer(current, now);
   if (!nearer.has_value()) return std::nullopt;
@@ -143,7 +195,8 @@ std::optional<size_t> EndpointMonitor::NearerWithLeader(size_t current, absl::Du
                                           {.method = Method::kAuthStatus,
                                            .body = {},
                                            .require_leader = true,
-                                           .timeout = kProbeDeadline},
+                                           .timeout = kProbeDeadline,
+                                           .stores = options_.stores},
                                           [this, endpoint = *nearer](const RpcReply& reply) {
                                             OnLeaderCheckEnd(endpoint, reply.status);
                                           });
@@ -163,8 +216,14 @@ void EndpointMonitor::OnLeaderCheckEnd(size_t endpoint, const grpc::Status& stat
 }
 
 uint64_t EndpointMonitor::AddressVersion(size_t endpoint) const {
-  const std::shared_ptr<HostAddress>& address = options_.endpoints[endpoint].address;
-  return address != nullptr ? address->version() : 0;
+  const auto version_of = [](const Endpoint& one) {
+    return one.address != nullptr ? one.address->version() : 0;
+  };
+  if (endpoint < options_.configured) return version_of(options_.endpoints[endpoint]);
+  constexpr int kAddressVersionBits = 32;
+  const absl::MutexLock lock(&mutex_);
+  return (probe_channels_[endpoint].replacements << kAddressVersionBits) +
+         version_of(endpoints_[endpoint]);
 }
 
 absl::Duration EndpointMonitor::UnresponsiveFor(size_t endpoint) const {
@@ -179,12 +238,26 @@ std::optional<absl::Duration> EndpointMonitor::RoundTrip(size_t endpoint) const 
 }
 
 void EndpointMonitor::OnTimer() {
+  bool has_lost_connection = false;
   {
     const absl::MutexLock lock(&mutex_);
     timer_ = nullptr;
+    has_lost_connection = !closed_ && HasLostConnection();
     Update();
   }
   NotifyFirstChoice();
+  if (has_lost_connection) options_.on_connection_lost();
+}
+
+// This costs no traffic, and shows a member's exit long before the next probe would.
+bool EndpointMonitor::HasLostConnection() {
+  bool has_lost = false;
+  for (ProbeChannel& one : probe_channels_) {
+    const bool is_connected = one.channel != nullptr &&
+                              one.channel->GetState(/*try_to_connect=*/false) == GRPC_CHANNEL_READY;
+    has_lost |= std::exchange(one.was_connected, is_connected) && !is_connected;
+  }
+  return has_lost;
 }
 
 void EndpointMonitor::RecordLastResponse(size_t endpoint) {
@@ -241,8 +314,9 @@ void EndpointMonitor::SteerCalls(absl::Duration now) {
 
 void EndpointMonitor::StartProbe(size_t endpoint) {
   ProbeChannel& channel_state = probe_channels_[endpoint];
+  if (channel_state.moved) return;  // The end of the cancelled probe makes this one due again.
   if (channel_state.channel == nullptr) {
-    channel_state.channel = MakeChannel(options_.endpoints[endpoint], Dialing::kLessAndLess);
+    channel_state.channel = MakeChannel(endpoints_[endpoint], Dialing::kLessAndLess);
   }
   channel_state.probe =
       Rpc::Start(options_.loop, channel_state.channel,

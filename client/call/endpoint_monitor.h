@@ -1,7 +1,7 @@
 // Sends health probes to a client's endpoints, and steers its calls away from unresponsive
 // endpoints and towards near ones (docs/internals/client.md, "Probes"). An endpoint is unresponsive
 // if a probe is overdue or has timed out, as opposed to being refused. Endpoints are identified by
-// their index in Options::endpoints.
+// their index in the client's EndpointList.
 //
 // Probes use their own connections. On the connection of the calls they would queue behind a large
 // request or response, and a member on a slow network would seem unresponsive. A client with a
@@ -10,9 +10,11 @@
 // All methods are thread-safe. The lock order is: a call's lock, the monitor's, the router's.
 #pragma once
 
+#include <array>
 #include <atomic>
 #include <cstddef>
 #include <cstdint>
+#include <functional>
 #include <memory>
 #include <optional>
 #include <string>
@@ -45,7 +47,8 @@ class EndpointMonitor final : public EndpointAdvice {
 
   // The objects that these fields point to must outlive the monitor.
   struct Options {
-    std::vector<Endpoint> endpoints;
+    std::vector<Endpoint> endpoints;  // As EndpointList::All() returns them.
+    size_t configured = 0;            // How many of them are configured.
     EventLoop* loop = nullptr;
     // Chooses the endpoint of each call. The monitor passes it the results of the probes.
     Router* router = nullptr;
@@ -60,11 +63,22 @@ class EndpointMonitor final : public EndpointAdvice {
     // Where the endpoints' IP addresses are saved, for use while DNS is down. If empty, addresses
     // are remembered only in memory.
     std::string address_dir;
+    // Runs on the loop's thread, without a lock, soon after a connection for probes has ended.
+    std::function<void()> on_connection_lost;
   };
   explicit EndpointMonitor(Options options);
 
   // Waits for the probes to end. Call it once before the loop stops, and not on the loop's thread.
   void Close();
+
+  // Adds, replaces or removes the learned endpoint with this index, here and in the router. Call it
+  // on the loop's thread, and before Close.
+  void SetLearned(size_t index, const Endpoint& endpoint);
+  // Returns the endpoint that is best for a question of the client's own, leaving out `asked` and
+  // those whose probes fail. Returns nullopt if none is left.
+  std::optional<size_t> BestToAsk(const EndpointFlags& asked) const;
+  // Returns null if the probes have no connection there.
+  std::shared_ptr<grpc::Channel> ProbeChannelTo(size_t endpoint) const;
 
   // Returns true while a new client waits for the addresses of its endpoints. No probe is sent and
   // no endpoint is chosen until then.
@@ -114,9 +128,12 @@ class EndpointMonitor final : public EndpointAdvice {
     std::shared_ptr<Rpc> leader_check;       // Null if no leader check is in flight.
     absl::Duration has_leader_until;
     bool moved = false;  // True if `probe` was sent to the endpoint's previous address.
+    bool was_connected = false;
+    uint64_t replacements = 0;  // How often a learned endpoint has taken or left this index.
   };
 
-  bool sends_probes() const { return options_.endpoints.size() > 1; }
+  bool sends_probes() const { return sends_probes_.load(std::memory_order_relaxed); }
+  bool HasLostConnection() ABSL_EXCLUSIVE_LOCKS_REQUIRED(mutex_);
   void OnTimer();
   void OnProbeEnd(size_t endpoint, const base::ClockSample& sent, const grpc::Status& status);
   void OnLeaderCheckEnd(size_t endpoint, const grpc::Status& status);
@@ -133,14 +150,18 @@ class EndpointMonitor final : public EndpointAdvice {
   size_t Distance(size_t endpoint) const ABSL_EXCLUSIVE_LOCKS_REQUIRED(mutex_);
 
   const Options options_;
-  std::vector<std::atomic<int64_t>> last_response_ns_;  // For each endpoint, by the steady clock.
-  std::vector<std::atomic<uint64_t>> member_ids_;
+  std::atomic<size_t> count_;  // Of the endpoints, without the vacant indexes.
+  std::atomic<bool> sends_probes_;
+  // For each endpoint, by the steady clock.
+  std::array<std::atomic<int64_t>, kEndpointsMax> last_response_ns_ = {};
+  std::array<std::atomic<uint64_t>, kEndpointsMax> member_ids_ = {};
   std::atomic<uint64_t> unresponsive_ = 0;  // The bits of an EndpointFlags.
   std::atomic<bool> resolving_;
   std::atomic<bool> choosing_;
 
   mutable absl::Mutex mutex_;
   absl::CondVar ended_;
+  std::vector<Endpoint> endpoints_ ABSL_GUARDED_BY(mutex_);
   base::Rng rng_ ABSL_GUARDED_BY(mutex_);
   ProbeRecord record_ ABSL_GUARDED_BY(mutex_);
   std::vector<ProbeChannel> probe_channels_ ABSL_GUARDED_BY(mutex_);

@@ -20,8 +20,22 @@ EndpointSet::EndpointSet(size_t count, const RetryPolicy& policy, base::Rng* rng
   CHECK(count > 0 && count <= kEndpointsMax);
 }
 
+void EndpointSet::SetPresent(size_t endpoint, bool is_present) {
+  CHECK(endpoint < kEndpointsMax);
+  State vacant;
+  vacant.is_vacant = true;
+  if (endpoint >= states_.size()) states_.resize(endpoint + 1, vacant);
+  states_[endpoint] = is_present ? State() : vacant;
+  silent_[endpoint] = false;
+}
+
+size_t EndpointSet::count() const {
+  return static_cast<size_t>(std::ranges::count(states_, false, &State::is_vacant));
+}
+
 EndpointSet::Rank EndpointSet::RankOf(const State& state, bool needs_quorum,
                                       absl::Duration now) const {
+  if (state.is_vacant) return Rank::kUnreachable;
   if (now < state.reach.wait_until) return state.timed_out ? Rank::kSilent : Rank::kUnreachable;
   if (state.silent || (needs_quorum && now < state.quorum.wait_until)) return Rank::kSilent;
   return Rank::kHealthy;
@@ -41,7 +55,7 @@ std::optional<size_t> EndpointSet::Pick(bool needs_quorum, const EndpointFlags& 
   std::tuple<Rank, absl::Duration, size_t, size_t> best_key;
   for (size_t step = 0; step < states_.size(); ++step) {
     const size_t i = (current_ + step) % states_.size();
-    if (tried[i]) continue;
+    if (tried[i] || states_[i].is_vacant) continue;
     const Rank rank = RankOf(states_[i], needs_quorum, now);
     const absl::Duration wait_until =
         rank == Rank::kHealthy ? absl::ZeroDuration() : WaitUntil(states_[i], needs_quorum);

@@ -27,6 +27,11 @@ class EndpointSet {
   // REQUIRES: 0 < count <= kEndpointsMax. `rng` outlives this.
   EndpointSet(size_t count, const RetryPolicy& policy, base::Rng* rng);
 
+  // Adds, replaces or removes the endpoint with this index. A vacant index is never picked.
+  void SetPresent(size_t endpoint, bool is_present);
+  // Returns the number of endpoints, without the vacant indexes.
+  size_t count() const;
+
   // The best endpoint that is not in `tried`: the one in use, or the nearest healthy one;
   // else one that answered late rather than one that cannot be reached, and among
   // those the one whose back-off ends first. nullopt if all were tried.
@@ -67,6 +72,7 @@ class EndpointSet {
     bool timed_out = false;  // the last failure to reach was a silence, not a broken connection
     bool silent = false;
     size_t distance = 0;
+    bool is_vacant = false;
   };
   enum class Rank { kHealthy, kSilent, kUnreachable };
 

@@ -6,7 +6,7 @@
 namespace holdfast::internal {
 
 Router::Router(size_t endpoint_count, const RetryPolicy& policy, const HedgePolicy& hedge,
-               std::shared_ptr<const base::Clock> clock, uint64_t seed)
+               std::shared_ptr<const base::Clock> clock, uint64_t seed, const EndpointFlags& vacant)
     : policy_(policy),
       clock_(std::move(clock)),
       rng_(seed),
@@ -14,7 +14,18 @@ Router::Router(size_t endpoint_count, const RetryPolicy& policy, const HedgePoli
       budget_(policy.budget_ratio, policy.budget_per_second, Now()),
       gate_(policy, &rng_),
       hedger_(hedge),
-      alone_until_(endpoint_count, -absl::InfiniteDuration()) {}
+      alone_until_(endpoint_count, -absl::InfiniteDuration()) {
+  for (size_t i = 0; i < endpoint_count; ++i) {
+    if (vacant[i]) SetPresent(i, /*is_present=*/false);
+  }
+}
+
+void Router::SetPresent(size_t endpoint, bool is_present) {
+  absl::MutexLock lock(&mutex_);
+  endpoints_.SetPresent(endpoint, is_present);
+  if (endpoint >= alone_until_.size()) alone_until_.resize(endpoint + 1, absl::InfiniteDuration());
+  alone_until_[endpoint] = is_present ? -absl::InfiniteDuration() : absl::InfiniteDuration();
+}
 
 void Router::OnCall() {
   absl::MutexLock lock(&mutex_);
@@ -27,7 +38,7 @@ Router::Choice Router::Choose(bool needs_quorum, const EndpointFlags& tried, Pay
   Choice choice;
   EndpointFlags skipped = tried;
   if (endpoints_.silent().any() &&
-      (endpoints_.silent().count() < alone_until_.size() || (needs_quorum && GivenUp(now)))) {
+      (endpoints_.silent().count() < endpoints_.count() || (needs_quorum && GivenUp(now)))) {
     skipped |= endpoints_.silent();
   }
   std::optional<size_t> endpoint = endpoints_.Pick(needs_quorum, LeavingAlone(skipped, now), now);

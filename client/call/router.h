@@ -25,7 +25,7 @@ namespace holdfast::internal {
 class Router {
  public:
   Router(size_t endpoint_count, const RetryPolicy& policy, const HedgePolicy& hedge,
-         std::shared_ptr<const base::Clock> clock, uint64_t seed);
+         std::shared_ptr<const base::Clock> clock, uint64_t seed, const EndpointFlags& vacant = {});
 
   // Every call, once, before its first attempt.
   void OnCall();
@@ -71,6 +71,8 @@ class Router {
   // For the EndpointMonitor. Choose skips silent endpoints. If all are silent it still offers them,
   // because the fault may be the probes', unless the quorum is needed and has been given up.
   void SetProbed(const EndpointFlags& silent, const std::vector<size_t>& distances);
+  // Adds, replaces or removes the endpoint with this index.
+  void SetPresent(size_t endpoint, bool is_present);
   size_t InUse();
   void Use(size_t endpoint);
 
@@ -103,7 +105,8 @@ class Router {
   RetryBudget budget_ ABSL_GUARDED_BY(mutex_);
   FreshGate gate_ ABSL_GUARDED_BY(mutex_);
   Hedger hedger_ ABSL_GUARDED_BY(mutex_);
-  std::vector<absl::Duration> alone_until_ ABSL_GUARDED_BY(mutex_);  // as each asked
+  // As each has asked. It is infinite for a vacant index.
+  std::vector<absl::Duration> alone_until_ ABSL_GUARDED_BY(mutex_);
   std::optional<absl::Duration> quorum_failing_since_ ABSL_GUARDED_BY(mutex_);
   uint64_t served_ ABSL_GUARDED_BY(mutex_) = 0;
   size_t served_by_ ABSL_GUARDED_BY(mutex_) = 0;

@@ -37,6 +37,14 @@ absl::StatusOr<Endpoint> ParseUnixEndpoint(std::string_view text, std::string_vi
 
 }  // namespace
 
+std::string (*recorded_name_of)(const Endpoint&) = [](const Endpoint& one) { return one.name; };
+
+EndpointFlags VacanciesOf(const std::vector<Endpoint>& endpoints) {
+  EndpointFlags vacant;
+  for (size_t i = 0; i < endpoints.size(); ++i) vacant[i] = endpoints[i].is_vacant();
+  return vacant;
+}
+
 absl::StatusOr<Endpoint> ParseEndpoint(std::string_view text,
                                        const std::shared_ptr<TlsFiles>& tls) {
   const std::string_view trimmed = base::Trim(text);

@@ -6,12 +6,13 @@
 #include <memory>
 #include <string>
 #include <string_view>
+#include <vector>
 
 #include "absl/status/statusor.h"
 
 namespace holdfast::internal {
 
-// Of one client (ClientOptions::Validate).
+// Of one client (ClientOptions::Validate), including those that it learns.
 inline constexpr size_t kEndpointsMax = 32;
 // Some of them, by their order in the client.
 using EndpointFlags = std::bitset<kEndpointsMax>;
@@ -24,7 +25,17 @@ struct Endpoint {
   std::string target;                              // for gRPC; empty if the host is a name
   std::shared_ptr<TlsFiles> tls = nullptr;         // null: plain text
   std::shared_ptr<HostAddress> address = nullptr;  // null unless the host is a name
+
+  // A default Endpoint stands for an unused index (client/reach/endpoint_list.h).
+  bool is_vacant() const { return name.empty(); }
 };
+
+EndpointFlags VacanciesOf(const std::vector<Endpoint>& endpoints);
+
+// Returns the name under which an endpoint is recorded in files, and compared with advertised URLs.
+// Only the simulation replaces this, because each of its processes has other addresses for the same
+// members.
+extern std::string (*recorded_name_of)(const Endpoint& endpoint);
 
 // Accepts "host:port", "1.2.3.4:port", "[v6]:port", each with or without "http://" or "https://",
 // a trailing "/" and blanks around it; and "unix:PATH" or "unix://PATH". InvalidArgument with what

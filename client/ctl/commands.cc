@@ -15,6 +15,7 @@
 #include "base/strings.h"
 #include "base/user_text.h"
 #include "client/call/page_size.h"
+#include "client/common/fixed_endpoints.h"
 #include "client/ctl/changes/changes_text.h"
 #include "client/ctl/clients/served.h"
 #include "client/ctl/keys/txn_script.h"
@@ -54,7 +55,7 @@ absl::StatusOr<std::unique_ptr<Client>> OpenClient(const Common& common) {
   // One person's single command is no herd: it may try as often as its time allows.
   options.retry.budget_ratio = 1;
   options.retry.budget_per_second = 10;
-  return Client::Open(std::move(options));
+  return internal::OpenWithFixedEndpoints(std::move(options));
 }
 
 bool SaysYes(Io io) {

@@ -3,12 +3,19 @@
 #include <chrono>
 #include <utility>
 
+#include "absl/synchronization/notification.h"
 #include "client/common/threads.h"
 
 namespace holdfast::internal {
 
 ThreadScheduler::ThreadScheduler(const char* name)
     : thread_(StartThread(name, [this] { Loop(); })) {}
+
+void ThreadScheduler::FinishAndStop() {
+  absl::Notification finished;
+  if (Post([&finished] { finished.Notify(); })) finished.WaitForNotification();
+  Stop();
+}
 
 void ThreadScheduler::Stop() {
   {

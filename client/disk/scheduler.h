@@ -60,6 +60,8 @@ class ThreadScheduler : public Scheduler {
   // Ends the thread; what is queued is dropped, and whatever is posted later. REQUIRES: not on its
   // thread.
   void Stop();
+  // Like Stop, but first runs the tasks that have been posted.
+  void FinishAndStop();
 
   absl::Duration Now() const override;
   bool Post(Task task) override;

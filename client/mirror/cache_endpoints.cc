@@ -94,8 +94,6 @@ bool IsSpelledIn(const std::set<std::string>& recorded, const std::vector<Endpoi
 
 }  // namespace
 
-std::string (*recorded_name_of)(const Endpoint&) = [](const Endpoint& one) { return one.name; };
-
 void RecordCacheEndpoints(const std::string& dir, uint64_t incarnation,
                           const std::vector<Endpoint>& endpoints) {
   if (incarnation == 0) return;

@@ -14,10 +14,6 @@
 
 namespace holdfast::internal {
 
-// Returns the name under which an endpoint is recorded. Only the simulation replaces this, because
-// each of its processes has other addresses for the same members.
-extern std::string (*recorded_name_of)(const Endpoint& endpoint);
-
 // Records that a client with these endpoints uses the cluster of `incarnation`. A failure is
 // ignored, because the next cache file fails in the same way and reports it.
 void RecordCacheEndpoints(const std::string& dir, uint64_t incarnation,

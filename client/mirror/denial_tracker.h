@@ -10,8 +10,8 @@
 #pragma once
 
 #include <cstddef>
+#include <map>
 #include <optional>
-#include <vector>
 
 #include "absl/time/time.h"
 
@@ -26,11 +26,15 @@ class DenialTracker {
   };
 
   // `members` is the number of cluster members that the mirror can ask.
-  DenialTracker(size_t members, absl::Duration after) : after_(after), members_(members) {}
+  DenialTracker(size_t members, absl::Duration after) : after_(after) {
+    for (size_t i = 0; i < members; ++i) SetPresent(i, /*is_present=*/true);
+  }
 
-  // Records the outcome of one request. `member` is an index below `members`, and `now` is the time
+  // Records the outcome of one request. `member` is its index, and `now` is the time
   // on a monotonic clock.
   void Record(size_t member, Response response, absl::Duration now);
+  // Adds, replaces or removes the member with this index.
+  void SetPresent(size_t member, bool is_present);
   // Forgets all responses. Call it when any member grants access.
   void Clear();
 
@@ -48,7 +52,7 @@ class DenialTracker {
   bool LongEnough(const std::optional<Run>& run) const;
 
   absl::Duration after_;
-  std::vector<std::optional<Run>> members_;  // nullopt if the member has not been asked yet.
+  std::map<size_t, std::optional<Run>> members_;  // nullopt if it has not been asked yet.
 };
 
 }  // namespace holdfast::internal

@@ -89,7 +89,7 @@ void MirrorSet::OnFeedTurnedAway(Feed& feed, AuthWord word, const LoadEnd& end) 
     Deny(feed,
          absl::PermissionDeniedError(fmt::format(
              "{} returned: {}. One of the user's roles must permit it to read the whole prefix",
-             options_.endpoints[endpoint_].name, base::Message(end.status))),
+             connected_to_.name, base::Message(end.status))),
          end.age);
   } else {
     NoteSaid(feed, DenialTracker::Response::kPossiblyStale);

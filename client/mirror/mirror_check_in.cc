@@ -145,7 +145,7 @@ void MirrorSet::SendLastCheckIn(const std::function<void()>& heard, bool has_fai
   farewell.set_has_failed(has_failed);
   farewell.set_was_terminated(has_failed && TerminationDelay::IsWaiting());
   if (ReportsExitCode() && !has_failed) {
-    ReportIfExitFails(options_.endpoints[endpoint_], token, farewell,
+    ReportIfExitFails(connected_to_, token, farewell,
                       IsOnTrial() ? kExitCodeWithin : TimeLeftOf(kExitCodeWithin));
   }
   uplink_->CheckIn(farewell, [heard](const auto& /*response*/) { heard(); });

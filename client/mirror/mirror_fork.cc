@@ -33,7 +33,7 @@ void MirrorSet::SuspendConnection() {
     const absl::Duration now = scheduler_->Now();
     if (is_busy && now < resumed_at_ + kCatchUpBetweenForks) return false;
     if (is_busy && now < resumed_at_ + kDistantCatchUp && now > caught_up_at_ + kFreshWithin &&
-        uplinks_->IsSending(options_.endpoints[endpoint_], kCatchUpBetweenForks)) {
+        uplinks_->IsSending(connected_to_, kCatchUpBetweenForks)) {
       return false;
     }
     is_suspended_ = true;
@@ -51,7 +51,11 @@ void MirrorSet::ResumeConnection(EndpointAdvice* monitor) {
     is_suspended_ = false;
     resumed_at_ = scheduler_->Now();
     // Frequent forks must not keep the mirrors waiting for a member that is silent.
-    if (!has_response_.exchange(false)) endpoint_ = (endpoint_ + 1) % options_.endpoints.size();
+    if (!has_response_.exchange(false)) {
+      do {
+        endpoint_ = (endpoint_ + 1) % endpoints_.size();
+      } while (endpoints_[endpoint_].is_vacant());
+    }
     for (Feed& feed : feeds_) feed.is_starting = true;
     Attempt();
   });

@@ -1,8 +1,10 @@
 // The part of MirrorSet that follows the client's EndpointMonitor: it leaves an endpoint that does
-// not respond, and moves to one that is nearer.
+// not respond, moves to one that is nearer, and uses those that the client has learned.
 #include <algorithm>
 #include <utility>
+#include <vector>
 
+#include "client/mirror/cache_endpoints.h"
 #include "client/mirror/mirror_set.h"
 
 namespace holdfast::internal {
@@ -17,6 +19,35 @@ void MirrorSet::Begin() {
       self->FirstAttempt();
     });
   });
+}
+
+void MirrorSet::TakeLearnedEndpoints() {
+  const uint64_t version = endpoint_list_.version();
+  if (std::exchange(endpoints_version_, version) == version) return;
+  const std::vector<Endpoint> before = std::exchange(endpoints_, endpoint_list_.All());
+  for (size_t i = options_.endpoints.size(); i < endpoints_.size(); ++i) {
+    if (i < before.size() && before[i].name == endpoints_[i].name) continue;
+    turns_.SetLearned(i, !endpoints_[i].is_vacant());
+    for (Feed& feed : feeds_) {
+      if (feed.denials.has_value()) feed.denials->SetPresent(i, !endpoints_[i].is_vacant());
+    }
+  }
+  for (const Feed& feed : feeds_) {
+    if (feed.live) RecordEndpointsOfCache(feed, feed.mirror->position().store.incarnation);
+  }
+}
+
+void MirrorSet::LeaveIfForgotten() {
+  if (uplink_ != nullptr && endpoints_[endpoint_].name != connected_to_.name)
+    Break(absl::UnavailableError("no member advertises this endpoint"), /*by_choice=*/true);
+}
+
+// The learned endpoints count too, so that the cache is found once the service is given those.
+void MirrorSet::RecordEndpointsOfCache(const Feed& feed, uint64_t incarnation) const {
+  if (feed.mirror->files() == nullptr) return;
+  std::vector<Endpoint> present = endpoint_list_.All();
+  std::erase_if(present, [](const Endpoint& one) { return one.is_vacant(); });
+  RecordCacheEndpoints(feed.mirror->cache_dir(), incarnation, present);
 }
 
 void MirrorSet::NoteHeard() {

@@ -78,7 +78,7 @@ void MirrorSet::ContinueStart(Feed& feed, absl::Duration age) {
   if (std::cmp_less(feed.told_through, feed.member_revision)) {
     if (scheduler_->Now() >= feed.wanted_until)
       Hurry(feed, static_cast<uint64_t>(feed.member_revision));
-  } else if (age > kFreshWithin && failed_attempts_ + 1 < options_.endpoints.size() &&
+  } else if (age > kFreshWithin && failed_attempts_ + 1 < endpoint_list_.count() &&
              feed.mirror->policy().cluster_wait() > absl::ZeroDuration() && is_opening_) {
     left_cut_off_at_ns_ = absl::ToInt64Nanoseconds(scheduler_->Now());
     has_response_ = false;
@@ -100,9 +100,14 @@ void MirrorSet::StartFromCache(Feed& feed) {
 }
 
 bool MirrorSet::ExpectsResponse(absl::Duration cluster_wait) const {
+  // The mirrors are about to move there if the machines of the configured endpoints are gone.
+  const size_t indexes = options_.monitor != nullptr ? endpoint_list_.All().size() : 0;
+  for (size_t i = options_.endpoints.size(); i < indexes; ++i) {
+    if (options_.monitor->Responds(i)) return true;
+  }
   // A distant member answers a probe long before a login and a sync are over. After a member that
   // is cut off, the others get the whole wait, however long that member has taken.
-  return has_response_ || uplinks_->IsSending(options_.endpoints[endpoint_], cluster_wait) ||
+  return has_response_ || uplinks_->IsSending(endpoint_list_.At(endpoint_), cluster_wait) ||
          scheduler_->Now() < absl::Nanoseconds(left_cut_off_at_ns_.load()) + cluster_wait ||
          (options_.monitor != nullptr && options_.monitor->Responds(endpoint_));
 }

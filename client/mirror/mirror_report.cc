@@ -164,9 +164,12 @@ void MirrorSet::Report() {
   for (const auto& [prefix, mirror] : by_prefix_) {
     if (mirror == nullptr) report.add_never_stale(prefix);
   }
-  for (size_t i = 0; options_.monitor != nullptr && i < options_.endpoints.size(); ++i) {
+  for (size_t i = 0; options_.monitor != nullptr && i < endpoints_.size(); ++i) {
+    // A learned endpoint is not probed before it is needed, so its silence means nothing.
+    const bool is_learned = i >= options_.endpoints.size();
+    if (is_learned && (endpoints_[i].is_vacant() || options_.monitor->MemberAt(i) == 0)) continue;
     v1::ReportRequest::Endpoint& endpoint = *report.add_endpoints();
-    endpoint.set_address(base::EscapeForMessage(options_.endpoints[i].name));
+    endpoint.set_address(base::EscapeForMessage(endpoints_[i].name));
     endpoint.set_member_id(options_.monitor->MemberAt(i));
   }
   LostCaches lost_caches;

@@ -9,7 +9,6 @@
 #include "base/user_text.h"
 #include "client/call/handshake_errors.h"
 #include "client/common/claim.h"
-#include "client/mirror/cache_endpoints.h"
 #include "holdfast/types.h"
 #include "protocol/store_family.h"
 
@@ -123,17 +122,20 @@ void MirrorSet::Attempt() {
   if (closed_ || is_suspended_ || uplink_ != nullptr || feeds_.empty()) return;
   ++connection_;
   ++attempts_;
-  const Endpoint& endpoint = options_.endpoints[endpoint_];
+  TakeLearnedEndpoints();
+  // The monitor may name an index just before the list has it.
+  if (endpoint_ >= endpoints_.size() || endpoints_[endpoint_].is_vacant()) endpoint_ = 0;
+  connected_to_ = endpoints_[endpoint_];
   {
     std::lock_guard lock(told_mutex_);
-    told_endpoint_ = endpoint.name;
+    told_endpoint_ = connected_to_.name;
   }
   connected_at_ = scheduler_->Now();
   silent_since_ = connected_at_;
   etcd_ = false;
   asked_at_.reset();
   if (options_.monitor != nullptr) address_version_ = options_.monitor->AddressVersion(endpoint_);
-  uplink_ = uplinks_->Connect(endpoint, connection_, weak_from_this());
+  uplink_ = uplinks_->Connect(connected_to_, connection_, weak_from_this());
   uplink_->UseClientId(client_id_);
   uplink_->UseOwnStore(stores_.OwnHeader());
   pass_ = TakePass();
@@ -199,7 +201,7 @@ void MirrorSet::Break(const absl::Status& why, bool by_choice) {
   if (uplink_ == nullptr) return;
   const absl::Duration now = scheduler_->Now();
   const ReconnectSchedule::EndReason how =
-      by_choice ? ReconnectSchedule::EndReason::kWasHealthy : HowItEnded(why, now);
+      by_choice ? ReconnectSchedule::EndReason::kLeft : HowItEnded(why, now);
   for (Feed& feed : feeds_) {
     if (feed.turned_away_on == connection_) continue;
     // Who answers anything, or could not judge a login, is there all the same.
@@ -215,13 +217,14 @@ void MirrorSet::Break(const absl::Status& why, bool by_choice) {
   if (!uplink_->answered() && endpoint_ == shunned_endpoint_ && why != why_shunned_)
     SetWhyShunned(absl::OkStatus());
   Disconnect(uplink_->answered() || why_shunned_.ok() ? why : why_shunned_);
+  TakeLearnedEndpoints();
   EndpointFlags avoided;
-  for (size_t i = 0; i < options_.endpoints.size(); ++i) avoided[i] = Avoids(i);
-  if (avoided.count() == options_.endpoints.size()) avoided.reset();  // They changed meanwhile.
+  for (size_t i = 0; i < endpoints_.size(); ++i) avoided[i] = Avoids(i);
+  if (avoided.count() == endpoint_list_.count()) avoided.reset();  // They changed meanwhile.
   const ReconnectSchedule::Attempt next = turns_.NextAttempt(endpoint_, how, now, avoided);
   endpoint_ = avoided[endpoint_] ? options_.monitor->AlternativeTo(endpoint_) : next.endpoint;
   // A start tries each endpoint once, without a pause, before it uses the disk cache.
-  const bool is_first_round = ++failed_attempts_ < options_.endpoints.size();
+  const bool is_first_round = ++failed_attempts_ < endpoint_list_.count();
   for (Feed& feed : feeds_) {
     if (!is_first_round) StartFromCache(feed);
     if (!is_first_round || now - opened_at_ >= kLoadSilenceMax)
@@ -236,8 +239,8 @@ void MirrorSet::Break(const absl::Status& why, bool by_choice) {
 
 void MirrorSet::Shun(const absl::Status& why) {
   shunned_endpoint_ = endpoint_;
-  const absl::Status named(
-      why.code(), fmt::format("{}: {}", options_.endpoints[endpoint_].name, base::Message(why)));
+  const absl::Status named(why.code(),
+                           fmt::format("{}: {}", connected_to_.name, base::Message(why)));
   SetWhyShunned(named);
   Break(named);
 }
@@ -355,8 +358,7 @@ void MirrorSet::FinishLoad(Feed& feed, std::optional<absl::Duration> age) {
   }
   v1::LoadHead head = *std::exchange(feed.head, std::nullopt);
   if (absl::Status newest = stores_.Check(StoreOf(head)); !newest.ok()) return Shun(newest);
-  if (feed.mirror->files() != nullptr)
-    RecordCacheEndpoints(feed.mirror->cache_dir(), head.incarnation(), options_.endpoints);
+  RecordEndpointsOfCache(feed, head.incarnation());
   RecordBatch records = std::exchange(feed.records, {});
   const MirrorImpl::Position position = feed.mirror->position();
   feed.mirror->TakeOverrideOfAgent(head.agent_override());
@@ -672,7 +674,7 @@ void MirrorSet::ConsiderLeaving(Feed& feed, absl::Duration now, bool old) {
 }
 
 void MirrorSet::Leave(absl::Duration now, const char* why) {
-  if (options_.endpoints.size() < 2 || now < next_leave_) return;
+  if (endpoint_list_.count() < 2 || now < next_leave_) return;
   next_leave_ = now + leave_wait_ / 2 + Jittered(leave_wait_ / 2);
   leave_wait_ = std::min(2 * leave_wait_, options_.timing.leave_max);
   ++moves_;
@@ -713,6 +715,8 @@ void MirrorSet::Tick() {
   const absl::Duration now = scheduler_->Now();
   const MirrorTiming& timing = options_.timing;
   for (Feed& feed : feeds_) feed.mirror->Tick();
+  TakeLearnedEndpoints();
+  LeaveIfForgotten();
   if (uplink_ != nullptr) {
     bool watching = false;
     absl::Duration heard = now;

@@ -41,6 +41,7 @@
 #include "client/mirror/reconnect_schedule.h"
 #include "client/mirror/uplink.h"
 #include "client/reach/endpoint_advice.h"
+#include "client/reach/endpoint_list.h"
 #include "client/reach/return_timer.h"
 #include "client/reach/seen_stores.h"
 #include "holdfast/options.h"
@@ -84,7 +85,7 @@ struct MirrorTiming {
 class MirrorSet : public UplinkSink, public std::enable_shared_from_this<MirrorSet> {
  public:
   struct Options {
-    std::vector<Endpoint> endpoints;  // shuffled
+    std::vector<Endpoint> endpoints;  // The configured ones, shuffled.
     std::vector<PrefixOptions> prefixes;
     std::string disk_dir;  // where a prefix's policy names none; empty: no disk
     bool handle_termination = false;
@@ -104,6 +105,8 @@ class MirrorSet : public UplinkSink, public std::enable_shared_from_this<MirrorS
     SeenStores* stores = nullptr;  // as `logins`; null: the mirrors keep their own
     // Called periodically for each mirror, with the last error of the connection. May be null.
     std::function<void(const MirrorImpl&, std::string_view)> log = nullptr;
+    // `endpoints` and the learned ones. It lives until Close. Null: none are learned.
+    const EndpointList* endpoint_list = nullptr;
   };
 
   // `uplinks` and `scheduler` are shared with whoever wants to.
@@ -273,8 +276,13 @@ class MirrorSet : public UplinkSink, public std::enable_shared_from_this<MirrorS
   void UpdateLinks(absl::Duration now, const absl::Status& why);
   void UpdateLink(Feed& feed, absl::Duration now, const absl::Status& why);
 
-  // --- silent and nearer endpoints: mirror_moves.cc ---
+  // --- silent, nearer and learned endpoints: mirror_moves.cc ---
   void Begin();
+  // Brings `endpoints_` up to date. It does not touch the connection.
+  void TakeLearnedEndpoints();
+  // Ends a connection to a learned endpoint that is no member's any more.
+  void LeaveIfForgotten();
+  void RecordEndpointsOfCache(const Feed& feed, uint64_t incarnation) const;
   void NoteAsked();
   void NoteHeard();
   void WatchOverdue();
@@ -331,6 +339,9 @@ class MirrorSet : public UplinkSink, public std::enable_shared_from_this<MirrorS
   Options options_;
   absl::Status why_shunned_;  // OK after a load, and once that endpoint is unreachable.
   size_t shunned_endpoint_ = 0;
+  EndpointList own_endpoint_list_{options_.endpoints};
+  const EndpointList& endpoint_list_ =
+      options_.endpoint_list != nullptr ? *options_.endpoint_list : own_endpoint_list_;
   SeenStores own_stores_;
   SeenStores& stores_ = options_.stores != nullptr ? *options_.stores : own_stores_;
   const std::shared_ptr<Scheduler> scheduler_;
@@ -354,7 +365,10 @@ class MirrorSet : public UplinkSink, public std::enable_shared_from_this<MirrorS
   absl::Duration caught_up_at_ = -absl::InfiniteDuration();  // At a start, or after a fork.
   std::unique_ptr<Uplink> uplink_;
   uint64_t connection_ = 0;
-  std::atomic<size_t> endpoint_ = 0;  // Also read by AwaitCluster.
+  std::atomic<size_t> endpoint_ = 0;                      // Also read by AwaitCluster.
+  std::vector<Endpoint> endpoints_ = options_.endpoints;  // A copy of the list, and its version.
+  uint64_t endpoints_version_ = 0;
+  Endpoint connected_to_;  // Of the last attempt.
   absl::Duration connected_at_;
   ReconnectSchedule turns_;
   bool etcd_ = false;            // this server has no bookmarks

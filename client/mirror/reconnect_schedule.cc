@@ -19,6 +19,26 @@ absl::Duration ReconnectSchedule::Jittered(absl::Duration most) {
   return most * (static_cast<double>(rng_.Below(1'000'000)) / 1e6);
 }
 
+void ReconnectSchedule::SetLearned(size_t endpoint, bool is_present) {
+  if (endpoint >= backoffs_.size()) backoffs_.resize(endpoint + 1);
+  backoffs_[endpoint] = {};
+  learned_[endpoint] = is_present;
+  tried_[endpoint] = false;
+}
+
+EndpointFlags ReconnectSchedule::Present() const {
+  EndpointFlags present = learned_;
+  for (size_t i = 0; i < configured_; ++i) present[i] = true;
+  return present;
+}
+
+EndpointFlags ReconnectSchedule::Candidates(const EndpointFlags& avoided) const {
+  const EndpointFlags usable = (Present() & ~avoided).any() ? Present() & ~avoided : Present();
+  const EndpointFlags untried = usable & ~tried_;
+  if (learned_.none() || untried.none()) return usable;
+  return (untried & ~learned_).any() ? untried & ~learned_ : untried;
+}
+
 void ReconnectSchedule::SkipNextPause() {
   immediate_attempts_ = std::max<size_t>(immediate_attempts_, 1);
 }
@@ -37,8 +57,10 @@ absl::Duration ReconnectSchedule::NextPause() {
 }
 
 void ReconnectSchedule::BackOffFrom(Backoff& backoff, absl::Duration now) {
-  const bool all =
-      std::ranges::all_of(backoffs_, [](const Backoff& one) { return one.failures > 0; });
+  const EndpointFlags present = Present();
+  bool all = true;
+  for (size_t i = 0; i < backoffs_.size(); ++i)
+    all = all && (!present[i] || backoffs_[i].failures > 0);
   int failures = backoff.failures;
   if (all) {
     failures = 0;
@@ -57,9 +79,11 @@ ReconnectSchedule::Attempt ReconnectSchedule::NextAttempt(size_t endpoint, EndRe
                                                           absl::Duration now,
                                                           const EndpointFlags& avoided) {
   Backoff& backoff = backoffs_[endpoint];
-  if (end == EndReason::kWasHealthy) {
+  if (end == EndReason::kWasHealthy) tried_.reset();
+  tried_[endpoint] = true;
+  if (end == EndReason::kWasHealthy || end == EndReason::kLeft) {
     std::fill(backoffs_.begin(), backoffs_.end(), Backoff{});
-    immediate_attempts_ = backoffs_.size() - 1;
+    immediate_attempts_ = Present().count() - 1;
     pauses_ = 0;
   } else if (end != EndReason::kRefused) {
     // Skips the pause only once in a row, because all members may be behind.
@@ -72,10 +96,11 @@ ReconnectSchedule::Attempt ReconnectSchedule::NextAttempt(size_t endpoint, EndRe
   const absl::Duration at = now + NextPause();
   // Picks the first endpoint that is available by then, or else the one that is available soonest.
   Attempt attempt{.endpoint = endpoint, .wait = absl::InfiniteDuration()};
+  const EndpointFlags candidates = Candidates(avoided);
   for (size_t i = 1; i <= backoffs_.size(); ++i) {
     const size_t other = (endpoint + i) % backoffs_.size();
     const absl::Duration wait = std::max(at, backoffs_[other].until) - now;
-    if (!avoided[other] && wait < attempt.wait) attempt = {other, wait};
+    if (candidates[other] && wait < attempt.wait) attempt = {other, wait};
   }
   return attempt;
 }

@@ -10,6 +10,9 @@
 // client backs off from that endpoint for longer and longer, up to `backoff_max`, and keeps trying
 // the others. If all endpoints fail in this way, it backs off from all of them together, so that a
 // cluster with more members does not receive more attempts.
+//
+// After a healthy connection, each configured endpoint is tried once, and then each learned one.
+// From then on, all take turns.
 #pragma once
 
 #include <cstddef>
@@ -36,6 +39,7 @@ class ReconnectSchedule {
     kBehind,      // The member's data lags behind another's, so the next is tried immediately.
     kFailed,      // Any other failure, or a connection that broke soon.
     kWasHealthy,  // The connection was healthy before it ended.
+    kLeft,        // The connection worked, but another member may have newer data.
   };
   struct Attempt {
     // An index into the client's endpoints, and how long to wait before connecting to it.
@@ -43,14 +47,21 @@ class ReconnectSchedule {
     absl::Duration wait;
   };
 
-  // `endpoints` is the number of endpoints. `rng` must outlive this object. REQUIRES: endpoints >
-  // 0.
+  // `endpoints` is the number of configured endpoints. `rng` must outlive this object. REQUIRES:
+  // endpoints > 0.
   ReconnectSchedule(size_t endpoints, const Timing& timing, base::Rng* rng)
-      : timing_(timing), rng_(*rng), backoffs_(endpoints), immediate_attempts_(endpoints) {}
+      : timing_(timing),
+        rng_(*rng),
+        configured_(endpoints),
+        backoffs_(endpoints),
+        immediate_attempts_(endpoints) {}
+
+  // Adds, replaces or removes the learned endpoint with this index.
+  void SetLearned(size_t endpoint, bool is_present);
 
   // Returns the next attempt, after an attempt or a connection to `endpoint` has ended at `now`.
   // `now` is from a monotonic clock. It skips the endpoints in `avoided`, a bitset by endpoint
-  // index. REQUIRES: not all endpoints are avoided.
+  // index, unless those are all.
   Attempt NextAttempt(size_t endpoint, EndReason end, absl::Duration now,
                       const EndpointFlags& avoided = {});
   // Makes the next attempt immediate, for when nothing has failed but another endpoint may be
@@ -65,10 +76,15 @@ class ReconnectSchedule {
 
   absl::Duration Jittered(absl::Duration most);
   absl::Duration NextPause();
+  EndpointFlags Present() const;
+  EndpointFlags Candidates(const EndpointFlags& avoided) const;
   void BackOffFrom(Backoff& backoff, absl::Duration now);
 
   const Timing timing_;
   base::Rng& rng_;
+  const size_t configured_;
+  EndpointFlags learned_;
+  EndpointFlags tried_;  // Since the last healthy connection.
   std::vector<Backoff> backoffs_;
   // How many more attempts are immediate, so that one dead member does not make mirrors stale.
   size_t immediate_attempts_;

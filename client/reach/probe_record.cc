@@ -24,15 +24,45 @@ absl::Duration NearEnoughToStay(absl::Duration best) {
 }  // namespace
 
 ProbeRecord::ProbeRecord(size_t endpoints, absl::Duration now, base::Rng* rng)
-    : rng_(*rng), entries_(endpoints) {
+    : rng_(*rng), configured_(endpoints), entries_(endpoints) {
   Restart(now);
 }
 
 void ProbeRecord::Restart(absl::Duration now) {
   opened_ = now;
   first_response_.reset();
-  entries_.assign(entries_.size(), Entry());
-  for (Entry& entry : entries_) entry.since = entry.due = entry.measure_at = now;
+  for (size_t i = 0; i < entries_.size(); ++i) {
+    const bool is_vacant = entries_[i].is_vacant;
+    Entry& entry = entries_[i] = Entry();
+    entry.is_vacant = is_vacant;
+    entry.is_spare = i >= configured_;
+    entry.since = entry.due = entry.measure_at = now;
+  }
+}
+
+void ProbeRecord::SetLearned(size_t endpoint, bool is_present, absl::Duration now) {
+  Entry vacant;
+  vacant.is_vacant = true;
+  if (endpoint >= entries_.size()) entries_.resize(endpoint + 1, vacant);
+  Entry& entry = entries_[endpoint] = vacant;
+  entry.is_vacant = !is_present;
+  entry.is_spare = true;
+  entry.since = entry.due = entry.measure_at = now;
+}
+
+bool ProbeRecord::HasFailed(const Entry& entry) {
+  return entry.state == State::kRefuses || entry.state == State::kUnresponsive;
+}
+
+// At a start, the spares are probed soon enough for the first choice, because the machines of the
+// configured endpoints may be gone.
+absl::Duration ProbeRecord::DueAt(const Entry& entry) const {
+  if (entry.is_vacant) return absl::InfiniteDuration();
+  const auto has_failed = [](const Entry& one) { return HasFailed(one); };
+  if (!entry.is_spare || std::ranges::any_of(configured(), has_failed)) return entry.due;
+  return std::ranges::contains(configured(), State::kResponds, &Entry::state)
+             ? absl::InfiniteDuration()
+             : std::max(entry.due, opened_ + kQuietMin);
 }
 
 // The last sample counts too, so that an endpoint whose network has become slow is not marked as
@@ -52,8 +82,9 @@ absl::Duration ProbeRecord::OverdueAt(const Entry& entry) {
 }
 
 bool ProbeRecord::AllRefuse() const {
-  return std::ranges::all_of(entries_,
-                             [](const Entry& entry) { return entry.state == State::kRefuses; });
+  return std::ranges::all_of(entries_, [](const Entry& entry) {
+    return entry.is_vacant || entry.state == State::kRefuses;
+  });
 }
 
 void ProbeRecord::SetState(Entry& entry, State state, absl::Duration now) {
@@ -62,6 +93,7 @@ void ProbeRecord::SetState(Entry& entry, State state, absl::Duration now) {
     for (Entry& other : entries_) other.due = std::min(other.due, now + kRefusedIntervalMin);
   }
   if (entry.state != State::kUnknown) entry.healthy_from = now + kHealthyFor;
+  entry.is_spare = false;
   entry.state = state;
   entry.since = now;
 }
@@ -70,18 +102,20 @@ void ProbeRecord::OnRequestWaiting(size_t endpoint, absl::Duration since, absl::
   Entry& entry = entries_[endpoint];
   if (entry.probe_began.has_value() || entry.state == State::kUnresponsive) return;
   if (now - std::max(since, entry.last_response) < kQuietMin + ExpectedRoundTrip(entry)) return;
+  entry.is_spare = false;
   entry.due = std::min(entry.due, std::max(now, entry.probe_ended + kProbeIntervalMin));
 }
 
 void ProbeRecord::OnNotConnected(size_t endpoint, absl::Duration now) {
   Entry& entry = entries_[endpoint];
+  entry.is_spare = false;
   if (entry.probe_began.has_value() || entry.state != State::kResponds) return;
   entry.due = std::min(entry.due, std::max(now, entry.probe_ended + kRefusedIntervalMin));
 }
 
 void ProbeRecord::OnTraffic(size_t endpoint, absl::Duration at) {
   Entry& entry = entries_[endpoint];
-  if (at <= entry.last_response) return;
+  if (at <= entry.last_response || entry.is_vacant) return;
   entry.last_response = at;
   if (entry.state == State::kResponds || at < entry.since) return;
   SetState(entry, State::kResponds, at);
@@ -117,7 +151,7 @@ EndpointFlags ProbeRecord::Advance(absl::Duration now) {
   EndpointFlags begin;
   for (size_t i = 0; i < entries_.size(); ++i) {
     Entry& entry = entries_[i];
-    if (entry.probe_began.has_value() || now < entry.due) continue;
+    if (entry.probe_began.has_value() || now < DueAt(entry)) continue;
     entry.probe_began = now;
     begin[i] = true;
   }
@@ -131,7 +165,7 @@ void ProbeRecord::OnProbeEnd(size_t endpoint, std::optional<absl::Duration> roun
   entry.probe_began.reset();
   entry.probe_ended = now;
   if (round_trip.has_value()) {
-    if (!first_response_.has_value()) {
+    if (!first_response_.has_value() && endpoint < configured_) {
       first_response_ = FirstResponse{endpoint, now + (now - opened_) + kFirstChoiceSlack};
     }
     return OnResponse(entry, *round_trip, now);
@@ -178,7 +212,7 @@ void ProbeRecord::OnResponse(Entry& entry, absl::Duration round_trip, absl::Dura
 absl::Duration ProbeRecord::NextDue() const {
   absl::Duration next = absl::InfiniteDuration();
   for (const Entry& entry : entries_) {
-    next = std::min(next, entry.probe_began.has_value() ? OverdueAt(entry) : entry.due);
+    next = std::min(next, entry.probe_began.has_value() ? OverdueAt(entry) : DueAt(entry));
   }
   return next;
 }
@@ -208,7 +242,13 @@ std::optional<size_t> ProbeRecord::FirstChoice(absl::Duration now) const {
     }
     return std::nullopt;
   }
-  const auto is_unknown = [](const Entry& entry) { return entry.state == State::kUnknown; };
+  const auto is_unknown = [](const Entry& entry) {
+    return entry.state == State::kUnknown && !entry.is_vacant;
+  };
+  if (!late && std::ranges::any_of(configured(), is_unknown)) return std::nullopt;
+  for (size_t i = configured_; i < entries_.size(); ++i) {
+    if (entries_[i].state == State::kResponds) return i;
+  }
   if (late || std::ranges::none_of(entries_, is_unknown)) return 0;
   return std::nullopt;
 }
@@ -219,9 +259,13 @@ std::optional<size_t> ProbeRecord::FindNearer(size_t current, absl::Duration now
     return healthy ? entry.round_trip.value_or(absl::InfiniteDuration()) : absl::InfiniteDuration();
   };
   absl::Duration best = absl::InfiniteDuration();
-  for (const Entry& entry : entries_) best = std::min(best, offer(entry));
+  for (const Entry& entry : configured()) best = std::min(best, offer(entry));
+  const bool returns = current >= configured_ && best != absl::InfiniteDuration();
+  if (current >= configured_ && !returns) {
+    for (const Entry& entry : entries_) best = std::min(best, offer(entry));
+  }
   const std::optional<absl::Duration> own = entries_[current].round_trip;
-  if (!own.has_value() || *own <= NearEnoughToStay(best)) return std::nullopt;
+  if (!returns && (!own.has_value() || *own <= NearEnoughToStay(best))) return std::nullopt;
   // Each client has shuffled its endpoints, so taking the first is a random draw.
   const auto nearer = std::ranges::find_if(
       entries_, [&](const Entry& entry) { return offer(entry) <= AsNearAs(best); });

@@ -2,6 +2,8 @@
 // probe is due (docs/internals/client.md, "Probes"). An endpoint responds, refuses connections, or
 // is unresponsive, which means that its probe is overdue or has timed out.
 //
+// A learned endpoint is a spare until it is first needed, and a spare is not probed.
+//
 // Endpoints are identified by their index in the client's list. The caller calls Advance by the
 // time NextDue(), starts the probes that it returns, and reports each result to OnProbeEnd. The
 // class does no I/O, and the caller supplies randomness and times, which count from any fixed
@@ -10,6 +12,7 @@
 
 #include <cstddef>
 #include <optional>
+#include <span>
 #include <vector>
 
 #include "absl/time/time.h"
@@ -43,11 +46,13 @@ class ProbeRecord {
 
   enum class State { kUnknown, kResponds, kRefuses, kUnresponsive };
 
-  // `endpoints` is the number of endpoints. The first probe of every endpoint is due at `now`.
+  // `endpoints` is the number of configured endpoints, whose first probes are due at `now`.
   // `rng` must outlive this object.
   ProbeRecord(size_t endpoints, absl::Duration now, base::Rng* rng);
   // Forgets all probes, as if the client had been opened at `now`.
   void Restart(absl::Duration now);
+  // Adds, replaces or removes the learned endpoint with this index. It forgets a probe in flight.
+  void SetLearned(size_t endpoint, bool is_present, absl::Duration now);
 
   // Reports that a request has been waiting for the endpoint since `since`.
   void OnRequestWaiting(size_t endpoint, absl::Duration since, absl::Duration now);
@@ -75,20 +80,26 @@ class ProbeRecord {
   std::optional<absl::Duration> round_trip(size_t endpoint) const {
     return entries_[endpoint].round_trip;
   }
+  // Returns true if the endpoint refuses connections or is unresponsive.
+  bool HasFailed(size_t endpoint) const { return HasFailed(entries_[endpoint]); }
   EndpointFlags unresponsive() const;
   // Returns how many endpoints are clearly nearer than this one, which means that their round trip
   // is shorter. An endpoint that does not respond ranks after all that do.
   size_t Distance(size_t endpoint) const;
 
   // Returns the endpoint to begin with: the first in the client's order, unless another one
-  // responds much sooner. Returns nullopt while that is undecided, for at most kFirstChoiceMax.
+  // responds much sooner. A learned one is chosen only if no configured one responds in time.
+  // Returns nullopt while that is undecided, for at most kFirstChoiceMax.
   std::optional<size_t> FirstChoice(absl::Duration now) const;
   // Returns a healthy endpoint that is so much nearer than `current` that a move is worth it.
-  // Returns nullopt if there is none, or if the round trip of `current` has not been measured.
+  // Returns nullopt if there is none, or if the round trip of `current` has not been measured. A
+  // healthy configured endpoint always counts as nearer than a learned one.
   std::optional<size_t> FindNearer(size_t current, absl::Duration now) const;
 
  private:
   struct Entry {
+    bool is_vacant = false;
+    bool is_spare = false;
     State state = State::kUnknown;
     absl::Duration since;
     absl::Duration healthy_from = -absl::InfiniteDuration();
@@ -112,15 +123,19 @@ class ProbeRecord {
 
   static absl::Duration ExpectedRoundTrip(const Entry& entry);
   static absl::Duration OverdueAt(const Entry& entry);
+  static bool HasFailed(const Entry& entry);
+  std::span<const Entry> configured() const { return {entries_.data(), configured_}; }
+  absl::Duration DueAt(const Entry& entry) const;
   bool AllRefuse() const;
   void SetState(Entry& entry, State state, absl::Duration now);
   void OnResponse(Entry& entry, absl::Duration round_trip, absl::Duration now);
   void OnUnresponsive(Entry& entry, absl::Duration now);
 
   base::Rng& rng_;
+  const size_t configured_;
   absl::Duration opened_;
   std::vector<Entry> entries_;
-  std::optional<FirstResponse> first_response_;
+  std::optional<FirstResponse> first_response_;  // Of a configured endpoint.
 };
 
 }  // namespace holdfast::internal

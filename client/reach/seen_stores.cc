@@ -29,14 +29,35 @@ SeenStores::SeenStores(std::string dir, size_t endpoints, absl::Duration (*now)(
     : dir_(std::move(dir)),
       now_(now),
       wall_time_(wall_time),
-      votes_(endpoints > 1 ? endpoints : 0),
-      reachability_(endpoints) {
+      votes_(endpoints),
+      reachability_(endpoints),
+      configured_(endpoints) {
   Load();
 }
 
 void SeenStores::Adopt(const protocol::StoreId& store) {
   const std::lock_guard lock(mutex_);
-  if (own_ == 0 && !votes_.empty()) own_ = store.incarnation;
+  if (own_ == 0) own_ = store.incarnation;
+}
+
+uint64_t SeenStores::own_incarnation() const {
+  const std::lock_guard lock(mutex_);
+  return own_;
+}
+
+void SeenStores::SetLearned(size_t endpoint, bool is_present) {
+  const std::lock_guard lock(mutex_);
+  votes_.resize(std::max(votes_.size(), endpoint + 1));
+  reachability_.resize(votes_.size());
+  votes_[endpoint] = {};
+  reachability_[endpoint] = {};
+  learned_.erase(endpoint);
+  if (is_present) learned_.insert(endpoint);
+}
+
+void SeenStores::SetLearnedMayObject(bool may_object) {
+  const std::lock_guard lock(mutex_);
+  learned_may_object_ = may_object;
 }
 
 void SeenStores::NoteReachable(size_t endpoint, bool is_reachable) {
@@ -46,8 +67,7 @@ void SeenStores::NoteReachable(size_t endpoint, bool is_reachable) {
 }
 
 void SeenStores::CountVote(size_t endpoint, uint64_t incarnation) {
-  if (votes_.empty()) return;
-  if (own_ == 0) own_ = incarnation;
+  if (own_ == 0 || !HasChoice()) own_ = incarnation;
   votes_[endpoint] = {};
   if (!protocol::AreUnrelated(incarnation, own_)) return;
   const absl::Duration now = now_();
@@ -58,13 +78,20 @@ void SeenStores::CountVote(size_t endpoint, uint64_t incarnation) {
   };
   bool is_only_store_left =
       protocol::IsRestoredFrom(incarnation, own_) || protocol::IsProvisional(own_);
+  size_t configured_votes = 0;
+  bool has_objection = false;
   for (size_t i = 0; i < votes_.size(); ++i) {
+    if (i >= configured_ && !learned_.contains(i)) continue;
     const Reachability& other = reachability_[i];
     const bool is_down = other.is_unreachable && now - other.reached_at >= kDownAfter;
     is_only_store_left = is_only_store_left && (is_down || agrees(votes_[i]));
+    if (i < configured_) {
+      configured_votes += agrees(votes_[i]) ? 1 : 0;
+    } else if (!is_down && votes_[i].incarnation == 0) {
+      has_objection = learned_may_object_;
+    }
   }
-  if (!is_only_store_left && 2 * std::ranges::count_if(votes_, agrees) <= std::ssize(votes_))
-    return;
+  if (!is_only_store_left && (2 * configured_votes <= configured_ || has_objection)) return;
   own_ = incarnation;
   std::ranges::fill(votes_, Vote());
   version_.fetch_add(1, std::memory_order_release);
@@ -81,16 +108,16 @@ bool SeenStores::OnError(size_t endpoint, std::string_view message) {
   if (incarnation == 0) return false;
   const std::lock_guard lock(mutex_);
   CountVote(endpoint, incarnation);
-  return own_ != 0 && !protocol::AreUnrelated(incarnation, own_);
+  return HasChoice() && own_ != 0 && !protocol::AreUnrelated(incarnation, own_);
 }
 
 std::string SeenStores::OwnHeader() const {
   const std::lock_guard lock(mutex_);
-  return own_ == 0 ? "" : fmt::format("{:x}", own_);
+  return own_ == 0 || !HasChoice() ? "" : fmt::format("{:x}", own_);
 }
 
 absl::Status SeenStores::CheckOwnLocked(uint64_t incarnation) const {
-  if (!protocol::AreUnrelated(incarnation, own_)) return absl::OkStatus();
+  if (!HasChoice() || !protocol::AreUnrelated(incarnation, own_)) return absl::OkStatus();
   return absl::FailedPreconditionError(fmt::format(
       "the member belongs to another cluster (its incarnation is {:x}, and this client's is {:x})",
       incarnation, own_));
@@ -150,7 +177,7 @@ absl::Status SeenStores::Admit(const protocol::StoreId& store, size_t endpoint) 
   const std::lock_guard lock(mutex_);
   const protocol::StoreId corrected = CorrectForFastClocks(store);
   if (absl::Status status = CheckLocked(corrected); !status.ok()) return status;
-  const bool is_news = !votes_.empty() && votes_[endpoint].incarnation != store.incarnation;
+  const bool is_news = HasChoice() && votes_[endpoint].incarnation != store.incarnation;
   CountVote(endpoint, store.incarnation);
   if (absl::Status status = CheckOwnLocked(store.incarnation); !status.ok()) {
     // The response may be from a stream that was opened before the client knew its store.

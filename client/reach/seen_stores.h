@@ -10,6 +10,8 @@
 // A client with several endpoints also keeps to its own store: that of its files, or else the first
 // that responds. It moves to an unrelated one only if a majority of its endpoints respond as that,
 // or if that was restored from its own (protocol/store_origin.h) and all other endpoints are down.
+// Only configured endpoints make up that majority. Those that the client has learned can only
+// object to it, because the addresses of members that were replaced may have gone to a stranger.
 //
 // Once one store has replaced another, the list is also kept in the file `dir`/stores. That is the
 // only time at which a call writes to the disk. If the write fails, the list is kept only in
@@ -22,6 +24,7 @@
 #include <cstddef>
 #include <cstdint>
 #include <mutex>
+#include <set>
 #include <string>
 #include <string_view>
 #include <vector>
@@ -60,6 +63,12 @@ class SeenStores {
   bool OnError(size_t endpoint, std::string_view message);
   // Takes what the probes show about an endpoint. Call it periodically, once that is known.
   void NoteReachable(size_t endpoint, bool is_reachable);
+  // Adds, replaces or removes the learned endpoint with this index.
+  void SetLearned(size_t endpoint, bool is_present);
+  // If true, the client keeps to its store until each learned endpoint is down or has another one.
+  void SetLearnedMayObject(bool may_object);
+  // Returns an incarnation of the client's own family, or 0 if it has seen no store.
+  uint64_t own_incarnation() const;
   // Makes the store of a file the client's own, unless it has one.
   void Adopt(const protocol::StoreId& store);
   // Records a store that is named in a file of an earlier run, possibly without its `since_ms`, the
@@ -104,6 +113,8 @@ class SeenStores {
   bool Add(const protocol::StoreId& store);
   absl::Status CheckOwnLocked(uint64_t incarnation) const;
   void CountVote(size_t endpoint, uint64_t incarnation);
+  // A client with a single endpoint accepts whatever store is there.
+  bool HasChoice() const { return configured_ + learned_.size() > 1; }
   void Load();
   void Save();
 
@@ -112,10 +123,13 @@ class SeenStores {
   absl::Time (*const wall_time_)();
   std::atomic<uint64_t> version_ = 0;
   mutable std::mutex mutex_;
-  std::vector<Seen> stores_;  // In the order in which they were seen.
-  uint64_t own_ = 0;          // An incarnation of the client's own family.
-  std::vector<Vote> votes_;   // The unrelated store at each endpoint. Empty if there is only one.
+  std::vector<Seen> stores_;                // In the order in which they were seen.
+  uint64_t own_ = 0;                        // An incarnation of the client's own family.
+  std::vector<Vote> votes_;                 // The unrelated store at each endpoint.
   std::vector<Reachability> reachability_;  // Of each endpoint.
+  const size_t configured_;                 // The number of configured endpoints.
+  std::set<size_t> learned_;                // The indexes of the learned ones.
+  bool learned_may_object_ = false;
 };
 
 }  // namespace holdfast::internal

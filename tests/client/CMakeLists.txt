@@ -75,7 +75,7 @@ holdfast_test(client_session_test client PROGRAM client_tests
 
 # Probes, failovers and remembered addresses.
 holdfast_test(client_reach_test client PROGRAM client_tests
-  DETERMINISTIC probe_record_test.cc
+  DETERMINISTIC known_members_test.cc probe_record_test.cc
   REAL_TIME address_keeper_test.cc cache_endpoints_test.cc channel_test.cc failover_test.cc
   LIBS holdfast_fake_server holdfast_local_cluster holdfast_test_certificates holdfast_client
        holdfast_base holdfast_api holdfast_warnings)

@@ -195,6 +195,16 @@ TEST_F(EndpointSetTest, StaysWithOneEndpointUntilItFails) {
   EXPECT_EQ(PickNext(), 1u);
 }
 
+TEST_F(EndpointSetTest, AVacantIndexIsNeverPicked) {
+  set_.SetPresent(4, /*is_present=*/true);
+  set_.Use(4);
+  EXPECT_EQ(PickNext(), 4u);
+  set_.SetPresent(4, /*is_present=*/false);
+  NewCall();
+  EXPECT_EQ((std::set{PickNext(), PickNext(), PickNext()}), (std::set<size_t>{0, 1, 2}));
+  EXPECT_EQ(set_.Pick(/*needs_quorum=*/true, tried_, now_), std::nullopt);
+}
+
 TEST_F(EndpointSetTest, EveryEndpointHasOneTurnPerRound) {
   std::set<size_t> seen = {PickNext(), PickNext(), PickNext()};
   EXPECT_EQ(seen.size(), 3u);

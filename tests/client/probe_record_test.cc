@@ -35,6 +35,10 @@ class ProbedNetwork {
     std::optional<absl::Duration> began = std::nullopt;
   };
 
+  void Learn(double round_trip_ms) {
+    record.SetLearned(endpoints.size(), /*is_present=*/true, now);
+    endpoints.push_back({.round_trip = Milliseconds(round_trip_ms)});
+  }
   void Run(absl::Duration time) {
     for (const absl::Duration end = now + time; now < end;) Step();
   }
@@ -89,6 +93,35 @@ TEST(ProbeRecord, AFailedConnectionEndsTheBeliefThatAnEndpointResponds) {
   }
   EXPECT_EQ(network.record.state(1), ProbeRecord::State::kRefuses);
   EXPECT_EQ(network.endpoints[1].probes, 1);
+}
+
+TEST(ProbeRecord, ALearnedEndpointIsProbedAndUsedOnlyOnceAConfiguredOneFails) {
+  ProbedNetwork network({20});
+  network.Learn(1);
+  network.Run(Seconds(120));
+  EXPECT_EQ(network.record.FirstChoice(network.now), 0U);
+  EXPECT_EQ(network.endpoints[1].probes, 0);
+  network.endpoints[0].refuses = true;
+  network.record.OnNotConnected(0, network.now);
+  network.Run(Seconds(2));
+  EXPECT_EQ(network.record.state(1), ProbeRecord::State::kResponds);
+  network.endpoints[0].refuses = false;
+  network.Run(Seconds(10));
+  EXPECT_EQ(network.record.FindNearer(1, network.now), std::nullopt);
+  network.Run(ProbeRecord::kHealthyFor);
+  EXPECT_EQ(network.record.FindNearer(1, network.now), 0U) << "it returns, although 1 is nearer";
+  EXPECT_EQ(network.record.FindNearer(0, network.now), std::nullopt);
+}
+
+TEST(ProbeRecord, AStartChoosesALearnedEndpointIfTheConfiguredOnesAreSilent) {
+  ProbedNetwork network({1, 1});
+  for (ProbedNetwork::SimulatedEndpoint& one : network.endpoints) one.drops_packets = true;
+  network.Learn(1);
+  network.Learn(1);
+  network.record.SetLearned(2, /*is_present=*/false, network.now);
+  network.Run(ProbeRecord::kFirstChoiceMax);
+  EXPECT_EQ(network.record.FirstChoice(network.now), 3U);
+  EXPECT_EQ(network.endpoints[2].probes, 0);
 }
 
 TEST(ProbeRecord, ProbesOnceAMinuteWhileAllRefuseAndSoonAfterOneReturns) {

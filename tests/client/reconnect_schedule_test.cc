@@ -28,6 +28,22 @@ TEST(ReconnectScheduleTest, OthersAreTriedAtOnceWhenAHealthyConnectionBreaks) {
   EXPECT_LE(attempt.wait, kTiming.first);
 }
 
+TEST(ReconnectScheduleTest, LearnedEndpointsComeAfterAllConfiguredOnes) {
+  base::Rng rng(1);
+  ReconnectSchedule schedule(3, kTiming, &rng);
+  schedule.SetLearned(4, /*is_present=*/true);
+  const auto next = [&schedule](size_t endpoint, EndReason end) {
+    return schedule.NextAttempt(endpoint, end, absl::Hours(1)).endpoint;
+  };
+  EXPECT_EQ(next(2, EndReason::kWasHealthy), 0u);
+  EXPECT_EQ(next(0, EndReason::kRefused), 1u);
+  EXPECT_EQ(next(1, EndReason::kLeft), 4u) << "a member that is cut off has failed too";
+  EXPECT_EQ(next(4, EndReason::kRefused), 0u);
+  EXPECT_EQ(next(2, EndReason::kRefused), 4u) << "in an outage, all take turns";
+  schedule.SetLearned(4, /*is_present=*/false);
+  EXPECT_EQ(next(2, EndReason::kRefused), 0u);
+}
+
 TEST(ReconnectScheduleTest, BackoffAppliesOnlyToTheFailingEndpoint) {
   base::Rng rng(1);
   ReconnectSchedule schedule(3, kTiming, &rng);

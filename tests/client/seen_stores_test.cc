@@ -42,6 +42,32 @@ TEST_F(SeenStoresTest, FollowsASuccessorAtOnceAndAnUnrelatedStoreOnlyWithAMajori
   EXPECT_FALSE(seen.Admit(restored_, 0).ok());
 }
 
+TEST_F(SeenStoresTest, LearnedEndpointsAreCheckedAndMakeNoMajority) {
+  SeenStores seen;
+  EXPECT_TRUE(seen.Admit(first_, 0).ok());
+  EXPECT_EQ(seen.OwnHeader(), "");
+  for (const size_t endpoint : {1, 2}) seen.SetLearned(endpoint, /*is_present=*/true);
+  EXPECT_EQ(seen.OwnHeader(), "123456789abcdef0");
+  for (const size_t endpoint : {1, 2}) EXPECT_FALSE(seen.Admit(unrelated_, endpoint).ok());
+  EXPECT_TRUE(seen.Admit(restored_, 1).ok());
+  for (const size_t endpoint : {1, 2}) seen.SetLearned(endpoint, /*is_present=*/false);
+  EXPECT_TRUE(seen.Admit(unrelated_, 0).ok()) << "a single endpoint may have any store";
+}
+
+TEST_F(SeenStoresTest, KeepsToItsStoreWhileALearnedEndpointMayHaveIt) {
+  SeenStores seen;
+  seen.Adopt(first_);
+  seen.SetLearnedMayObject(true);
+  for (const size_t endpoint : {1, 3}) seen.SetLearned(endpoint, /*is_present=*/true);
+  EXPECT_FALSE(seen.Admit(unrelated_, 0).ok());
+  EXPECT_FALSE(seen.Admit(unrelated_, 1).ok());
+  seen.NoteReachable(3, false);
+  EXPECT_TRUE(seen.Admit(unrelated_, 0).ok()) << "the cluster was rebuilt";
+  seen.SetLearned(3, /*is_present=*/true);
+  seen.SetLearnedMayObject(false);
+  EXPECT_TRUE(seen.Admit(first_, 0).ok());
+}
+
 TEST_F(SeenStoresTest, AddressesThatAreReusedInTurnMakeNoMajority) {
   static absl::Duration now;
   SeenStores seen("", 3, [] { return now; });

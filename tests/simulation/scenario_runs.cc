@@ -57,7 +57,8 @@ std::string UnmetNeedOf(const Step& step, const Plan& plan) {
   if (is_one_of({"LoseDisk", "DamageDisk", "FailDisk", "ReplaceMachine", "ForceNewCluster",
                  "ForceStandby", "ForceLaggard", "ForceAnotherSurvivor", "RestoreAfterForce",
                  "RevertDisks", "RevertOneDisk", "RevertDisksAfterForce",
-                 "SaveSnapshotDuringRebuild", "SqueezeOneDisk", "SetClockWrong"}) &&
+                 "SaveSnapshotDuringRebuild", "SqueezeOneDisk", "SetClockWrong",
+                 "OutliveEndpoint"}) &&
       plan.settings.members < 3)
     return "at least three members";
   return "";

@@ -103,6 +103,7 @@ const std::map<std::string_view, StepKind> kStepKinds = {
     {"MakeLoginCacheReadOnly", {.plain = MakeLoginCacheReadOnly, .needs = "accounts"}},
     {"MoveLeader", {.plain = MoveLeader}},
     {"MoveWrongClock", {.plain = MoveWrongClock}},
+    {"OutliveEndpoint", {.plain = OutliveEndpoint, .needs = "has_spare_host"}},
     {"OverrideAtAgent", {.plain = OverrideAtAgent}},
     {"OverrideValue", {.plain = OverrideValue}},
     {"OverwhelmReaders", {.plain = OverwhelmReaders}},

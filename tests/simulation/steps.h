@@ -222,6 +222,10 @@ void RestoreOnOneMachine(World& world, Dice dice, const StepOptions& options);
 // Restores a backup with this `flag`, on a fenced machine or in place of the stopped cluster.
 void RunDrill(World& world, Dice dice, const StepOptions& options);
 
+// following.cc: replaces the only member that a service was told of, and later gives its address to
+// a staging cluster. It is for written scenarios, because no other recovery may run beside it.
+void OutliveEndpoint(World& world, Dice dice);
+
 // backups.cc: a backup job that meets a `mishap` halfway, and restores of what it has saved.
 void RunBackupJob(World& world, Dice dice, const StepOptions& options);
 

@@ -13,7 +13,8 @@
 #include "base/invariant.h"
 #include "client/call/grpc_use.h"
 #include "client/call/steady_timers.h"
-#include "client/mirror/cache_endpoints.h"
+#include "client/config/endpoint.h"
+#include "client/reach/learned_endpoints.h"
 #include "tests/simulation/check_in_tap.h"
 #include "tests/simulation/steps.h"
 
@@ -117,6 +118,10 @@ World::World(const Settings& run_settings, Dice dice)
   // Leaves out the part of an address that identifies the caller (AddressFor).
   internal::recorded_name_of = [](const internal::Endpoint& endpoint) {
     return "10.0.0" + endpoint.name.substr(endpoint.name.rfind('.'));
+  };
+  internal::dialed_url_of = [](const std::string& url) {
+    const int caller = ThisProcess()->id;
+    return fmt::format("http://10.{}.{}{}", caller / 256, caller % 256, url.substr(url.rfind('.')));
   };
 }
 

@@ -15,6 +15,7 @@
 #include "client/call/grpc_time.h"
 #include "client/call/handshake_errors.h"
 #include "client/call/rpc.h"
+#include "client/common/fixed_endpoints.h"
 #include "client/config/endpoint.h"
 #include "client/ctl/remote/remote.h"
 #include "etcd/rpc.grpc.pb.h"
@@ -68,8 +69,8 @@ std::string WhyNoConnection(const Route& route, absl::Duration timeout) {
 
 std::optional<Freshness> AskAge(const std::string& endpoint, const TlsOptions& tls,
                                 const Common& common) {
-  const auto client =
-      Client::Open({.endpoints = {endpoint}, .tls = tls, .credentials = common.credentials});
+  const auto client = internal::OpenWithFixedEndpoints(
+      {.endpoints = {endpoint}, .tls = tls, .credentials = common.credentials});
   if (!client.ok()) return std::nullopt;
   const auto read = (*client)->Get(
       kProbeKey, ReadOptions::Bounded(absl::InfiniteDuration()).Deadline(common.timeout));

@@ -18,6 +18,7 @@
 #include "base/file.h"
 #include "base/strings.h"
 #include "base/user_text.h"
+#include "client/common/fixed_endpoints.h"
 #include "client/ctl/changes/changes_remote.h"
 #include "client/ctl/rollouts/rollout_commands.h"
 #include "client/ctl/shell_line.h"
@@ -148,7 +149,7 @@ ExitCode RunCanary(const Common& common, const RolloutArgs& args, Io io) {
                         .HoldIfGrows(std::numeric_limits<double>::infinity())
                         .StartupWait(common.timeout)
                         .Validate(check_trials, 2 * args.check_time + kCanaryFilesBudget)}};
-  const auto client = Client::Open(std::move(options));
+  const auto client = internal::OpenWithFixedEndpoints(std::move(options));
   if (absl::IsDataLoss(client.status())) {
     io.err << "holdfastctl: " << base::Message(client.status()) << "\n";
     return kUnavailable;
