@@ -175,8 +175,8 @@ void Http2Connection::Open(Http2Worker* worker, Socket socket) {
         worker->loop->Post([weak, action] {
           if (const auto present = weak.lock()) present->HandleAction(action);
         });
-        self->account_->set_certificates(self->socket_.Certificates());
       });
+  self->account_->set_certificates(self->socket_.Certificates());
   worker->loop->Post(
       [worker, self = std::move(self)] { worker->loop->AddChore([self] { self->Start(); }); });
 }
