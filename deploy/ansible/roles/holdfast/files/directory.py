@@ -146,7 +146,9 @@ class Directory:
                     "`sudo systemctl disable --now holdfastd` on it.")
             cluster.run("member", "replace", ids[old_peer], "--peer-urls", peer)
         if (self._path / "members" / old).exists():
-            holdfastctl("certs", "revoke", self._path, self._path / "issued/members" / old)
+            # The members get the lists in a later step, and pass them on to the cluster.
+            holdfastctl("certs", "revoke", "--offline", self._path,
+                        self._path / "issued/members" / old)
             shutil.rmtree(self._path / "members" / old)
         print(f"{name} replaces {old}, whose certificates are revoked")
         self._issue("member", self._with_hosts(name))
