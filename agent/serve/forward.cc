@@ -4,6 +4,7 @@
 
 #include "agent/messages.h"
 #include "agent/serve/strand.h"
+#include "client/call/rpc.h"
 
 namespace holdfast::agent {
 namespace {
@@ -111,6 +112,9 @@ void RewriteClientUrls(const ListenerConfig& listener, etcdserverpb::MemberListR
 
 void ServeMemberList(const AgentContext& agent, const std::shared_ptr<Call>& call,
                      const grpc::ByteBuffer& request) {
+  // Every library asks this at its start. A member would log a denial for each that has no login.
+  if (call->context().Metadata(internal::kFollowKey) == "1")
+    return call->Respond(Encode(etcdserverpb::MemberListResponse()), {});
   if (call->context().Metadata(kDirectKey) == "1") return ForwardUnary(agent, call, request);
   ForwardUnary(agent, call, call->ToEnvelope(agent.runtime), request, [call](const Reply& reply) {
     if (!reply.status.ok()) return Relay(*call, reply);

@@ -112,7 +112,8 @@ void MemberFollower::AskNext() {
                      .require_leader = true,
                      .timeout = kListDeadline,
                      .token = token.token,
-                     .stores = &dispatcher_.stores()},
+                     .stores = &dispatcher_.stores(),
+                     .follows_members = true},
                     [this, index = *endpoint, number = token.number](RpcReply reply) {
                       OnReply(index, number, reply);
                     });

@@ -158,6 +158,7 @@ Rpc::Rpc(EventLoop* loop, const std::shared_ptr<grpc::Channel>& channel, RpcRequ
     : loop_(loop), stub_(channel), request_(std::move(request)), done_(std::move(done)) {
   context_.set_deadline(GrpcDeadlineIn(request_.timeout));
   if (request_.require_leader) context_.AddMetadata(kRequireLeaderKey, "true");
+  if (request_.follows_members) context_.AddMetadata(kFollowKey, "1");
   if (request_.max_age.has_value()) {
     context_.AddMetadata(kMaxAgeKey, std::to_string(absl::ToInt64Milliseconds(*request_.max_age)));
   }

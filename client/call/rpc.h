@@ -78,6 +78,9 @@ struct Stamp {
   std::string ToText() const;  // as metadata has it
 };
 
+// Marks the MemberList with which a client follows the members. An agent does not forward that.
+inline constexpr char kFollowKey[] = "holdfast-follow";
+
 struct RpcRequest {
   Method method = Method::kRange;
   std::string body;             // the encoded message
@@ -90,6 +93,7 @@ struct RpcRequest {
   const SeenStores* stores = nullptr;  // It outlives the try. Null: any store may execute it.
   // When `timeout` began, if the caller has just read the clock.
   std::optional<std::chrono::steady_clock::time_point> started_at = std::nullopt;
+  bool follows_members = false;  // It has the metadata kFollowKey.
 };
 
 // Has the call say who makes it, if there is a token.

@@ -116,8 +116,10 @@ std::optional<MemberListVerdict> JudgeMemberList(const etcdserverpb::MemberListR
                                                  const Endpoint& responder,
                                                  const std::vector<Endpoint>& configured,
                                                  const KnownMembers& before, uint64_t incarnation) {
-  // A member that is missing from its own list is being removed, or has yet to catch up.
-  if (std::ranges::none_of(list.members(), [&list](const etcdserverpb::Member& member) {
+  // A member that is missing from its own list is being removed, or has yet to catch up. An empty
+  // list is from an agent.
+  if (!list.members().empty() &&
+      std::ranges::none_of(list.members(), [&list](const etcdserverpb::Member& member) {
         return member.id() == list.header().member_id() && !member.clienturls().empty();
       })) {
     return std::nullopt;
@@ -133,7 +135,7 @@ std::optional<MemberListVerdict> JudgeMemberList(const etcdserverpb::MemberListR
     reached_members.insert(one.member);
   }
   const std::string responder_url = UrlOf(responder);
-  // An agent names itself as the URL of every member.
+  // An agent of 1.0.0 names itself as the URL of every member.
   const auto namings = std::ranges::count(advertised, responder_url, &AdvertisedUrl::url);
   MemberListVerdict verdict = {
       .members = {.cluster_id = list.header().cluster_id(), .incarnation = incarnation}};

@@ -86,6 +86,8 @@ TEST_F(KnownMembersTest, NeverGoesAroundATunnelOrAnAgent) {
     EXPECT_THAT(Learned({tunnel}, {{"http://a:2379"}, {"https://b:2379"}}), IsEmpty()) << tunnel;
     EXPECT_TRUE(is_indirect_);
   }
+  EXPECT_THAT(Learned({"agent:1"}, {}), IsEmpty());
+  EXPECT_TRUE(is_indirect_);
   EXPECT_THAT(Learned({"agent:1", "other:1"}, {{"http://agent:1"}, {"http://agent:1"}}), IsEmpty());
   EXPECT_TRUE(is_indirect_);
 }
