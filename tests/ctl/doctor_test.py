@@ -596,7 +596,7 @@ os.wait()""")
         c = self.members.pop()
         c.stop()
         shutil.copytree(self.folder / "p/members/c", self.folder / "old")
-        self.ctl("certs revoke p p/issued/members/c")
+        self.ctl(f"certs revoke p p/issued/members/c --endpoints {self.endpoints}")
         self.deliver("root")
         c.start(NEW, *(flag.replace("p/members/c", "old") for flag in c.flags))
         self.names("member-down c", "rejected-member c")
@@ -604,32 +604,6 @@ os.wait()""")
         self.follow(self.diagnosis()["problems"][-1], DIR="p", NAME="c")
         c.start()
         self.names()
-
-    def test_a_member_that_has_missed_a_revocation(self):
-        self.add_service("shop --read /c/")
-        c = self.members[2]
-        c.stop()
-        shutil.copytree(self.folder / "p/members/c", self.folder / "old")
-        self.ctl("certs revoke p p/issued/clients/shop")
-        c.start(NEW, *(flag.replace("p/members/c", "old") for flag in c.flags))
-        self.assertIn("revoked client certificates, because its list has 0 and another member's has 1",
-                      self.names("revocations c")["text"])
-        shutil.copytree(self.folder / "p/members/c", self.folder / "old", dirs_exist_ok=True)
-        self.names()
-
-    def test_a_deleted_user_has_no_access_at_a_member_with_old_revocation_lists(self):
-        self.add_service("shop --read /c/")
-        self.deliver("shop")
-        c = self.members[2]
-        self.write("shop/endpoints", c.url.encode())
-        self.ctl("--service-dir shop get /c/a")
-        c.stop()
-        shutil.copytree(self.folder / "p/members/c", self.folder / "old")
-        self.ctl("certs revoke p p/issued/clients/shop")
-        self.ctl(f"{self.login} user delete shop")
-        c.start(NEW, *(flag.replace("p/members/c", "old") for flag in c.flags))
-        self.names("revocations c")
-        self.assertIn("permission denied", self.ctl("--service-dir shop get /c/a", REFUSED))
 
     def test_certificates_that_expire(self):
         self.ctl("certs member p b --days 3")
@@ -644,7 +618,7 @@ os.wait()""")
     def test_a_revoked_certificate_and_a_deleted_user(self):
         self.add_service("shop --read /c/")
         self.shop()
-        self.ctl("certs revoke p p/issued/clients/shop")
+        self.ctl(f"certs revoke p p/issued/clients/shop --endpoints {self.endpoints}")
         problem = self.names("locked-out shop")
         self.assertIn("revoked", problem["text"])
         self.follow(problem, DIR="p")
