@@ -60,7 +60,7 @@ add_library(holdfast_client STATIC
   disk/live_value_file.cc mirror/last_valid_records.cc mirror/live_handle.cc
   disk/decision_file.cc disk/orderly_exit.cc mirror/core/core_start.cc mirror/mirror_open.cc
   status/cache_listing.cc status/mirror_log.cc mirror/mirror_metrics.cc mirror/mirror_fork.cc
-  mirror/exit_report.cc
+  mirror/exit_report.cc mirror/lost_revocations.cc mirror/mirror_restores.cc
   disk/cluster_caches.cc disk/time_file.cc mirror/mirror_time.cc mirror/own_write_wait.cc
   mirror/core/override_ends.cc
   versions/block_heap.cc versions/expiry_index.cc versions/record_batch.cc versions/store_records.cc

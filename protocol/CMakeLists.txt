@@ -1,11 +1,9 @@
 # The rules that members, the agent and clients must apply in the same way.
 add_library(holdfast_protocol STATIC
-  backup_rules.cc key_attributes.cc labels.cc large_values.cc record_digest.cc store_id.cc)
-target_link_libraries(holdfast_protocol PUBLIC holdfast_base PRIVATE holdfast_deps::xxhash_headers)
-
-# This is a separate library because the client library does not need it.
-add_library(holdfast_account_changes STATIC account_changes.cc)
-target_link_libraries(holdfast_account_changes PUBLIC holdfast_base PRIVATE nlohmann_json::nlohmann_json)
+  account_changes.cc backup_rules.cc key_attributes.cc labels.cc large_values.cc record_digest.cc
+  store_id.cc)
+target_link_libraries(holdfast_protocol PUBLIC holdfast_base
+  PRIVATE holdfast_deps::xxhash_headers nlohmann_json::nlohmann_json)
 
 # This is a separate library because it needs libcrypt.
 add_library(holdfast_recovery_request STATIC recovery_request.cc)

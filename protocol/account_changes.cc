@@ -62,8 +62,10 @@ class AccountRecord {
     return std::find(Field(name).begin(), Field(name).end(), scope) != Field(name).end();
   }
   template <class Test>
-  bool HasScope(const char* name, Test test) const {
-    return std::any_of(Field(name).begin(), Field(name).end(), test);
+  void SelectScopes(const char* name, Test test, std::vector<std::string>* selected) const {
+    for (const json& scope : Field(name)) {
+      if (test(scope)) selected->push_back(scope.is_string() ? scope.get<std::string>() : "");
+    }
   }
 
  private:
@@ -85,45 +87,58 @@ class AccountRecord {
   json absent_;
 };
 
-std::string WhatUserRegains(const AccountRecord& now, const AccountRecord& then) {
-  if (then.IsDisabled()) return "";
-  if (now.kind() != &kUser || now.Text("id") != then.Text("id")) return "a removed user comes back";
+// REQUIRES: `then` is a record.
+bool IsSameAccount(const AccountRecord& now, const AccountRecord& then) {
+  const auto agree = [&](const char* name) { return now.Text(name) == then.Text(name); };
+  if (now.kind() != then.kind()) return false;
+  if (then.kind() == &kUser) return agree("id");
+  return agree(then.kind()->required) && agree("user") && agree("user_id");
+}
+
+AccessGain WhatUserRegains(const AccountRecord& now, const AccountRecord& then) {
   const auto is_lost = [&](const json& scope) {
     return !now.Lists("scopes", scope) && !now.Lists("fresh_scopes", scope);
   };
   const auto is_fresh_only_now = [&](const json& scope) {
     return now.Lists("fresh_scopes", scope) && !then.Lists("fresh_scopes", scope);
   };
+  AccessGain gain = {
+      .disabled = now.IsDisabled(),
+      .password = !then.Text("hash").empty() && then.Text("hash") != now.Text("hash"),
+      .sessions = then.Time("sessions_after", 0) != now.Time("sessions_after", 0)};
+  then.SelectScopes("scopes", is_lost, &gain.scopes);
+  then.SelectScopes("fresh_scopes", is_lost, &gain.scopes);
+  then.SelectScopes("scopes", is_fresh_only_now, &gain.fresh_scopes);
+  return gain;
+}
+
+AccessGain WhatRecordRegains(const AccountRecord& now, const AccountRecord& then) {
+  if (then.kind() == nullptr || then.IsDisabled()) return {};
+  if (!IsSameAccount(now, then)) return {.removed = true};
+  if (then.kind() == &kUser) return WhatUserRegains(now, then);
+  if (then.Time("until", INT64_MAX) > now.Time("until", INT64_MAX))
+    return {.shortened = true, .until = now.Time("until", 0)};
+  std::vector<std::string> scopes;
+  then.SelectScopes(
+      "scopes", [&](const json& scope) { return !now.Lists("scopes", scope); }, &scopes);
+  return {.shortened =
+              !scopes.empty() || then.Time("expires", INT64_MAX) > now.Time("expires", INT64_MAX)};
+}
+
+std::string DescribeGainOfUser(const AccessGain& gain) {
+  if (gain.removed) return "a removed user comes back";
   std::vector<std::string_view> gains;
-  if (now.IsDisabled()) gains.emplace_back("a disabled user is enabled");
-  if (!then.Text("hash").empty() && then.Text("hash") != now.Text("hash"))
-    gains.emplace_back("an old password works again");
-  if (then.Time("sessions_after", 0) != now.Time("sessions_after", 0))
-    gains.emplace_back("ended sessions work again");
-  if (then.HasScope("scopes", is_lost) || then.HasScope("fresh_scopes", is_lost))
-    gains.emplace_back("scopes come back");
-  if (then.HasScope("scopes", is_fresh_only_now))
-    gains.emplace_back("fresh scopes count in an outage again");
+  if (gain.disabled) gains.emplace_back("a disabled user is enabled");
+  if (gain.password) gains.emplace_back("an old password works again");
+  if (gain.sessions) gains.emplace_back("ended sessions work again");
+  if (!gain.scopes.empty()) gains.emplace_back("scopes come back");
+  if (!gain.fresh_scopes.empty()) gains.emplace_back("fresh scopes count in an outage again");
   return fmt::to_string(fmt::join(gains, ", "));
 }
 
-const char* WhatApiKeyRegains(const AccountRecord& now, const AccountRecord& then) {
-  const auto differs = [&](const char* name) { return now.Text(name) != then.Text(name); };
-  if (now.kind() != &kApiKey || differs("sha256") || differs("user") || differs("user_id"))
-    return "a removed API key works again";
-  const bool has_more =
-      then.HasScope("scopes", [&](const json& scope) { return !now.Lists("scopes", scope); }) ||
-      then.Time("expires", INT64_MAX) > now.Time("expires", INT64_MAX);
-  return has_more ? "an API key regains scopes or time" : "";
-}
-
-const char* WhatSignerRegains(const AccountRecord& now, const AccountRecord& then) {
-  const char* const half = then.kind()->required;
-  if (now.kind() != then.kind() || now.Text(half) != then.Text(half))
-    return "a removed signer comes back, with its sessions";
-  return then.Time("until", INT64_MAX) > now.Time("until", INT64_MAX)
-             ? "a retired signer comes back"
-             : "";
+void KeepCommonScopes(const std::vector<std::string>& others, std::vector<std::string>* scopes) {
+  std::erase_if(*scopes,
+                [&](const std::string& one) { return !std::ranges::contains(others, one); });
 }
 
 }  // namespace
@@ -162,10 +177,34 @@ std::vector<std::string> TombstonesOf(std::string_view key, std::string_view val
 
 std::string AccessRegained(std::string_view key, std::string_view now, std::string_view then) {
   const AccountRecord old(key, then);
-  if (old.kind() == nullptr) return "";
-  const AccountRecord present(key, now);
-  if (old.kind() == &kUser) return WhatUserRegains(present, old);
-  return old.kind() == &kApiKey ? WhatApiKeyRegains(present, old) : WhatSignerRegains(present, old);
+  const AccessGain gain = WhatRecordRegains(AccountRecord(key, now), old);
+  if (gain.empty()) return "";
+  if (old.kind() == &kUser) return DescribeGainOfUser(gain);
+  if (old.kind() == &kApiKey)
+    return gain.removed ? "a removed API key works again" : "an API key regains scopes or time";
+  return gain.removed ? "a removed signer comes back, with its sessions"
+                      : "a retired signer comes back";
+}
+
+AccessGain AccessStillRegained(std::string_view key, std::string_view revoked,
+                               std::string_view restored, std::string_view current) {
+  const AccountRecord before(key, revoked);
+  const AccountRecord back(key, restored);
+  const AccountRecord now(key, current);
+  // A garbled record locks its user out, but is no revocation.
+  if (!revoked.empty() && before.kind() == nullptr) return {};
+  const AccessGain regained = WhatRecordRegains(before, back);
+  if (regained.empty() || !IsSameAccount(now, back)) return {};
+  AccessGain left = WhatRecordRegains(before, now);
+  // A plain put of {"disabled":true} has dropped the id too.
+  if (left.removed && before.IsDisabled()) return {.disabled = true};
+  const auto stays = [&](const char* time) { return now.Time(time, 0) == back.Time(time, 0); };
+  const bool has_restored_hash = now.Text("hash") == back.Text("hash");
+  left.password = left.password && has_restored_hash;
+  left.sessions = left.sessions && has_restored_hash && stays("sessions_after");
+  KeepCommonScopes(regained.scopes, &left.scopes);
+  KeepCommonScopes(regained.fresh_scopes, &left.fresh_scopes);
+  return left.shortened && !(regained.shortened && stays("until")) ? AccessGain() : left;
 }
 
 std::optional<std::string> WithSecretHidden(std::string_view key, std::string_view value) {

@@ -86,7 +86,7 @@ add_library(holdfast_server STATIC
   rollouts/proposals.cc
   apply/staging_records.cc
   apply/limit_check.cc apply/limit_rules.cc apply/prefix_counts.cc request/rule_approvals.cc
-  ui/accounts_checkup.cc ui/history_checkup.cc
+  ui/accounts_checkup.cc ui/history_checkup.cc ui/restore_checkup.cc
   request/write_rates.cc rollouts/limit_plans.cc rollouts/limited_prefixes.cc
   rollouts/rollout_cache.cc rollouts/census_rounds.cc rollouts/check_ins.cc rollouts/controller.cc
   rollouts/driver.cc rollouts/past_rollouts.cc rollouts/plans.cc rollouts/rollout_writer.cc
@@ -108,7 +108,7 @@ target_link_libraries(holdfast_server
          holdfast_certificate
          absl::any_invocable absl::flat_hash_set absl::function_ref absl::hash
          absl::inlined_vector absl::span
-  PRIVATE holdfast_account_changes holdfast_deps::prometheus-cpp-core OpenSSL::Crypto holdfast_deps::xxhash)
+  PRIVATE holdfast_deps::prometheus-cpp-core OpenSSL::Crypto holdfast_deps::xxhash)
 
 # Unlike a program's own source, an object library uses the precompiled headers.
 add_library(holdfastd_main OBJECT main.cc)

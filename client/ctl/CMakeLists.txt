@@ -97,7 +97,7 @@ target_include_directories(holdfast_ctl PUBLIC ${PROJECT_SOURCE_DIR})
 target_link_libraries(holdfast_ctl PUBLIC
   holdfast::holdfast holdfast_api holdfast_warnings spdlog::spdlog
   nlohmann_json::nlohmann_json CLI11::CLI11 holdfast_terminal
-  PRIVATE holdfast_account_changes holdfast_certificate holdfast_recovery_request holdfast_key_files crypt OpenSSL::Crypto
+  PRIVATE holdfast_certificate holdfast_recovery_request holdfast_key_files crypt OpenSSL::Crypto
           holdfast_deps::yaml tomlplusplus::tomlplusplus)
 
 add_executable(holdfastctl main.cc)

@@ -72,6 +72,18 @@ class LastGoodImpl : public LastGood {
     if (!content.ok()) return content.status();
     return content->records.empty() ? "" : content->records.front();
   }
+  absl::Status SaveLostRevocations(const std::string& bytes) override {
+    if (bytes == ReadLostRevocations()) return absl::OkStatus();
+    const absl::Status status =
+        bytes.empty() ? lost_revocations_.Remove() : lost_revocations_.Replace({bytes});
+    // Another process is writing the same file.
+    return absl::IsAborted(status) || absl::IsFailedPrecondition(status) ? absl::OkStatus()
+                                                                         : status;
+  }
+  std::string ReadLostRevocations() const override {
+    const RecordLog::Content content = lost_revocations_.Read().value_or(RecordLog::Content());
+    return content.records.empty() ? "" : content.records.front();
+  }
   absl::Status SaveLiveValue(const protocol::StoreId& store, const Entry& record) override {
     return LiveValueFile(place_.dir, place_.stem, record.key).Write(store, record);
   }
@@ -123,6 +135,7 @@ class LastGoodImpl : public LastGood {
   const TimeFile time_{place_.PathOf("time"), options_.surroundings.boot_id,
                        options_.surroundings.time_namespace};
   const RecordLog override_of_agent_{place_.PathOf("agent")};
+  const RecordLog lost_revocations_{place_.PathOf("regained")};
   ProbationRecord probation_{place_, options_.surroundings.wall};
   CacheWriter writer_{&options_, &probation_};
 };
@@ -276,6 +289,7 @@ absl::Status LastGoodImpl::EndOverride(const Override& ended) {
 absl::Status LastGoodImpl::RemoveAll() {
   probation_.RemoveFiles();
   absl::Status status = probation_.ForgetCrashes();
+  status.Update(lost_revocations_.Remove());
   status.Update(writer_.RemoveAll());
   return status;
 }

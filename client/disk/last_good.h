@@ -205,6 +205,10 @@ class LastGood {
   // The agent's override, as a serialized LoadHead.Override. Empty: there is none. Any one thread.
   virtual absl::Status NoteOverrideOfAgent(const std::string& bytes) = 0;
   virtual absl::StatusOr<std::string> ReadOverrideOfAgent() const = 0;
+  // An encoded LostRevocations (client/mirror/lost_revocations.h). Empty: there is none, or it
+  // cannot be read. Threads: as NoteOverrideOfAgent.
+  virtual absl::Status SaveLostRevocations(const std::string& bytes) = 0;
+  virtual std::string ReadLostRevocations() const = 0;
   // Saves the last valid record of a live value.
   virtual absl::Status SaveLiveValue(const protocol::StoreId& store, const Entry& record) = 0;
   // These save and read the cluster's time.

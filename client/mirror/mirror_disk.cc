@@ -84,6 +84,7 @@ void MirrorImpl::Run(const effect::ForgetCrashes&) {
 
 void MirrorImpl::Run(const effect::RemoveCache&) {
   last_valid_.Clear();
+  lost_revocations_ = LostRevocations(prefix());
   if (keeper_ != nullptr) keeper_->RemoveAll(slot_);
 }
 

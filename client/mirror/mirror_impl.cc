@@ -220,7 +220,7 @@ void MirrorImpl::NoteCaughtUp() {
 
 void MirrorImpl::TakeSnapshot(const v1::LoadHead& head, RecordBatch records) {
   if (options_.tap != nullptr) options_.tap->OnLoaded(head);
-  Step([&] { core_.OnSnapshot(head, std::move(records)); });
+  StepToLoad(head, [&] { core_.OnSnapshot(head, std::move(records)); });
 }
 
 void MirrorImpl::TakeUnchanged(const v1::LoadHead& head) {
@@ -274,6 +274,7 @@ void MirrorImpl::Tick() {
       core_.OnEstimatedAge(estimate_age_());
     NoteUse();
     core_.Tick();
+    UpdateLostRevocations();
   });
   const VersionStore::Memory memory = store_.memory();
   gauges_.memory_total = memory.total;

@@ -21,6 +21,7 @@
 #include "client/disk/last_good.h"
 #include "client/mirror/core/mirror_core.h"
 #include "client/mirror/last_valid_records.h"
+#include "client/mirror/lost_revocations.h"
 #include "client/mirror/mirror_callbacks.h"
 #include "client/mirror/mirror_reader.h"
 #include "holdfast/live.h"
@@ -107,6 +108,7 @@ class MirrorImpl : public MirrorReader, public std::enable_shared_from_this<Mirr
   uint64_t refusals_seen() const { return core_.rejection().change_count(); }
   uint64_t live_values_opened() const { return live_values_opened_; }
   uint64_t rollout_news() const { return core_.rollout_change_count(); }
+  uint32_t lost_revocation_news() const { return lost_revocations_.change_count(); }
   void FillReport(v1::PrefixReport* report) const;
   void FillCheckIn(v1::MirrorCheckIn* out);
 
@@ -184,6 +186,11 @@ class MirrorImpl : public MirrorReader, public std::enable_shared_from_this<Mirr
   void Publish(const MirrorSnapshot& records, VersionInfo info);
   void CatchUpLiveValues();
 
+  // Lost revocations: mirror_restores.cc. StepToLoad is Step for the event of a load.
+  void StepToLoad(const v1::LoadHead& head, absl::FunctionRef<void()> event);
+  void UpdateLostRevocations();
+  void SaveLostRevocations();
+
   // The cluster's time: mirror_time.cc.
   void RestoreTime(const CarriedTime& earlier);
   void ConsultWallClock();
@@ -256,6 +263,7 @@ class MirrorImpl : public MirrorReader, public std::enable_shared_from_this<Mirr
   int64_t expired_until_ = 0;
   bool serves_defaults_ = false;
   LastValidRecords last_valid_;
+  LostRevocations lost_revocations_{options_.prefix};
   std::vector<std::function<void()>> waiting_tasks_;  // Of RunBetweenValidations.
   uint64_t live_values_opened_ = 0;
   std::shared_ptr<TrialUse> trial_use_;  // Of the newest trial, until it is over.

@@ -32,7 +32,8 @@ bool GetsNoUpdates(const MirrorImpl& mirror) {
 int TroublesOf(const MirrorImpl& mirror) {
   const MirrorStatus status = mirror.status();
   return (status.refused_revision != 0 ? 1 : 0) | (status.overridden ? 2 : 0) |
-         (status.denied.ok() ? 0 : 4) | (mirror.disk_failing() ? 8 : 0);
+         (status.denied.ok() ? 0 : 4) | (mirror.disk_failing() ? 8 : 0) |
+         static_cast<int>(mirror.lost_revocation_news() << 4);
 }
 
 // A cleanup job may have removed the files, which no write shows while the prefix is quiet. The
@@ -116,6 +117,8 @@ void MirrorImpl::FillReport(v1::PrefixReport* report) const {
   report->set_denied(!now.denied.ok());
   report->set_overridden(now.overridden);
   FillLiveKeys(callbacks_, report);
+  // Under another prefix, a value may only look like an account's.
+  if (core_.KeepsRevocations() || prefix() == "/accounts/") lost_revocations_.Fill(report);
   FillOutage(policy(), now.fresh.MaxAge(), report->mutable_outage());
   report->mutable_outage()->set_strict(tap() != nullptr && tap()->IsStrict());
   v1::PrefixReport::Limits& limits = *report->mutable_limits();

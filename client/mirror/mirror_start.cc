@@ -54,6 +54,7 @@ void MirrorImpl::LoadFromDisk(LastGood::Options options, const std::vector<Endpo
   Step([&] { core_.NoteCrashes(crashes, options.surroundings.wall().now); });
   RestoreTime(files_->ReadTime().value_or(CarriedTime()));
   ReadOverrides();
+  lost_revocations_ = LostRevocations(prefix(), files_->ReadLostRevocations());
   Version bare;
   const auto check = [&](Loaded& copy) {
     absl::Status status = CheckCacheEndpoints(options.dir, copy.info.store.incarnation, endpoints);
@@ -98,6 +99,8 @@ void MirrorImpl::LoadFromDisk(LastGood::Options options, const std::vector<Endpo
 }
 
 void MirrorImpl::Succeed(const MirrorImpl& predecessor) {
+  if (lost_revocations_.empty())
+    lost_revocations_ = LostRevocations(prefix(), predecessor.lost_revocations_.Encode());
   // Even data that is too old to be served lets the client open, and follow its other prefixes.
   Export old;
   old.records.shown = predecessor.store_.Current(&old.info);

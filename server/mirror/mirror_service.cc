@@ -58,7 +58,7 @@ class MirrorServiceImpl : public MirrorService, public RpcService {
   UnaryReactor* Report(CallContext* context, const v1::ReportRequest* request,
                        v1::ReportResponse* response) {
     absl::Status status = host_.admission->Admit(*context, Admission::Call::kLocal);
-    if (status.ok()) status = clients_.Take(*request, context->peer());
+    if (status.ok()) status = clients_.Take(CrediblePartOf(*request, *context), context->peer());
     if (status.ok()) status = approvals_.Fill(context->caller(), *request, response);
     return FinishWith(context, ToGrpc(status));
   }
@@ -86,6 +86,18 @@ class MirrorServiceImpl : public MirrorService, public RpcService {
   }
 
  private:
+  // `doctor` advises locking out the accounts that are named here, so only a reader may name them.
+  v1::ReportRequest CrediblePartOf(v1::ReportRequest report, const CallContext& context) const {
+    for (v1::PrefixReport& mirror : *report.mutable_prefixes()) {
+      if (mirror.lost_revocations().empty() && mirror.lost_revocation_count() == 0) continue;
+      const CallerPermissions caller = host_.admission->RightsOf(context.caller(), *host_.machine);
+      if (caller.CheckReadPrefix(mirror.prefix()).ok()) continue;
+      mirror.clear_lost_revocations();
+      mirror.clear_lost_revocation_count();
+    }
+    return report;
+  }
+
   mutable LoadHost host_;  // its lock is in it
   ClientTable clients_;
   Approvals approvals_;

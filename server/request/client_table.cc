@@ -11,6 +11,7 @@
 #include "base/strings.h"
 #include "base/user_text.h"
 #include "base/utf8.h"
+#include "protocol/account_changes.h"
 #include "protocol/live_key_limit.h"
 
 namespace holdfast::server {
@@ -52,6 +53,17 @@ void CutLiveKeys(v1::PrefixReport* report) {
   keys.DeleteSubrange(kept, keys.size() - kept);
 }
 
+void CutLostRevocations(v1::PrefixReport* report) {
+  auto& lost = *report->mutable_lost_revocations();
+  int kept = 0;
+  for (size_t bytes = 0; kept < std::min(lost.size(), protocol::kReportedLostRevocationsMax);
+       ++kept) {
+    bytes += lost[kept].ByteSizeLong();
+    if (bytes > protocol::kReportedLostRevocationBytesMax) break;
+  }
+  lost.DeleteSubrange(kept, lost.size() - kept);
+}
+
 size_t LinkIndex(std::string_view link) {
   const auto& links = ClientTable::kLinks;
   const auto found = std::find(links.begin(), links.end() - 1, link);
@@ -82,6 +94,7 @@ absl::Status ClientTable::Take(v1::ReportRequest report, std::string_view peer) 
     CutText(prefix.mutable_refused_why(), kTextBytesMax);
     CutText(prefix.mutable_problem(), kTextBytesMax);
     CutLiveKeys(&prefix);
+    CutLostRevocations(&prefix);
   }
   while (std::cmp_greater(report.never_stale_size(), kPrefixesMax))
     report.mutable_never_stale()->RemoveLast();

@@ -15,6 +15,7 @@
 #include "server/request/visibility.h"
 #include "server/ui/accounts_checkup.h"
 #include "server/ui/deleted_live_keys.h"
+#include "server/ui/restore_checkup.h"
 #include "server/ui/write_status.h"
 #include "wire/etcd/etcd_errors.h"
 #include "wire/grpc/grpc_status.h"
@@ -230,6 +231,7 @@ SharedRounds::Result OverviewService::CollectCheckups() {
   }
   // Only this member has the reports of all clients.
   checkups.front().mutable_problems()->MergeFrom(FindUnguardedAccounts(member_, checkups));
+  checkups.front().mutable_problems()->MergeFrom(FindLostRevocations(member_, checkups));
   survey->checkups = std::move(checkups);
   return survey;
 }

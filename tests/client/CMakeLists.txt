@@ -42,7 +42,7 @@ holdfast_test(mirror_test client PROGRAM mirror_tests
     mirror_override_test.cc mirror_probation_test.cc mirror_set_test.cc guard_revert_test.cc
     accept_test.cc mirror_idle_test.cc approval_tracker_test.cc fail_closed_test.cc mirror_trial_test.cc quarantine_test.cc
     mirror_core_test.cc mirror_start_test.cc live_start_test.cc mirror_lifetimes_test.cc
-    override_end_test.cc cluster_caches_test.cc
+    override_end_test.cc cluster_caches_test.cc lost_revocations_test.cc
   REAL_TIME mirror_client_test.cc
   LIBS holdfast_testing holdfast_client holdfast_base holdfast_api holdfast_warnings)
 holdfast_python_test(mirror_pure_core_test client DETERMINISTIC pure_core_test.py)

@@ -44,7 +44,8 @@ AccountsSubcommand FindSubcommand(const std::string& command) {
       {"key", {AddKey, kCreates}},       {"remove-key", {RemoveKey}},
       {"signer", {AddSigner, kCreates}}, {"remove-signer", {RemoveSigner}},
       {"list", {ListAccounts, kReads}},  {"show", {ShowUser, kReads}},
-      {"jwks", {PrintJwks, kReads}},     {"check", {CheckAccounts, kReads}}};
+      {"jwks", {PrintJwks, kReads}},     {"check", {CheckAccounts, kReads}},
+      {"keep-restored", {KeepRestored}}};
   return all.at(command);
 }
 

@@ -73,6 +73,8 @@ AccountsResult EndSessions(AccountsHandler& handler);
 AccountsResult RemoveUser(AccountsHandler& handler);
 AccountsResult AddKey(AccountsHandler& handler);
 AccountsResult RemoveKey(AccountsHandler& handler);
+// Ends the lost revocations that mirrors report (Accounts U10).
+AccountsResult KeepRestored(AccountsHandler& handler);
 // The bulk import of users, defined in accounts_import.cc.
 AccountsResult ImportUsers(AccountsHandler& handler);
 // The keys that sign login sessions, defined in accounts_signers.cc.

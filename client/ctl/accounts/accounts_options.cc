@@ -131,6 +131,9 @@ void DeclareAccounts(CLI::App& group, AccountsArgs& args) {
       signer, "--keep", args.keep, absl::ZeroDuration(),
       "How long sessions of the previous signers stay valid after that; default 720h");
   add("remove-signer", "ID", "Remove a signer, which ends all sessions that it signed");
+  add("keep-restored", nullptr,
+      "Keep all access that a restore has given back, so that doctor stops listing it; first "
+      "revoke what should not stay");
   add("list", nullptr, "Print all users, API keys and signers, without hashes");
   add("show", "USER", "Print a user and its API keys, without hashes");
   add("jwks", nullptr, "Print the signers' public keys as a JSON Web Key Set");

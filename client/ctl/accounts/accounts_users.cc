@@ -7,6 +7,7 @@
 #include "base/strings.h"
 #include "base/user_text.h"
 #include "client/ctl/accounts/accounts_handler.h"
+#include "protocol/account_changes.h"
 
 namespace holdfast::ctl::accounts_handler {
 namespace {
@@ -179,6 +180,16 @@ AccountsResult RemoveKey(AccountsHandler& handler) {
       key.ok() ? handler.Commit(Txn().Then(handler.RemovalOps(key->key))) : key.status();
   if (!status.ok()) return status;
   return AccountsOutput{fmt::format("API key {} removed\n", id), {{"id", id}}};
+}
+
+AccountsResult KeepRestored(AccountsHandler& handler) {
+  const std::string& prefix = handler.args.prefix;
+  const absl::Status status =
+      handler.Commit(Txn().Then({Op::Put(prefix + std::string(protocol::kKeepRestoredKey), "")}));
+  if (!status.ok()) return status;
+  return AccountsOutput{
+      fmt::format("The accounts under {} keep the access that restores have given back\n", prefix),
+      {{"prefix", prefix}}};
 }
 
 }  // namespace holdfast::ctl::accounts_handler

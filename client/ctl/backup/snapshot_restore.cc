@@ -146,7 +146,8 @@ void WarnOfRevocations(const VerifiedChain& chain, uint64_t users, Io io) {
   if (chain.has_accounts) {
     io.err << fmt::format(fmt::runtime(kind), "accounts", chain.revision,
                           "Users who were disabled or removed since, old passwords and removed API "
-                          "keys work again: repeat those revocations before services connect");
+                          "keys work again: repeat those revocations before services connect. "
+                          "Afterwards, `holdfastctl doctor` lists those that you have missed");
   }
   if (users > 0) {
     io.err << fmt::format(fmt::runtime(kind), "the store's users and roles", chain.revision,

@@ -70,6 +70,8 @@ std::vector<std::string> LinesOf(const Reporter& client) {
       refused += fmt::format(" ({}{})", report.has_callers() ? "its files: " : "",
                              base::EscapeForMessage(prefix.problem(), 256));
     if (prefix.disk_failing()) refused += " (no disk cache)";
+    if (prefix.lost_revocation_count() > 0)
+      refused += fmt::format(" (lost revocations: {})", prefix.lost_revocation_count());
     lines.push_back(
         fmt::format("{}, {}, {}, {}, {}, {}, {}", who,
                     prefix.prefix().empty() ? "(all keys)" : base::Printable(prefix.prefix(), 256),
@@ -104,6 +106,8 @@ json ToJson(const Reporter& client) {
     }
     if (!prefix.problem().empty()) one["problem"] = prefix.problem();
     if (prefix.disk_failing()) one["disk_failing"] = true;
+    if (prefix.lost_revocation_count() > 0)
+      one["lost_revocations"] = prefix.lost_revocation_count();
     out["prefixes"].push_back(std::move(one));
   }
   return out;

@@ -1,7 +1,7 @@
 # What a member does for the operators' page. The page itself is tested in tests/ui.
 holdfast_test(server_ui_test server
   DETERMINISTIC client_census_test.cc cluster_diagnosis_test.cc diagnosis_test.cc
-    shared_rounds_test.cc store_usage_test.cc visibility_test.cc
+    restore_checkup_test.cc shared_rounds_test.cc store_usage_test.cc visibility_test.cc
   LIBS holdfast_server)
 
 # Debian's Python: it needs its grpcio.
