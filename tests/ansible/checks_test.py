@@ -197,7 +197,7 @@ class Preparation(unittest.TestCase):
     def test_an_old_copy_of_the_directory_undoes_no_revocation(self):
         self.prepare()
         old = {file: file.read_bytes() for file in self.dir.rglob("*.crl")}
-        cluster.holdfastctl("certs", "revoke", self.dir, self.dir / "issued/members/b")
+        cluster.holdfastctl("certs", "revoke", "--offline", self.dir, self.dir / "issued/members/b")
         new = {file: file.read_bytes() for file in self.dir.glob("*/revoked.crl")}
         self.installed_lists = b"".join(new.values())
         self.prepare()
@@ -214,7 +214,7 @@ class Preparation(unittest.TestCase):
         self.prepare(common={"certificate_days": 30, "renew_days": 1})
         cluster.holdfastctl("certs", "client", self.dir, "edge", "--days", 30)
         for owner in ("members/b", "clients/edge", "clients/root"):
-            cluster.holdfastctl("certs", "revoke", self.dir, self.dir / "issued" / owner)
+            cluster.holdfastctl("certs", "revoke", "--offline", self.dir, self.dir / "issued" / owner)
         common = {"services": {"edge": {"read": ["/"]}}}
         for options, issued in (({"renew_days": 1}, ["root"]), ({}, ["a", "c"])):
             self.assertEqual(self.prepare(common=common | options).split()[2::3], issued)
@@ -225,7 +225,7 @@ class Preparation(unittest.TestCase):
 
     def test_no_revocation_costs_the_quorum(self):
         self.prepare()
-        cluster.holdfastctl("certs", "revoke", self.dir, self.dir / "issued/members/b")
+        cluster.holdfastctl("certs", "revoke", "--offline", self.dir, self.dir / "issued/members/b")
         directory = Directory({"dir": self.dir, "members": "abc"})
         for ready, is_refused in ("abc", False), ("ab", True), ("ac", False), ("a", False):
             with self.subTest(ready), mock.patch.object(cluster.Cluster, "is_ready", lambda _, name: name in ready):

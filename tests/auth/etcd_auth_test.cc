@@ -269,6 +269,23 @@ TEST_F(EtcdAuth, OnlyRootAndMembersCompact) {
   }
 }
 
+// The member that has proposed the write may have been down during the revocation.
+TEST_F(EtcdAuth, AWriteWithARevokedCertificateIsRefusedWhenItIsApplied) {
+  Apply({"kind: REVOKE_CERTIFICATES certificates: '0123abcd/07'"});
+  const uint64_t revoked = base::NumberOfCertificate("0123abcd/07");
+  EXPECT_EQ(revoked, 0x7cbf9de1d6428d3bU) << "the Raft log has this number";
+  const auto is_applied = [this](CallerCertificates certificates) {
+    const int64_t before = machine_->applied_state().revision;
+    auto command = Parse<command::v1::Command>("put { key: 'a' }");
+    Sign({.certificates = certificates}, &command);
+    node_.ApplyForeign(command.SerializeAsString());
+    return machine_->applied_state().revision > before;
+  };
+  EXPECT_FALSE(is_applied({.own = revoked}));
+  EXPECT_FALSE(is_applied({.own = 1, .intermediate = revoked}));
+  EXPECT_TRUE(is_applied({.own = 1}));
+}
+
 // In this fixture, a token lives for one minute plus one step of the logged time.
 TEST_F(WithoutQuorum, DrillA6AThreeHourOutageLogsNoUserOut) {
   EnableAuthWithUsers();

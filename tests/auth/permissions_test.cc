@@ -260,6 +260,27 @@ TEST(AuthTables, StoredRecordsMatchMemoryAndCopiesDoNotChange) {
   EXPECT_EQ(directory.records.size(), live) << "nothing is left of what was deleted";
 }
 
+TEST(AuthTables, RevokedCertificatesHaveALimitAndAreNoChangeOfUsers) {
+  AuthTables tables;
+  auto change = Parse<Change>("kind: REVOKE_CERTIFICATES");
+  for (size_t i = 0; i < kRevokedCertificatesMax; ++i)
+    change.add_certificates(fmt::format("0123abcd/{:X}", i));
+  ASSERT_TRUE(ChangeAuth(change, 0, &tables).ok());
+  EXPECT_TRUE(tables.never_modified());
+  const auto apply = [&tables](const std::string& kind, const std::string& serial) {
+    const auto text =
+        fmt::format("kind: {}_CERTIFICATES certificates: '0123abcd/{}'", kind, serial);
+    return ChangeAuth(Parse<Change>(text), 0, &tables);
+  };
+  EXPECT_TRUE(apply("REVOKE", "7").value().empty());
+  EXPECT_TRUE(absl::IsFailedPrecondition(apply("REVOKE", "FFFFFF").status()));
+  const CallerCertificates seventh = {.own = base::NumberOfCertificate("0123abcd/7")};
+  EXPECT_TRUE(tables.IsRevoked(seventh));
+  ASSERT_TRUE(apply("UNREVOKE", "7").ok());
+  EXPECT_FALSE(tables.IsRevoked(seventh));
+  EXPECT_TRUE(apply("REVOKE", "FFFFFF").ok());
+}
+
 TEST(AuthTables, EachLimitIsReachedAndRejectsTheNext) {
   UserDirectory directory;
   const auto fill = [&](const char* text, auto vary) {

@@ -98,16 +98,32 @@ class CertsTest(unittest.TestCase):
         issued = [str(path) for path in Path("p/issued/clients/edge").iterdir()]
         self.assertEqual(len(issued), 2)
         for file in ("p/issued/clients/edge", issued[0], "p/members/b/peer.crt"):
-            self.certs(f"revoke p {file}")
+            self.certs(f"revoke --offline p {file}")
         self.assertEqual([self.passes("client-ca", file) for file in issued], [False, False])
         self.assertFalse(self.passes("member-ca", "p/members/b/peer.crt"))
         self.assertTrue(self.passes("member-ca", "p/members/c/peer.crt"))
         self.assertTrue(self.passes("client-ca", "p/clients/root/client.crt"))
 
+    def test_each_list_has_the_extensions_of_rfc_5280(self):
+        self.certs("client p edge")
+        for number, command in enumerate(("client p root", "revoke --offline p p/issued/clients/edge",
+                                          "unrevoke --offline p p/issued/clients/edge"), 1):
+            self.certs(command)
+            text = subprocess.check_output("openssl crl -text -in p/members/a/client-ca.crl".split(), text=True)
+            self.assertRegex(text, rf"(?s)Version 2.*Authority Key Identifier.*CRL Number: *\n +{number}\n")
+            self.assertEqual(self.passes("client-ca", "p/clients/edge/client.crt"), number != 2)
+
+    def test_the_current_certificates_can_be_kept(self):
+        self.assertIn("all current", self.certs("revoke --offline --keep-current p p/issued/members/a", USAGE))
+        Path("old.crt").write_bytes(Path("p/members/a/peer.crt").read_bytes())
+        self.certs("member p a")
+        self.certs("revoke --offline --keep-current p p/issued/members/a")
+        self.assertEqual([self.passes("member-ca", file) for file in ("old.crt", "p/members/a/peer.crt")], [False, True])
+
     def test_a_certificate_may_be_saved_by_windows(self):
         text = Path("p/clients/root/client.crt").read_bytes()
         Path("saved.crt").write_bytes(b"\xef\xbb\xbf" + text.replace(b"\n", b"\r\n"))
-        self.certs("revoke p saved.crt")
+        self.certs("revoke --offline p saved.crt")
         self.assertFalse(self.passes("client-ca", "p/clients/root/client.crt"))
 
     def test_a_damaged_revocation_list_is_not_recreated(self):

@@ -456,7 +456,7 @@ class Directories(OperatorTest):
         self.start_store(1)
         self.store.put("k", "v")
         release = holdfastctl("--version").split()[1]
-        self.assertRegex(self.ctl("status"), rf"RELEASE +LEVEL +FORMAT.*\n.* {release} +10 +4\n")
+        self.assertRegex(self.ctl("status"), rf"RELEASE +LEVEL +FORMAT.*\n.* {release} +1[01] +4\n")
 
 
 if __name__ == "__main__":

@@ -10,3 +10,5 @@ holdfast_python_test(tls_peers_test process REAL_TIME peers_test.py ${CMAKE_BINA
 holdfast_python_test(tls_peers_refused_test process REAL_TIME peers_test.py ${CMAKE_BINARY_DIR}
   BadCertificates)
 holdfast_python_test(tls_own_ca_test process REAL_TIME own_ca_test.py ${CMAKE_BINARY_DIR})
+holdfast_python_test(tls_revocation_test process REAL_TIME revocation_test.py ${CMAKE_BINARY_DIR})
+holdfast_tests_need_last_release(tls_revocation_test)

@@ -14,7 +14,7 @@ from harness.waiting import eventually
 from peers.under_load import LARGE, ClusterUnderLoad, encoded, main
 from tls.peers_test import Peers
 
-NEWEST_VERSION = 10
+NEWEST_VERSION = 11
 
 
 def stored_version(member: Member) -> int:

@@ -178,7 +178,7 @@ class Rates(Limited):
         self.start_store()
         self.assertIn("10 bytes per second", self.limit("--max-byte-rate=10"))
         for is_restored in False, True:
-            self.assertRegex(self.ctl("-w", "json", "status"), r'"level": ?10\b')
+            self.assertRegex(self.ctl("-w", "json", "status"), r'"level": ?1[01]\b')
             plain = self.client(self.member.client)
             plain.put("/config/a", "v" * 100_000)
             refusal = refusal_of(lambda: plain.put("/config/a", "v"))
