@@ -8,7 +8,7 @@ from harness.members import Cluster, Member
 from harness.programs import NEW
 from harness.waiting import PATIENCE, eventually
 
-NEWEST = (10, 4)  # The cluster version and the store format.
+NEWEST = (11, 4)  # The cluster version and the store format.
 
 
 class CtlCluster(Cluster):

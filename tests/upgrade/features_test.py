@@ -6,6 +6,7 @@ features_test.py BUILD_DIR [TEST...]     (built: holdfastd, holdfastctl)
 
 from harness.members import Member
 from harness.programs import NEW, last_release
+from harness.waiting import eventually
 from peers.under_load import main
 from upgrade.ctl_cluster import CtlCluster
 
@@ -29,7 +30,7 @@ class Features(CtlCluster):
         c.kill()
         a.await_ready()
         self.use_each_feature(a)
-        self.await_newest(b)
+        self.assertIn(self.version_and_format(b), [(10, 4), (11, 4)])  # 11 needs a reply of c.
 
     def test_a_restored_cluster_whose_third_member_never_starts(self) -> None:
         source, = self.found(last_release())
@@ -53,6 +54,9 @@ class Features(CtlCluster):
         a.await_ready()
         self.use_each_feature(a)
         c.start(last_release())
+        eventually(lambda: self.version_and_format(c) == (10, 4))
+        c.stop()
+        c.start(NEW)
         self.await_newest(c)
 
     def test_keys_under_a_reserved_prefix_stay_writable_until_they_are_deleted(self) -> None:
