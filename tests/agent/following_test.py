@@ -4,6 +4,7 @@
 following_test.py BUILD_DIR SOURCE_DIR [TEST...]     (built: holdfast-agent, holdfastd, holdfast_c)
 """
 
+import importlib.util
 import itertools
 import os
 import sys
@@ -14,8 +15,10 @@ from harness.programs import NEW
 from harness.waiting import PATIENCE, eventually
 
 os.environ["HOLDFAST_LIBRARY"] = str(BUILD / "client/libholdfast.so")
-sys.path.insert(0, str(SOURCE / "client/python"))
-import holdfast  # noqa: E402
+# The generated gRPC messages have taken the name `holdfast`.
+SPEC = importlib.util.spec_from_file_location("library", SOURCE / "client/python/holdfast/__init__.py")
+holdfast = sys.modules[SPEC.name] = importlib.util.module_from_spec(SPEC)
+SPEC.loader.exec_module(holdfast)
 
 
 def saved_urls(directory) -> set[str]:
