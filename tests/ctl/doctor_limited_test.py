@@ -60,6 +60,8 @@ class Limited(Doctor):
         with self.assertRaises(Refusal):
             a.call("holdfast/overview", diagnose=True, allow_limited=True)
 
+        self.ctl(f"{ROOT} del /c/large")
+        self.names()
         b.kill()
         c.kill()
         self.names("no-quorum", "member-down b", "member-down c")
