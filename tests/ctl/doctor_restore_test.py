@@ -50,7 +50,7 @@ class Restored(Doctor):
     def await_commands(self, *wanted):
         def check():
             self.assertTrue(self.diagnosis()["outlook"], "no mirror has reported")
-            self.assertCountEqual([one["command"].removeprefix("holdfastctl accounts ") for one in self.lost()], wanted)
+            self.assertCountEqual([one["command"].partition(" accounts ")[2] for one in self.lost()], wanted)
             return True
         eventually(check, tolerate=AssertionError, interval=0.3)
 
@@ -97,6 +97,21 @@ class Restored(Doctor):
         self.accounts("keep-restored")
         self.await_commands()
         self.ctl("accounts check")
+
+    def test_a_service_that_rejects_the_restored_store(self):
+        signer = self.accounts("signer")["id"]
+        self.ctl("backup backups")
+        for number in range(20):
+            self.accounts(f"add late{number} --no-password")
+        self.login_service()
+        self.accounts("signer --after 0 --keep 1h")
+        self.await_served()
+        self.restore()
+        eventually(lambda: any(one["kind"] == "held" for one in self.diagnosis()["problems"]))
+        problem, = eventually(self.lost)
+        self.assertIn(f"the retired signer {signer}", problem["text"])
+        self.follow(problem)
+        self.await_commands()
 
     def test_an_agent_and_a_library_behind_it(self):
         self.ctl("backup backups")
