@@ -335,7 +335,7 @@ groups:
       - alert: HoldfastDoctor
         expr: |
           max by (job, kind) (holdfast_problems{job=~".*holdfast.*",
-            kind=~"client-certificate|client-error|clock|few-voters|force-new-cluster|locked-out|no-disk-cache|old-endpoints|open-port|override|rejected-member|revocations|rollout-stuck|vanished|versions"}) > 0
+            kind=~"client-certificate|client-error|clock|few-voters|force-new-cluster|locked-out|lost-revocation|no-disk-cache|old-endpoints|open-port|override|rejected-member|revocations|rollout-stuck|vanished|versions"}) > 0
         for: 5m
         labels: {severity: warning}
         annotations:
