@@ -23,7 +23,8 @@ class RestoredAccounts : public ::testing::Test {
  protected:
   using Records = std::map<std::string, Entry>;
   static constexpr const char* kAnn = R"({"id":"1","hash":"secret-1","scopes":["a","b"]})";
-  static constexpr const char* kDisabledAnn = R"({"id":"1","hash":"secret-1","disabled":true})";
+  static constexpr const char* kDisabledAnn =
+      R"({"id":"1","hash":"secret-1","scopes":["a","b"],"disabled":true})";
 
   void Put(const std::string& record, const std::string& value) {
     Entry& entry = records_[record];
@@ -106,7 +107,7 @@ TEST_F(RestoredAccounts, EachPartEndsWithItsOwnRevocation) {
 
 TEST_F(RestoredAccounts, ADisabledUserCannotEndItByChangingThePassword) {
   LoseDisabling();
-  Put("users/ann", R"({"id":"1","hash":"secret-2"})");
+  Put("users/ann", R"({"id":"1","hash":"secret-2","scopes":["a","b"]})");
   EXPECT_THAT(Listed(), ElementsAre("users/ann disabled"));
   Put("users/ann", kDisabledAnn);
   EXPECT_THAT(Listed(), IsEmpty());
