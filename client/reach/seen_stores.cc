@@ -68,6 +68,7 @@ void SeenStores::NoteReachable(size_t endpoint, bool is_reachable) {
 
 void SeenStores::CountVote(size_t endpoint, uint64_t incarnation) {
   if (own_ == 0 || !HasChoice()) own_ = incarnation;
+  if (!HasChoice()) return;
   votes_[endpoint] = {};
   if (!protocol::AreUnrelated(incarnation, own_)) return;
   const absl::Duration now = now_();
