@@ -15,6 +15,7 @@ foreach(test access_test decisions_test files_test life_test log_test reads_test
   holdfast_python_test(agent_${test} process REAL_TIME ${test}.py ${CMAKE_BINARY_DIR}
     ${PROJECT_SOURCE_DIR})
 endforeach()
+holdfast_tests_need_last_release(agent_following_test)
 
 # One test for each client, because they mostly wait and can do so at the same time.
 foreach(client Go Node Python)

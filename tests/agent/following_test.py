@@ -7,11 +7,12 @@ following_test.py BUILD_DIR SOURCE_DIR [TEST...]     (built: holdfast-agent, hol
 import importlib.util
 import itertools
 import os
+import shutil
 import sys
 
 from agent.agents import BUILD, SOURCE, Loops, main, output, prefix
 from agent.rights_test import EDGE, KEY, WithUsers
-from harness.programs import NEW
+from harness.programs import NEW, last_release
 from harness.waiting import PATIENCE, eventually
 
 os.environ["HOLDFAST_LIBRARY"] = str(BUILD / "client/libholdfast.so")
@@ -48,7 +49,10 @@ class Following(WithUsers):
     def test_all_members_are_replaced_under_clients_that_are_never_told(self):
         self.start_store_with_users(3)
         founders, endpoints = self.members[:], [member.url for member in self.members]
-        agent = self.agent(credentials=EDGE)
+        agent = self.new_agent(credentials=EDGE)
+        # Without a write session, a write at the member that is being removed has an unknown outcome.
+        in_session = agent.client(address=agent.listen(identity="agent"))
+        agent.start().await_store()
         names, numbers = ("service", "writer", agent.disk.name), itertools.count()
 
         def open_clients():
@@ -61,7 +65,7 @@ class Following(WithUsers):
         self.await_learned("writer", *founders[1:])
         with Loops(lambda: service.mirror(KEY).get(KEY).value, lambda: service.put("/other/service", "v"),
                    lambda: writer.put("/other/writer", str(next(numbers))), lambda: writer.get("/other/writer"),
-                   lambda: caller.put("/config/caller", "v"), lambda: caller.get(KEY), pace=0.05) as requests:
+                   lambda: in_session.put("/config/caller", "v"), lambda: caller.get(KEY), pace=0.05) as requests:
             for old, name in zip(founders, "def"):
                 self.replace(old, name)
                 for client in names:
@@ -105,6 +109,24 @@ class Following(WithUsers):
         self.assertEqual(direct.dump().count("learned endpoint"), 2)
         for client in indirect:
             self.assertNotIn("learned endpoint", client.dump())
+
+    def check_follows(self, program, *flags: str) -> None:
+        a, b, c = self.new_cluster("abc", *flags)
+        for member in self.members:
+            member.ready_path = "/health"
+            member.launch(program)
+        self.settle()
+        client = self.library("service", [a.url], prefixes=[prefix()])
+        self.await_learned("service", b, c)
+        a.kill()
+        eventually(lambda: client.put(KEY, "followed"), tolerate=holdfast.Error)
+        eventually(lambda: client.mirror(KEY).get(KEY).value == b"followed")
+
+    def test_members_of_the_last_release_are_followed(self):
+        self.check_follows(last_release())
+
+    def test_members_of_etcd_are_followed(self):
+        self.check_follows(shutil.which("etcd"), "--enable-grpc-gateway=false")
 
     def test_a_learned_endpoint_needs_a_valid_certificate(self):
         def certificate(name: str) -> None:
