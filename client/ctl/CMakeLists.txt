@@ -21,6 +21,12 @@ add_library(holdfast_ctl STATIC
   certs/member_settings.cc
   certs/revoke_command.cc
   certs/service_command.cc
+  certs/settings_text.cc
+  cluster/cluster_command.cc
+  cluster/cluster_members.cc
+  cluster/cluster_restore.cc
+  cluster/cluster_start.cc
+  cluster/machines.cc
   clients/cache_command.cc
   clients/clients_command.cc
   clients/served.cc

@@ -491,6 +491,15 @@ CLI::App& AddCommand(CLI::App& parent, const char* name, const char* help) {
   return *parent.add_subcommand(name, help)->footer(kFooter);
 }
 
+void AddClusterCommands(CLI::App& app, ClusterArgs& args) {
+  CLI::App& cluster = AddCommand(
+      app, "cluster", "Start, change and restore a cluster that has a directory of `certs init`");
+  DeclareCluster(cluster, args);
+  CLI::App& restore = *cluster.get_subcommand("restore");
+  AddRestorePoint(restore, args.restore.point);
+  AddSkipRoomCheck(restore, args.restore);
+}
+
 void AddStoreCommands(CLI::App& app, StoreArgs& args) {
   CLI::App& store =
       *AddCommand(app, "store", "Choose between a store and its replacement").require_subcommand(1);
@@ -836,6 +845,7 @@ void DeclareCommandLine(CLI::App& app, CommandLine& line) {
                   line.accounts);
   DeclareCerts(AddCommand(app, "certs", "Create the certificates and settings of a secure cluster"),
                line.certs);
+  AddClusterCommands(app, line.cluster);
   DeclareService(app, line.service);
   AddSnapshotCommands(app, line);
   AddBackupCommands(app, line);
@@ -852,7 +862,7 @@ void RejectEmptyOptionValues(int argc, char** argv) {
         word == "--max-keys=" || word == "--max-value-bytes=" || word == "--max-rate=" ||
         word == "--max-byte-rate=" || word == "--max-delete=" || word == "--max-growth=" ||
         word == "--service-dir=" || word == "--read=" || word == "--write=" ||
-        word == "--accounts=") {
+        word == "--accounts=" || word == "--members=") {
       throw CLI::ValidationError(std::string(word.substr(0, word.size() - 1)), CheckTextOption(""));
     }
   }

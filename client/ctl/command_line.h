@@ -18,6 +18,7 @@
 #include "client/ctl/certs/service_command.h"
 #include "client/ctl/changes/changes_command.h"
 #include "client/ctl/clients/cache_command.h"
+#include "client/ctl/cluster/cluster_command.h"
 #include "client/ctl/commands.h"
 #include "client/ctl/files/file_commands.h"
 #include "client/ctl/keys/watch_command.h"
@@ -56,6 +57,7 @@ struct CommandLine {
   WatchArgs watch;
   CacheArgs cache;
   CertsArgs certs;
+  ClusterArgs cluster;
   ServiceArgs service;
   LoginArgs login;
   LoginArgs from_login;  // The login at the source cluster of `migrate`.

@@ -106,7 +106,6 @@ ExitCode RunSelectedCommand(const CLI::App& app, CommandLine& line, Io io) {
   }
   if (app.got_subcommand("canary")) return RunCanary(line.common, line.rollouts, io);
   if (app.got_subcommand("doctor")) return RunDoctor(line.common, io);
-  if (app.got_subcommand("service")) return AddService(line.common, line.service, io);
   if (app.got_subcommand("clients")) return Clients(line.common, io);
   if (app.got_subcommand("status")) return Status(line.common, io);
   if (app.got_subcommand("move-leader")) {
@@ -129,6 +128,13 @@ ExitCode RunSelectedCommand(const CLI::App& app, CommandLine& line, Io io) {
   if (group.get_name() == "member") return RunMember(group, line, io);
   if (group.get_name() == "store") {
     return RunStore(group.get_subcommands().front()->get_name(), line.common, line.store, io);
+  }
+  if (group.get_name() == "service") {
+    return (group.got_subcommand("add") ? AddService : RemoveService)(line.common, line.service,
+                                                                      io);
+  }
+  if (group.get_name() == "cluster") {
+    return RunCluster(group.get_subcommands().front()->get_name(), line.common, line.cluster, io);
   }
   if (group.get_name() == "certs") {
     return RunCerts(group.get_subcommands().front()->get_name(), line.common, line.certs, io);

@@ -4,6 +4,7 @@ holdfast_test(ctl_users_test client PROGRAM ctl_tests
 
 holdfast_test(ctl_changes_units_test client PROGRAM ctl_tests
   DETERMINISTIC file_formats_test.cc line_diff_test.cc moment_test.cc shell_line_test.cc
+    settings_text_test.cc
   REAL_TIME why_test.cc
   LIBS holdfast_fake_server holdfast_ctl)
 

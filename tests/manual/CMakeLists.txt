@@ -14,3 +14,8 @@ foreach(page README.md docs/quickstart.md ${pages})
   string(MAKE_C_IDENTIFIER "examples_${name}" name)
   holdfast_python_test(${name} deploy REAL_TIME examples_test.py ${CMAKE_BINARY_DIR} ${page})
 endforeach()
+
+foreach(case add certificates replace restore)
+  holdfast_python_test(routine_${case}_test deploy REAL_TIME routine_test.py ${CMAKE_BINARY_DIR}
+    ${case})
+endforeach()

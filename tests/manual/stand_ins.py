@@ -4,6 +4,7 @@ stand_ins.py PROGRAM ARGS
 """
 
 import glob
+import itertools
 import os
 import shlex
 import shutil
@@ -32,7 +33,7 @@ def as_user(user):
 
 
 def ssh(*args):
-    host, *words = [arg for at, arg in enumerate(args) if at > 0 or arg not in ("-t", "-n")]
+    host, *words = itertools.dropwhile(lambda arg: arg.startswith("-"), args)
     os.execvpe("nsenter", ["nsenter", "--target", namespace_of(host), "--net", "--mount", "--uts",
                            "bash", "-c", "umask 022; cd; " + " ".join(words)],
                {name: os.environ[name] for name in ("PATH", "HOME")})

@@ -59,6 +59,8 @@ absl::StatusOr<SavedBackup> SaveBackup(Remote& remote, const std::string& path,
 
 ExitCode SnapshotSave(const Common& common, const std::string& path, Io io);
 ExitCode SnapshotStatus(const Common& common, const std::string& path, TableStyle style, Io io);
+// Chooses the files for the source and the point of `args`.
+absl::StatusOr<RestoreChain> ChainOfSource(const RestoreArgs& args, Io io);
 // `files` receives the paths of a full backup and its increments that have the restored data.
 ExitCode SnapshotRestore(const Common& common, const RestoreArgs& args, Io io,
                          std::vector<std::string>* files = nullptr);

@@ -80,17 +80,6 @@ absl::Status CheckCluster(const RestoreArgs& args) {
   return absl::OkStatus();
 }
 
-absl::StatusOr<RestoreChain> ChainOf(const RestoreArgs& args, Io io) {
-  if (std::error_code ignored; fs::is_directory(args.source, ignored))
-    return ChooseChain(args.source, args.point, io.err);
-  if (args.point.unix_ms != 0 || args.point.generation != 0) {
-    return absl::InvalidArgumentError(fmt::format(
-        "--at and --generation need a directory of `holdfastctl backup`, and {} is not one",
-        args.source));
-  }
-  return RestoreChain{{args.source}, args.point.revision};
-}
-
 // Returns the new root password, or an empty secret if none was given.
 absl::StatusOr<base::Secret> RootPassword(const RestoreArgs& args, Io io) {
   if (args.root_password_file.empty()) return base::Secret();
@@ -213,6 +202,17 @@ std::string PlanText(const RestoreArgs& args, const VerifiedChain& chain,
 
 }  // namespace
 
+absl::StatusOr<RestoreChain> ChainOfSource(const RestoreArgs& args, Io io) {
+  if (std::error_code ignored; fs::is_directory(args.source, ignored))
+    return ChooseChain(args.source, args.point, io.err);
+  if (args.point.unix_ms != 0 || args.point.generation != 0) {
+    return absl::InvalidArgumentError(fmt::format(
+        "--at and --generation need a directory of `holdfastctl backup`, and {} is not one",
+        args.source));
+  }
+  return RestoreChain{{args.source}, args.point.revision};
+}
+
 ExitCode SnapshotRestore(const Common& common, const RestoreArgs& given, Io io,
                          std::vector<std::string>* files) {
   RestoreArgs args = given;
@@ -234,7 +234,7 @@ ExitCode SnapshotRestore(const Common& common, const RestoreArgs& given, Io io,
   }
   if (IsStream(args.source)) directory = RestoreDirectory::Make(args.data_dir);
   if (!directory.ok()) return Complain(directory.status(), io.err);
-  const auto chosen = ChainOf(args, io);
+  const auto chosen = ChainOfSource(args, io);
   if (!chosen.ok()) return Complain(chosen.status(), io.err);
   const auto chain = VerifyChain(*chosen, args.data_dir + "/restore");
   if (!chain.ok()) return Complain(chain.status(), io.err);

@@ -7,6 +7,7 @@
 #include <nlohmann/json.hpp>
 
 #include "absl/time/clock.h"
+#include "base/user_text.h"
 #include "client/ctl/certs/cluster_directory.h"
 
 namespace holdfast::ctl {
@@ -19,6 +20,8 @@ struct CertsOutput {
 };
 using CertsResult = absl::StatusOr<std::vector<CertsOutput>>;
 
+constexpr const char* kMemberIsRenewed = "renewed; `cluster install` copies it to the member";
+
 absl::StatusOr<std::vector<PlannedMember>> PlannedMembersOf(const CertsArgs& args) {
   std::vector<PlannedMember> members;
   for (const std::string& item : args.items) {
@@ -30,7 +33,7 @@ absl::StatusOr<std::vector<PlannedMember>> PlannedMembersOf(const CertsArgs& arg
 }
 
 CertsOutput OutputForNewMember(const PlannedMember& member) {
-  return {"members/" + member.name, "copy its files to /etc/holdfast on " + member.hosts.front()};
+  return {"members/" + member.name, "its files belong in /etc/holdfast on " + member.hosts.front()};
 }
 
 CertsOutput OutputForClient(const std::string& name) {
@@ -62,14 +65,32 @@ CertsResult IssueMemberCerts(ClusterDirectory& directory, const std::string& tex
   const absl::StatusOr<bool> is_new = directory.IssueMember(*member);
   if (!is_new.ok()) return is_new.status();
   if (*is_new && !member->hosts.empty()) return std::vector{OutputForNewMember(*member)};
-  return std::vector{CertsOutput{"members/" + member->name,
-                                 "renewed; copy its .crt and .key files to the member"}};
+  return std::vector{CertsOutput{"members/" + member->name, kMemberIsRenewed}};
+}
+
+CertsResult RenewCerts(ClusterDirectory& directory, const CertsArgs& args, Io io) {
+  const auto renewal = directory.Renew(args.within_days ? absl::Hours(24) * *args.within_days
+                                                        : absl::InfiniteDuration());
+  if (!renewal.ok()) return renewal.status();
+  for (const std::string& owner : renewal->revoked) {
+    io.err << fmt::format(
+        "holdfastctl: {} is revoked, and was left out; `certs {}` would let it in again\n",
+        base::EscapeForMessage(owner), owner.starts_with("members/") ? "member" : "client");
+  }
+  std::vector<CertsOutput> written;
+  for (const std::string& owner : renewal->renewed) {
+    written.push_back({owner, owner.starts_with("members/") ? kMemberIsRenewed
+                              : owner == "clients/root"     ? "renewed"
+                                                        : "renewed; copy it to its user again"});
+  }
+  return written;
 }
 
 CertsResult RunCertsCommand(std::string_view command, const CertsArgs& args, Io io) {
   if (command == "init") return InitCerts(args, io);
   auto directory = OpenClusterDirectory(args);
   if (!directory.ok()) return directory.status();
+  if (command == "renew") return RenewCerts(*directory, args, io);
   const std::string& first = args.items.front();
   if (command == "member") return IssueMemberCerts(*directory, first);
   if (absl::Status status = directory->IssueClient(first); !status.ok()) return status;
@@ -80,6 +101,18 @@ CertsResult RunCertsCommand(std::string_view command, const CertsArgs& args, Io 
 
 absl::StatusOr<ClusterDirectory> OpenClusterDirectory(const CertsArgs& args) {
   return ClusterDirectory::Open(args.dir, absl::Now(), args.days);
+}
+
+void AddDirectoryArgument(CLI::App& command, CertsArgs& args) {
+  command.add_option("DIR", args.dir, "The directory that holds the cluster's CAs")
+      ->required()
+      ->check([](const std::string& text) { return text.empty() ? "it is empty" : ""; });
+}
+
+void AddDaysOption(CLI::App& command, CertsArgs& args) {
+  command.add_option("--days", args.days, "How long new certificates are valid, up to 3650")
+      ->check(CLI::Range(1, ClusterDirectory::kCaDays).description(""))
+      ->capture_default_str();
 }
 
 void DeclareCerts(CLI::App& group, CertsArgs& args) {
@@ -96,12 +129,8 @@ void DeclareCerts(CLI::App& group, CertsArgs& args) {
                        const std::string& item_help) {
     CLI::App* command = group.add_subcommand(name, help);
     command->footer(group.get_footer());
-    command->add_option("DIR", args.dir, "The directory that holds the cluster's CAs")
-        ->required()
-        ->check([](const std::string& text) { return text.empty() ? "it is empty" : ""; });
-    command->add_option("--days", args.days, "How long the certificates are valid, up to 3650")
-        ->check(CLI::Range(1, ClusterDirectory::kCaDays).description(""))
-        ->capture_default_str();
+    AddDirectoryArgument(*command, args);
+    AddDaysOption(*command, args);
     return command->add_option(item, args.items, item_help)->required();
   };
   add("init", "Create the CAs, each member's certificates and settings, and a client for root",
@@ -113,6 +142,14 @@ void DeclareCerts(CLI::App& group, CertsArgs& args) {
   add("client", "Issue or renew a client certificate", "USER", "The user as which it logs in")
       ->expected(1)
       ->allow_extra_args(false);
+  CLI::App& renew = *group.add_subcommand(
+      "renew", "Renew the certificates of all members and clients, except revoked ones");
+  renew.footer(group.get_footer());
+  AddDirectoryArgument(renew, args);
+  AddDaysOption(renew, args);
+  renew.add_option("--within", args.within_days, "Renew only those that end within so many days")
+      ->type_name("DAYS")
+      ->check(CLI::Range(0, ClusterDirectory::kCaDays).description(""));
   DeclareRevoke(group, args.revoke);
 }
 

@@ -14,6 +14,7 @@
 #include <fmt/format.h>
 #include <fmt/ranges.h>
 
+#include "base/certificate_id.h"
 #include "base/check.h"
 #include "base/pem.h"
 #include "base/user_text.h"
@@ -26,6 +27,8 @@ namespace {
 // Certificates are backdated so that they are valid at once, even on a machine whose clock is
 // behind.
 constexpr absl::Duration kBackdatedBy = absl::Hours(24);
+
+constexpr const char* kRestoreMark = "restore-unfinished";
 
 std::string RandomHex(size_t bytes) {
   std::vector<unsigned char> random(bytes);
@@ -51,6 +54,8 @@ absl::StatusOr<std::string> ReadPemFile(const std::string& path) {
   return base::ReadAll(file.get(), path, base::kPemFileBytesMax, base::DiskError);
 }
 
+std::string RandomToken() { return RandomHex(8); }
+
 ClusterDirectory::ClusterDirectory(std::string path, absl::Time now, int days)
     : path_(std::move(path)), now_(now), days_(days) {
   while (path_.size() > 1 && path_.ends_with('/')) path_.pop_back();
@@ -70,7 +75,7 @@ absl::StatusOr<ClusterDirectory> ClusterDirectory::Create(const std::string& pat
                     "`certs client`; for another cluster, choose a new directory",
                     base::EscapeForMessage(path)));
   }
-  made.token_ = RandomHex(8);
+  made.token_ = RandomToken();
   status = made.CreateCa(made.client_ca_);
   if (status.ok()) status = made.CreateCa(made.member_ca_);
   if (status.ok()) status = made.Write("root.password", RandomHex(24) + "\n");
@@ -116,10 +121,9 @@ absl::StatusOr<bool> ClusterDirectory::IssueMember(PlannedMember member) {
   } else if (member.hosts.front() != known->hosts.front()) {
     return absl::InvalidArgumentError(fmt::format(
         "member {0} has the address {1}, which cannot change. To give it another one, "
-        "remove {2}/members/{0} and try again; revoke its certificates if they are in use",
+        "use `cluster replace`, or before the cluster's first start, remove {2}/members/{0}",
         member.name, known->hosts.front(), base::EscapeForMessage(path_)));
   }
-  // A member refuses to start if its `initial-cluster` changes, so a renewal keeps the settings.
   const bool is_new = !Read("members/" + member.name + "/holdfastd.toml").ok();
   absl::Status status = CheckPlannedMembers(*all);
   if (status.ok()) status = IssueMemberCertificates(member);
@@ -131,11 +135,106 @@ absl::StatusOr<bool> ClusterDirectory::IssueMember(PlannedMember member) {
 
 absl::Status ClusterDirectory::IssueClient(const std::string& name) {
   absl::Status status = CheckCertifiedName(name);
-  if (status.ok()) {
-    status = Issue(client_ca_, {.common_name = name, .usage = "clientAuth"},
-                   "clients/" + name + "/client");
-  }
+  if (status.ok()) status = IssueClientCertificate(name);
   return status.ok() ? Distribute() : status;
+}
+
+absl::StatusOr<SettingsText> ClusterDirectory::SettingsOf(const std::string& member) const {
+  const std::string file = "members/" + member + "/holdfastd.toml";
+  const absl::StatusOr<std::string> text = Read(file);
+  if (!text.ok()) return text.status();
+  absl::StatusOr<SettingsText> settings = SettingsText::Parse(*text);
+  return settings.ok() ? settings
+                       : About(base::EscapeForMessage(path_ + "/" + file), settings.status());
+}
+
+bool ClusterDirectory::HasIssued(const std::string& owner) const { return Has("issued/" + owner); }
+
+absl::StatusOr<bool> ClusterDirectory::IsRevoked(const std::string& owner) const {
+  for (const std::string& file : CertificatesOf(owner)) {
+    const Ca& ca = file.ends_with("/peer.crt") ? member_ca_ : client_ca_;
+    const absl::StatusOr<std::string> certificate = Read(file);
+    if (!certificate.ok()) return certificate.status();
+    const auto ids = base::ReadCertificateIds(*certificate);
+    if (!ids.ok()) return About(base::EscapeForMessage(file), ids.status());
+    const auto is_listed = [&ca](const std::string& id) { return ca.revoked.contains(id); };
+    if (std::ranges::any_of(ids->leaves, is_listed)) return true;
+  }
+  return false;
+}
+
+absl::Status ClusterDirectory::PutMember(const PlannedMember& member,
+                                         const SettingsText& settings) {
+  absl::Status status = Write("members/" + member.name + "/holdfastd.toml", settings.text());
+  if (status.ok()) status = IssueMemberCertificates(member);
+  return status.ok() ? Distribute() : status;
+}
+
+absl::Status ClusterDirectory::Remove(const std::string& owner) {
+  const std::string path = path_ + "/" + owner;
+  std::error_code error;
+  // Without this file, what an interruption leaves of a member no longer counts as one.
+  std::filesystem::remove(path + "/peer.crt", error);
+  if (!error) std::filesystem::remove_all(path, error);
+  if (error) return base::DiskError("remove", path, error.value());
+  const absl::Status status = base::SyncDirectory(base::DirectoryOf(path), base::DiskError);
+  return status.ok() ? Distribute() : status;
+}
+
+absl::StatusOr<std::vector<std::string>> ClusterDirectory::RecordMembers() {
+  const absl::StatusOr<std::vector<PlannedMember>> all = Members();
+  if (!all.ok()) return all.status();
+  std::vector<std::string> changed;
+  for (const PlannedMember& member : *all) {
+    absl::StatusOr<SettingsText> settings = SettingsOf(member.name);
+    if (!settings.ok()) return settings.status();
+    const std::string before = settings->text();
+    const SettingsText joining = JoiningSettings(member, *all, token_);
+    settings->CopyFrom(joining, "initial-cluster");
+    settings->CopyFrom(joining, "initial-cluster-state");
+    if (settings->text() == before) continue;
+    const absl::Status status =
+        Write("members/" + member.name + "/holdfastd.toml", settings->text());
+    if (!status.ok()) return status;
+    changed.push_back(member.name);
+  }
+  return changed;
+}
+
+bool ClusterDirectory::IsRestoreUnfinished() const { return Has(kRestoreMark); }
+
+absl::Status ClusterDirectory::SetRestoreUnfinished(bool is_unfinished) {
+  if (is_unfinished) return Write(kRestoreMark, "Run `holdfastctl cluster restore` again.\n");
+  const std::string path = path_ + "/" + kRestoreMark;
+  if (unlink(path.c_str()) != 0) return base::DiskError("remove", path, errno);
+  return base::SyncDirectory(path_, base::DiskError);
+}
+
+absl::StatusOr<ClusterDirectory::Renewal> ClusterDirectory::Renew(absl::Duration period) {
+  const absl::StatusOr<std::vector<PlannedMember>> members = Members();
+  if (!members.ok()) return members.status();
+  const absl::StatusOr<std::vector<std::string>> owners = Owners();
+  if (!owners.ok()) return owners.status();
+  Renewal renewal;
+  for (const std::string& owner : *owners) {
+    const absl::StatusOr<bool> is_revoked = IsRevoked(owner);
+    if (!is_revoked.ok()) return is_revoked.status();
+    if (*is_revoked && owner != "clients/root") {
+      renewal.revoked.push_back(owner);
+      continue;
+    }
+    const absl::StatusOr<bool> is_due = *is_revoked ? true : EndsWithin(owner, period);
+    if (!is_due.ok()) return is_due.status();
+    if (!*is_due) continue;
+    const std::string name = std::filesystem::path(owner).filename();
+    const auto member = std::ranges::find(*members, name, &PlannedMember::name);
+    const absl::Status status = owner.starts_with("clients/") ? IssueClientCertificate(name)
+                                                              : IssueMemberCertificates(*member);
+    if (!status.ok()) return status;
+    renewal.renewed.push_back(owner);
+  }
+  if (absl::Status status = Distribute(); !status.ok()) return status;
+  return renewal;
 }
 
 absl::Status ClusterDirectory::RecordPrefixes(const std::string& name,
@@ -190,20 +289,17 @@ absl::Status ClusterDirectory::WriteLists(const Lists& lists) {
   for (const auto& [name, list] : lists) {
     if (absl::Status status = Write(name, list); !status.ok()) return status;
   }
-  return Distribute();
+  absl::Status status = LoadCa(client_ca_);
+  if (status.ok()) status = LoadCa(member_ca_);
+  return status.ok() ? Distribute() : status;
 }
 
 absl::StatusOr<std::vector<std::string>> ClusterDirectory::CurrentCertificates() const {
+  const absl::StatusOr<std::vector<std::string>> owners = Owners();
+  if (!owners.ok()) return owners.status();
   std::vector<std::string> paths;
-  for (const auto& [kind, file] :
-       {std::pair("clients", "client.crt"), std::pair("members", "server.crt"),
-        std::pair("members", "peer.crt")}) {
-    const absl::StatusOr<std::vector<std::string>> names = Subdirectories(kind);
-    if (!names.ok()) return names.status();
-    for (const std::string& name : *names) {
-      std::string path = fmt::format("{}/{}/{}/{}", path_, kind, name, file);
-      if (access(path.c_str(), F_OK) == 0) paths.push_back(std::move(path));
-    }
+  for (const std::string& owner : *owners) {
+    for (const std::string& file : CertificatesOf(owner)) paths.push_back(path_ + "/" + file);
   }
   return paths;
 }
@@ -250,6 +346,9 @@ absl::Status ClusterDirectory::LoadCa(Ca& ca) {
         fmt::format("{} is damaged or belongs to another CA; replace it with a member's {}.crl",
                     name, ca.name));
   }
+  const auto ids = base::ReadCertificateIds(*list);
+  if (!ids.ok()) return About(name, ids.status());
+  ca.revoked = {ids->listed.begin(), ids->listed.end()};
   return absl::OkStatus();
 }
 
@@ -269,6 +368,11 @@ absl::Status ClusterDirectory::Issue(const Ca& ca, base::CertificateRequest requ
       Write(fmt::format("issued/{}-{}.crt", stem, facts->serial), pair->certificate);
   if (status.ok()) status = Write(stem + ".key", pair->key.Reveal());
   return status.ok() ? Write(stem + ".crt", pair->certificate) : status;
+}
+
+absl::Status ClusterDirectory::IssueClientCertificate(const std::string& name) {
+  return Issue(client_ca_, {.common_name = name, .usage = "clientAuth"},
+               "clients/" + name + "/client");
 }
 
 absl::Status ClusterDirectory::IssueMemberCertificates(const PlannedMember& member) {
@@ -345,6 +449,36 @@ absl::StatusOr<std::vector<PlannedMember>> ClusterDirectory::Members() const {
   return members;
 }
 
+absl::StatusOr<bool> ClusterDirectory::EndsWithin(const std::string& owner,
+                                                  absl::Duration period) const {
+  for (const std::string& file : CertificatesOf(owner)) {
+    const absl::StatusOr<std::string> certificate = Read(file);
+    if (!certificate.ok()) return certificate.status();
+    const absl::StatusOr<base::CertificateInfo> facts = base::DescribeCertificate(*certificate);
+    if (!facts.ok()) return About(base::EscapeForMessage(file), facts.status());
+    if (facts->end - now_ < period) return true;
+  }
+  return false;
+}
+
+std::vector<std::string> ClusterDirectory::CertificatesOf(const std::string& owner) const {
+  std::vector<std::string> files = {owner + "/client.crt", owner + "/server.crt",
+                                    owner + "/peer.crt"};
+  std::erase_if(files, [this](const std::string& file) { return !Has(file); });
+  return files;
+}
+
+absl::StatusOr<std::vector<std::string>> ClusterDirectory::Owners() const {
+  const absl::StatusOr<std::vector<PlannedMember>> members = Members();
+  if (!members.ok()) return members.status();
+  const absl::StatusOr<std::vector<std::string>> clients = Subdirectories("clients");
+  if (!clients.ok()) return clients.status();
+  std::vector<std::string> owners;
+  for (const PlannedMember& member : *members) owners.push_back("members/" + member.name);
+  for (const std::string& name : *clients) owners.push_back("clients/" + name);
+  return owners;
+}
+
 absl::StatusOr<std::vector<std::string>> ClusterDirectory::Subdirectories(
     const std::string& name) const {
   const std::string path = path_ + "/" + name;
@@ -357,6 +491,10 @@ absl::StatusOr<std::vector<std::string>> ClusterDirectory::Subdirectories(
   if (error && error.value() != ENOENT) return base::DiskError("list", path, error.value());
   std::ranges::sort(names);
   return names;
+}
+
+bool ClusterDirectory::Has(const std::string& name) const {
+  return access((path_ + "/" + name).c_str(), F_OK) == 0;
 }
 
 absl::StatusOr<std::string> ClusterDirectory::Read(const std::string& name) const {

@@ -2,7 +2,8 @@
 //
 //   cluster-token            written last, so it marks the directory as complete
 //   root.password            the generated password of the user root
-//   hosts                    the name and the host of each member, for shell loops
+//   hosts                    the name and the host of each member
+//   restore-unfinished       exists while the members may have different data after a restore
 //   client-ca/, member-ca/   ca.crt, ca.key, revoked.crl
 //   members/NAME/            everything that belongs in /etc/holdfast on that machine
 //   clients/NAME/            ca.crt, client.crt, client.key, endpoints, name, env, prefixes
@@ -16,6 +17,7 @@
 #pragma once
 
 #include <map>
+#include <set>
 #include <string>
 #include <string_view>
 #include <vector>
@@ -26,12 +28,17 @@
 #include "base/file.h"
 #include "client/config/service_dir.h"
 #include "client/ctl/certs/member_settings.h"
+#include "client/ctl/certs/settings_text.h"
 
 namespace holdfast::ctl {
 
 // Reads a file of certificates, a key or revocation lists.
 absl::StatusOr<std::string> ReadPemFile(const std::string& path);
 
+// Returns 16 random hexadecimal digits.
+std::string RandomToken();
+
+// An `owner` is "members/NAME" or "clients/NAME".
 class ClusterDirectory {
  public:
   static constexpr int kCaDays = 3650;  // How long the two CAs are valid.
@@ -44,6 +51,34 @@ class ClusterDirectory {
   // Opens a directory that Create has completed. `now` and `days` apply to the certificates that
   // this object issues.
   static absl::StatusOr<ClusterDirectory> Open(const std::string& path, absl::Time now, int days);
+
+  const std::string& path() const { return path_; }
+  const std::string& token() const { return token_; }
+  absl::StatusOr<std::vector<PlannedMember>> Members() const;
+  absl::StatusOr<SettingsText> SettingsOf(const std::string& member) const;
+  // Returns whether the owner has ever got a certificate.
+  bool HasIssued(const std::string& owner) const;
+  // Returns whether the directory's lists have a certificate that the owner has now.
+  absl::StatusOr<bool> IsRevoked(const std::string& owner) const;
+
+  // Writes all files of a member, in the place of any that it has.
+  absl::Status PutMember(const PlannedMember& member, const SettingsText& settings);
+  // Deletes the owner's files, except those under issued/.
+  absl::Status Remove(const std::string& owner);
+  // Lists the members in the settings of each, as those of a cluster that exists. A member then
+  // rejoins after the loss of its disk, and never starts an empty cluster. Returns the names of the
+  // members whose settings have changed.
+  absl::StatusOr<std::vector<std::string>> RecordMembers();
+  bool IsRestoreUnfinished() const;
+  absl::Status SetRestoreUnfinished(bool is_unfinished);
+
+  struct Renewal {
+    std::vector<std::string> renewed;  // Owners.
+    std::vector<std::string> revoked;  // The owners that were left out.
+  };
+  // Renews the certificates that end within `period`. It leaves out revoked ones, because the new
+  // key would go to the machine that was locked out. Root's stays here, so it is renewed then.
+  absl::StatusOr<Renewal> Renew(absl::Duration period);
 
   // Renews a member's certificates and keeps its settings, or adds a member that will join.
   // `member.hosts` may be empty for a renewal. Returns whether the member is new.
@@ -69,6 +104,7 @@ class ClusterDirectory {
     std::string name;
     base::CertifiedKey pair = {};
     absl::Time end = {};
+    std::set<std::string> revoked = {};  // The ids in its list.
   };
 
   ClusterDirectory(std::string path, absl::Time now, int days);
@@ -78,11 +114,16 @@ class ClusterDirectory {
   absl::Status LoadCa(Ca& ca);
   // `stem` is the path of the new files within the directory, without their extension.
   absl::Status Issue(const Ca& ca, base::CertificateRequest request, const std::string& stem);
+  absl::Status IssueClientCertificate(const std::string& name);
   absl::Status IssueMemberCertificates(const PlannedMember& member);
   absl::Status WriteSettings(const PlannedMember& member, const std::vector<PlannedMember>& all,
                              bool joins);
-  absl::StatusOr<std::vector<PlannedMember>> Members() const;
+  absl::StatusOr<bool> EndsWithin(const std::string& owner, absl::Duration period) const;
+  // Returns the names of the owner's certificate files that exist.
+  std::vector<std::string> CertificatesOf(const std::string& owner) const;
+  absl::StatusOr<std::vector<std::string>> Owners() const;
   absl::StatusOr<std::vector<std::string>> Subdirectories(const std::string& name) const;
+  bool Has(const std::string& name) const;
   absl::StatusOr<std::string> Read(const std::string& name) const;
   absl::Status Write(const std::string& name, std::string_view bytes) const;
   absl::Status Copy(const std::string& from, const std::string& to) const;

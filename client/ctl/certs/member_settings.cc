@@ -106,11 +106,17 @@ absl::Status CheckPlannedMembers(const std::vector<PlannedMember>& members) {
 
 std::string ClientUrlOf(const PlannedMember& member) { return HttpsUrl(member, 2379); }
 
-std::string MemberSettings(const PlannedMember& member, const std::vector<PlannedMember>& all,
-                           std::string_view token, bool joins) {
+std::string PeerUrlOf(const PlannedMember& member) { return HttpsUrl(member, 2380); }
+
+std::string InitialClusterOf(const std::vector<PlannedMember>& all) {
   std::vector<std::string> peers;
   peers.reserve(all.size());
-  for (const PlannedMember& one : all) peers.push_back(one.name + "=" + HttpsUrl(one, 2380));
+  for (const PlannedMember& one : all) peers.push_back(one.name + "=" + PeerUrlOf(one));
+  return fmt::format("{}", fmt::join(peers, ","));
+}
+
+std::string MemberSettings(const PlannedMember& member, const std::vector<PlannedMember>& all,
+                           std::string_view token, bool joins) {
   return fmt::format(
       R"(# Written by `holdfastctl certs`. `holdfastd --help` lists all settings.
 name = "{name}"
@@ -140,8 +146,8 @@ peer-trusted-ca-file = "/etc/holdfast/member-ca.crt"
 peer-crl-file = "/etc/holdfast/member-ca.crl"
 )",
       fmt::arg("name", member.name), fmt::arg("any", HasIpv6Address(member) ? "[::]" : "0.0.0.0"),
-      fmt::arg("client_url", ClientUrlOf(member)), fmt::arg("peer_url", HttpsUrl(member, 2380)),
-      fmt::arg("peers", fmt::format("{}", fmt::join(peers, ","))), fmt::arg("token", token),
+      fmt::arg("client_url", ClientUrlOf(member)), fmt::arg("peer_url", PeerUrlOf(member)),
+      fmt::arg("peers", InitialClusterOf(all)), fmt::arg("token", token),
       fmt::arg("start", joins ? "initial-cluster-state = \"existing\""
                               : "# Enables authentication before the first client is served.\n"
                                 "root-password-file = \"/etc/holdfast/root.password\""));

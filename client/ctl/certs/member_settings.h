@@ -32,8 +32,12 @@ absl::StatusOr<PlannedMember> ParsePlannedMember(std::string_view text);
 // Checks that every member has a host, and that no two share a name or their first host.
 absl::Status CheckPlannedMembers(const std::vector<PlannedMember>& members);
 
-// Returns "https://HOST:2379" for the first host. REQUIRES: the member has a host.
+// Return "https://HOST:2379" and "https://HOST:2380" for the first host. REQUIRES: there is a host.
 std::string ClientUrlOf(const PlannedMember& member);
+std::string PeerUrlOf(const PlannedMember& member);
+
+// Returns the value of the setting initial-cluster.
+std::string InitialClusterOf(const std::vector<PlannedMember>& all);
 
 // Returns the text of the member's holdfastd.toml. `all` lists every member, including this one.
 // `token` is the initial cluster token. `joins` means that the member joins a running cluster.

@@ -160,6 +160,34 @@ absl::StatusOr<size_t> RevokeFiles(const Common& common, const RevokeArgs& args,
   return ids->size();
 }
 
+bool IsUnconfirmed(const absl::Status& status) {
+  return absl::IsUnavailable(status) || absl::IsAborted(status);
+}
+
+// Changes the directory's lists, and the cluster unless `root` is null. Returns the number of
+// certificates. After an error that IsUnconfirmed, the lists are written.
+absl::StatusOr<size_t> ChangeListsAndCluster(ClusterDirectory& directory, const Common* root,
+                                             const std::vector<std::string>& files,
+                                             bool takes_back) {
+  const auto lists = directory.ListsAfter(files, takes_back);
+  if (!lists.ok()) return lists.status();
+  const absl::StatusOr<CertificateIds> ids = IdsNamedBy(files);
+  if (!ids.ok()) return ids.status();
+  const absl::Status status =
+      root == nullptr ? absl::OkStatus() : ChangeCluster(*root, *ids, takes_back);
+  // The members' files must have lost a certificate before the cluster takes it back.
+  if (!status.ok() && !IsUnconfirmed(status) && !takes_back) return status;
+  if (absl::Status written = directory.WriteLists(*lists); !written.ok()) return written;
+  if (IsUnconfirmed(status)) {
+    return About(takes_back ? "the directory's lists are written, but the cluster has not confirmed"
+                            : "the cluster has not confirmed the revocation. `cluster install` "
+                              "gives the members the new lists, and needs no quorum",
+                 status);
+  }
+  if (!status.ok()) return status;
+  return ids->size();
+}
+
 absl::StatusOr<size_t> RevokeInDirectory(Common common, const RevokeArgs& args, bool takes_back,
                                          Io io) {
   const std::string& dir = args.paths.front();
@@ -169,28 +197,11 @@ absl::StatusOr<size_t> RevokeInDirectory(Common common, const RevokeArgs& args, 
   if (!files.ok()) return files.status();
   absl::Status status =
       args.keeps_current ? LeaveOutCurrent(*directory, &*files) : absl::OkStatus();
+  if (status.ok() && !args.is_offline) status = LogInAsRoot(*directory, common);
   if (!status.ok()) return status;
-  const auto lists = directory->ListsAfter(*files, takes_back);
-  if (!lists.ok()) return lists.status();
-  const absl::StatusOr<CertificateIds> ids = IdsNamedBy(*files);
-  if (!ids.ok()) return ids.status();
-  if (!args.is_offline) {
-    status = directory->Distribute();
-    if (status.ok() && !common.tls.given()) status = LogInFrom(dir + "/clients/root", common);
-    if (status.ok()) status = ChangeCluster(common, *ids, takes_back);
-  }
-  // The members' files must have lost a certificate before the cluster takes it back.
-  const bool is_unconfirmed = absl::IsUnavailable(status) || absl::IsAborted(status);
-  if (!status.ok() && !is_unconfirmed && !takes_back) return status;
-  if (absl::Status written = directory->WriteLists(*lists); !written.ok()) return written;
-  if (is_unconfirmed) {
-    return About(takes_back
-                     ? "the directory's lists are written, but the cluster has not confirmed"
-                     : "the cluster has not confirmed the revocation. Run this again, or copy "
-                       "the directory's new .crl files to the members, which needs no quorum",
-                 status);
-  }
-  if (!status.ok()) return status;
+  absl::StatusOr<size_t> count =
+      ChangeListsAndCluster(*directory, args.is_offline ? nullptr : &common, *files, takes_back);
+  if (!count.ok()) return count;
   for (const std::string& file : *files)
     io.err << (takes_back ? "Unrevoked " : "Revoked ") << base::EscapeForMessage(file) << "\n";
   const auto is_single = [](const std::string& file) { return !file.contains("issued/"); };
@@ -199,7 +210,7 @@ absl::StatusOr<size_t> RevokeInDirectory(Common common, const RevokeArgs& args, 
               "them too, name their directory under "
            << base::EscapeForMessage(dir) << "/issued\n";
   }
-  return ids->size();
+  return count;
 }
 
 }  // namespace
@@ -235,6 +246,18 @@ RevokeLogin LoginOfRevoke(const CLI::App& app) {
   return RevokeLogin::kNotThisCommand;
 }
 
+absl::Status RevokeAllOf(const std::string& owner, ClusterDirectory& directory, const Common& root,
+                         Io io) {
+  const std::string issued = directory.path() + "/issued/" + owner;
+  const auto files = CertificateFilesOf(directory.path(), std::span(&issued, 1));
+  if (!files.ok()) return files.status();
+  absl::Status status =
+      ChangeListsAndCluster(directory, &root, *files, /*takes_back=*/false).status();
+  if (!IsUnconfirmed(status)) return status;
+  io.err << "holdfastctl: warning: " << base::Message(status) << "\n";
+  return absl::OkStatus();
+}
+
 ExitCode RunRevoke(const Common& common, const RevokeArgs& args, bool takes_back, Io io) {
   const std::string& first = args.paths.front();
   const bool has_directory = !IsCertificateFile(first);
@@ -252,7 +275,7 @@ ExitCode RunRevoke(const Common& common, const RevokeArgs& args, bool takes_back
         {"certificates", *count}};
     io.out << result.dump(-1, ' ', false, nlohmann::json::error_handler_t::replace) << "\n";
   } else if (args.is_offline) {
-    io.out << members << ": copy the .crl files to the members\n";
+    io.out << members << ": `cluster install` copies the new .crl files to the members\n";
   } else {
     io.out << fmt::format("The cluster {} {} certificate{}\n", takes_back ? "accepts" : "rejects",
                           *count, *count == 1 ? "" : "s");

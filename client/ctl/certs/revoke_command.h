@@ -5,6 +5,7 @@
 #include <string>
 #include <vector>
 
+#include "client/ctl/certs/cluster_directory.h"
 #include "client/ctl/commands.h"
 
 namespace CLI {
@@ -26,6 +27,11 @@ void DeclareRevoke(CLI::App& certs, RevokeArgs& args);
 // Tells from where a parsed command line takes its login.
 enum class RevokeLogin { kNotThisCommand, kOfDirectory, kUsual };
 RevokeLogin LoginOfRevoke(const CLI::App& app);
+
+// Revokes all certificates that `owner` has ever got. If the cluster does not confirm that, it only
+// prints a warning, because the members also take the revocation from the directory's lists.
+absl::Status RevokeAllOf(const std::string& owner, ClusterDirectory& directory, const Common& root,
+                         Io io);
 
 ExitCode RunRevoke(const Common& common, const RevokeArgs& args, bool takes_back, Io io);
 

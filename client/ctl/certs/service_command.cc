@@ -5,6 +5,7 @@
 #include <set>
 
 #include <fmt/format.h>
+#include <fmt/ranges.h>
 #include <CLI/CLI.hpp>
 #include <nlohmann/json.hpp>
 
@@ -63,6 +64,30 @@ class ServiceAccount {
     }
     if (!status_.ok()) return status_;
     return mirrored;
+  }
+
+  // Deletes the user, and before that its role, unless another user has that. `was_added` says that
+  // `service add` has made the role of this name. Returns whether there was a user.
+  absl::StatusOr<bool> Delete(bool was_added, Io io) {
+    const auto users = Call(&Stub::UserList, [](auto&) {}).users();
+    bool is_own_role = was_added && HasName(Call(&Stub::RoleList, [](auto&) {}).roles());
+    std::vector<std::string> others;
+    for (const std::string& user : users) {
+      if (!HasName(
+              Call(&Stub::UserGet, [&user](auto& request) { request.set_name(user); }).roles()))
+        continue;
+      if (user == name_) is_own_role = true;
+      if (user != name_) others.push_back(base::EscapeForMessage(user));
+    }
+    if (is_own_role && others.empty()) {
+      Call(&Stub::RoleDelete, [this](auto& request) { request.set_role(name_); });
+    } else if (is_own_role) {
+      io.err << fmt::format("holdfastctl: the role {} stays, because these users have it: {}\n",
+                            name_, fmt::join(others, ", "));
+    }
+    if (HasName(users)) Call(&Stub::UserDelete, [this](auto& request) { request.set_name(name_); });
+    if (!status_.ok()) return status_;
+    return HasName(users);
   }
 
   bool has_changed = false;
@@ -187,6 +212,27 @@ absl::Status CheckServiceArgs(const ServiceArgs& args) {
   return CheckCertifiedName(args.name);
 }
 
+// The certificates go first, because they can be revoked without a quorum. The directory goes last.
+absl::Status Withdraw(Common root, const ServiceArgs& args, Io io) {
+  if (args.name == "root") return absl::InvalidArgumentError("root cannot be removed");
+  if (absl::Status status = CheckCertifiedName(args.name); !status.ok()) return status;
+  auto directory = OpenClusterDirectory(args.certs);
+  if (!directory.ok()) return directory.status();
+  const std::string owner = "clients/" + args.name;
+  const bool has_certificates = directory->HasIssued(owner);
+  absl::Status status = LogInAsRoot(*directory, root);
+  if (status.ok() && has_certificates) status = RevokeAllOf(owner, *directory, root, io);
+  if (!status.ok()) return status;
+  std::error_code ignored;
+  const bool was_added = std::filesystem::exists(
+      std::filesystem::path(directory->path()) / owner / ServicePrefixes::kFile, ignored);
+  const absl::StatusOr<bool> had_user = ServiceAccount(root, args.name).Delete(was_added, io);
+  if (!had_user.ok()) return About("the removal is unfinished, so run it again", had_user.status());
+  if (*had_user || has_certificates) return directory->Remove(owner);
+  return absl::InvalidArgumentError(
+      fmt::format("there is no user {}, and no certificate was issued for that name", args.name));
+}
+
 }  // namespace
 
 absl::Status LogInFrom(const std::string& dir, Common& common) {
@@ -195,6 +241,13 @@ absl::Status LogInFrom(const std::string& dir, Common& common) {
   common.endpoints = options.endpoints;
   common.tls = options.tls;
   return status;
+}
+
+absl::Status LogInAsRoot(ClusterDirectory& directory, Common& common) {
+  absl::Status status = directory.Distribute();
+  if (status.ok() && !common.tls.given())
+    status = LogInFrom(directory.path() + "/clients/root", common);
+  return status.ok() ? internal::TlsFiles(common.tls).Read().problem : status;
 }
 
 void DeclareService(CLI::App& app, ServiceArgs& args) {
@@ -207,15 +260,24 @@ void DeclareService(CLI::App& app, ServiceArgs& args) {
                  "`certs`, instead of from the environment")
       ->type_name("DIR")
       ->check(check);
-  CLI::App* const add = app.add_subcommand("service", "Give services access to a secure cluster")
-                            ->require_subcommand(1)
-                            ->add_subcommand("add",
-                                             "Create a service's user, role and certificate, or "
-                                             "add permissions; logs in as DIR/clients/root");
-  add->add_option("DIR", args.certs.dir, "The directory that holds the cluster's CAs")
-      ->required()
-      ->check(check);
-  add->add_option("NAME", args.name, "The name of the service, its user and its role")->required();
+  CLI::App* const group =
+      app.add_subcommand("service", "Give services and people access to a secure cluster")
+          ->require_subcommand(1);
+  CLI::App* const add = group->add_subcommand(
+      "add",
+      "Create a service's user, role and certificate, or add permissions; logs in as "
+      "DIR/clients/root");
+  CLI::App* const remove = group->add_subcommand(
+      "remove",
+      "Revoke the certificates of a service or person, and delete its user, role and directory; "
+      "logs in as DIR/clients/root");
+  for (CLI::App* const command : {add, remove}) {
+    command->add_option("DIR", args.certs.dir, "The directory that holds the cluster's CAs")
+        ->required()
+        ->check(check);
+    command->add_option("NAME", args.name, "The name of the service, its user and its role")
+        ->required();
+  }
   for (CLI::Option* const option :
        {add->add_option("--read", args.read,
                         "It may read this prefix, and mirrors it; can be repeated"),
@@ -225,14 +287,12 @@ void DeclareService(CLI::App& app, ServiceArgs& args) {
                         "It may read the accounts under this prefix, and mirrors them fail-closed "
                         "for 24 hours; can be repeated")})
     option->type_name("PREFIX")->check(check)->allow_extra_args(false);
-  add->add_option("--days", args.certs.days, "How long a new certificate is valid, up to 3650")
-      ->check(CLI::Range(1, ClusterDirectory::kCaDays).description(""))
-      ->capture_default_str();
+  AddDaysOption(*add, args.certs);
 }
 
 bool ApplyServiceDir(const CLI::App& app, const ServiceArgs& args, Common& common) {
-  const bool names_cluster =
-      app.got_subcommand("service") || LoginOfRevoke(app) == RevokeLogin::kOfDirectory;
+  const bool names_cluster = app.got_subcommand("service") || app.got_subcommand("cluster") ||
+                             LoginOfRevoke(app) == RevokeLogin::kOfDirectory;
   if (args.login_dir.empty() && !names_cluster) return false;
   const auto keep_if_typed = [&app](const char* name, auto& value) {
     if (std::ranges::count(app.parse_order(), app.get_option(name)) == 0) value.clear();
@@ -253,13 +313,10 @@ ExitCode AddService(const Common& common, const ServiceArgs& args, Io io) {
     return Complain(status, io.err);
   auto directory = OpenClusterDirectory(args.certs);
   if (!directory.ok()) return Complain(directory.status(), io.err);
-  const std::filesystem::path clients = std::filesystem::path(args.certs.dir) / "clients";
-  const std::string path = clients / args.name;
+  const std::string path = std::filesystem::path(args.certs.dir) / "clients" / args.name;
   Common root = common;
   ServiceAccount account(root, args.name);
-  absl::Status status = directory->Distribute();
-  if (status.ok() && !root.tls.given()) status = LogInFrom(clients / "root", root);
-  if (status.ok()) status = internal::TlsFiles(root.tls).Read().problem;
+  absl::Status status = LogInAsRoot(*directory, root);
   if (!status.ok()) return Complain(status, io.err);
   const absl::StatusOr<ServicePrefixes> recorded = ServicePrefixes::Read(path);
   if (!recorded.ok()) return Complain(recorded.status(), io.err);
@@ -286,6 +343,17 @@ ExitCode AddService(const Common& common, const ServiceArgs& args, Io io) {
     io.out << path << (account.has_changed ? ": has new permissions" : ": is unchanged")
            << "; if its certificate is old or revoked, use `certs client`\n";
   }
+  return kOk;
+}
+
+ExitCode RemoveService(const Common& common, const ServiceArgs& args, Io io) {
+  if (const absl::Status status = Withdraw(common, args, io); !status.ok()) {
+    const ExitCode code = Complain(status, io.err);
+    return absl::IsAborted(status) ? kMaybeCommitted : code;
+  }
+  io.out << (common.json ? nlohmann::json{{"removed", args.name}}.dump()
+                         : args.name + " is removed, and its certificates are revoked")
+         << "\n";
   return kOk;
 }
 

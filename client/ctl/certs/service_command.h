@@ -1,5 +1,5 @@
 // Implements `holdfastctl service add`, which gives a service its user, role, certificate and
-// prefixes, and the option --service-dir, which uses the result.
+// prefixes, `service remove`, and the option --service-dir, which uses the result.
 #pragma once
 
 #include <string>
@@ -21,11 +21,16 @@ struct ServiceArgs {
 // Takes the certificates from the directory of a client, and its endpoints unless there are some.
 absl::Status LogInFrom(const std::string& dir, Common& common);
 
+// Logs in from the directory's clients/root, unless the caller has given certificates.
+absl::Status LogInAsRoot(ClusterDirectory& directory, Common& common);
+
 void DeclareService(CLI::App& app, ServiceArgs& args);
 // Call it after parsing. If the command line names a directory, that replaces the cluster and the
 // identity which the environment selects, and the result is true. Throws a CLI11 error.
 bool ApplyServiceDir(const CLI::App& app, const ServiceArgs& args, Common& common);
 // Adds only what is missing, so it is safe to repeat.
 ExitCode AddService(const Common& common, const ServiceArgs& args, Io io);
+// Removes only what is left, so it is safe to repeat.
+ExitCode RemoveService(const Common& common, const ServiceArgs& args, Io io);
 
 }  // namespace holdfast::ctl
