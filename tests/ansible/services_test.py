@@ -2,6 +2,7 @@
 
 import base64
 import json
+import shutil
 import subprocess
 import sys
 import unittest
@@ -29,8 +30,8 @@ class Services(unittest.TestCase):
                     f"--root-password-file={self.dir}/root.password", "--bcrypt-cost=4"], cwd=self.dir / "members/a")
         member.await_ready()
 
-    def attempt(self, *words, user="root"):
-        return subprocess.run([NEW.parent / "holdfastctl", "--service-dir", self.dir / "clients" / user, f"--timeout={PATIENCE}s", *words],
+    def attempt(self, *words, user="root", seconds=PATIENCE):
+        return subprocess.run([NEW.parent / "holdfastctl", "--service-dir", self.dir / "clients" / user, f"--timeout={seconds}s", *words],
                               env={}, text=True, capture_output=True)
 
     def ctl(self, *words):
@@ -58,8 +59,10 @@ class Services(unittest.TestCase):
         calls = (("edge", "get", "/secrets/", "--prefix"), ("edge", "put", "/config/a", "1"), ("job", "put", "/jobs/a", "1"))
         for user, *words in calls:
             self.assertNotIn("denied", self.attempt(*words, user=user).stderr)
-        self.assertIn("deleted the user and the role job", self.apply(edge={"read": ["/config/"]}))
-        for user, *words in calls:
+        shutil.copytree(self.dir / "clients/job", self.dir.parent / "job")
+        self.assertIn("removed the service job", self.apply(edge={"read": ["/config/"]}))
+        self.assertIn("revoked", self.attempt("put", "/jobs/a", "1", user="../../job", seconds=3).stderr)
+        for user, *words in calls[:2]:
             self.assertIn("permission denied", self.attempt(*words, user=user).stderr)
         self.assertEqual(self.attempt("get", "/config/a", "--print-value-only", user="edge").stdout, "1\n")
         self.assertEqual((self.names("user"), self.names("role")), ({"edge"}, {"edge", "ansible-service-edge"}))

@@ -4,13 +4,11 @@ import base64
 import json
 import re
 import shutil
-import ssl
 import subprocess
 import tempfile
-import time
 from pathlib import Path
 
-from cluster import Cluster, holdfastctl, url, wait_for
+from cluster import Cluster, holdfastctl
 from problem import Json, require
 
 # These marks let a setting that leaves the inventory return to its earlier value.
@@ -111,7 +109,10 @@ class Directory:
                 f"{self._path} belongs to the cluster at {', '.join(known.values())}, and this "
                 "inventory has none of those addresses. For a second cluster, set holdfast_dir to "
                 "a directory of its own. For the same cluster, set holdfast_address.")
-        new = [name for name in self._members if not self._settings_file(name).exists()]
+        # An interrupted replacement may have left both members in the directory.
+        new = [name for name, member in self._members.items()
+               if not self._settings_file(name).exists()
+               or member["replaces"] in known.keys() - self._members.keys()]
         require(len(new) <= 1, f"{', '.join(new)} are not in {self._path}/hosts. Use the names in "
                 "that file, and replace only one machine in each run.")
         for name, member in self._members.items():
@@ -132,26 +133,10 @@ class Directory:
         return new
 
     def _replace(self, name: str) -> None:
-        """Each step can be repeated, and only the last one makes the member known."""
-        cluster, old = Cluster(self._path), self._members[name]["replaces"]
-        peer = url(self._members[name]["hosts"][0], 2380)
-        ids = {one["peer_urls"][0]: one["id_hex"] for one in cluster.members()}
-        if peer not in ids:
-            old_peer = url(cluster.hosts[old], 2380)
-            require(old_peer in ids, f"The cluster has no member at {old_peer}.")
-            cluster.await_spare(old)
-            # Once it is revoked, it cannot learn of its removal, and so would never stop.
-            require(not cluster.is_ready(old),
-                    f"{old} still runs, and would keep serving old data. First run "
-                    "`sudo systemctl disable --now holdfastd` on it.")
-            cluster.run("member", "replace", ids[old_peer], "--peer-urls", peer)
-        if (self._path / "members" / old).exists():
-            # The members get the lists in a later step, and pass them on to the cluster.
-            holdfastctl("certs", "revoke", "--offline", self._path,
-                        self._path / "issued/members" / old)
-            shutil.rmtree(self._path / "members" / old)
+        old = self._members[name]["replaces"]
+        holdfastctl("cluster", "replace", self._path, old, self._with_hosts(name),
+                    "--days", self._plan["certificate_days"])
         print(f"{name} replaces {old}, whose certificates are revoked")
-        self._issue("member", self._with_hosts(name))
 
     def _is_revoked(self, owner: Path) -> bool:
         lists = b"".join(file.read_bytes() for file in self._path.glob("*-ca/revoked.crl"))
@@ -181,21 +166,11 @@ class Directory:
                 "would be lost without them. No member has got the revocation yet. Run "
                 f"`holdfastctl certs member {self._path} NAME` for each, and the playbook again.")
 
-    def _is_due(self, certificate: str, hosts: list[str]) -> bool:
-        file = self._path / certificate
-        if not file.exists():
-            return False
-        end = ask(file, "-enddate").removeprefix("notAfter=")
-        require(end, f"{file} is damaged. Issue it again with `holdfastctl certs`.")
-        if self._plan["renew"]:
-            return True
-        if self._is_revoked(file.parent):
-            # A new key would go to the machine that was locked out. Only root's stays here.
-            return file.parent == self._path / "clients/root"
-        days_left = (ssl.cert_time_to_seconds(end) - time.time()) / 86400
-        return days_left < self._plan["renew_days"] or any("NOT match" in ask(
-            file, "-checkip" if re.search(r":|^[\d.]+$", host) else "-checkhost", host)
-            for host in hosts)
+    def _lacks_a_name(self, name: str) -> bool:
+        owner = self._path / "members" / name
+        return not self._is_revoked(owner) and any("NOT match" in ask(
+            owner / "server.crt", "-checkip" if re.search(r":|^[\d.]+$", host) else "-checkhost",
+            host) for host in self._members[name]["hosts"][1:])
 
     def prepare(self) -> None:
         exists = (self._path / "cluster-token").exists()
@@ -215,25 +190,18 @@ class Directory:
 
     def _renew(self) -> None:
         for name, member in self._members.items():
-            # Without holdfast_names, a certificate keeps the names that it has.
-            names = member["hosts"][1:]
-            if self._is_due(f"members/{name}/server.crt", names):
-                self._issue("member", self._with_hosts(name) if names else name)
+            if (self._path / "members" / name / "peer.crt").exists() and (
+                    self._plan["renew"] or self._lacks_a_name(name)):
+                # Without holdfast_names, a certificate keeps the names that it has.
+                self._issue("member", self._with_hosts(name) if member["hosts"][1:] else name)
         for name in ("root", *self._plan["services"]):
-            if self._is_due(f"clients/{name}/client.crt", []):
+            if self._plan["renew"] and (self._path / "clients" / name).exists():
                 self._issue("client", name)
+        renewal = holdfastctl("certs", "renew", self._path, "--within", self._plan["renew_days"],
+                              "--days", self._plan["certificate_days"], "-w", "json")
+        for owner in json.loads(renewal)["written"]:
+            print("issued certificates:", Path(owner).name)
 
     def record(self) -> None:
-        """Writes what a member needs in order to join the cluster again after losing its disk."""
-        cluster = Cluster(self._path)
-        wait_for(lambda: require(all(one["role"] in ("voter", "learner") and one["client_urls"]
-                                     for one in cluster.members()), "A member has not joined yet."),
-                 self._plan["wait_seconds"])
-        peers = ",".join(f"{name}={url(host, 2380)}" for name, host in cluster.hosts.items())
-        for name in self._members:
-            text = self._settings_file(name).read_text("utf-8")
-            for key, value in (("initial-cluster", peers), ("initial-cluster-state", "existing")):
-                line = f'{key} = "{value}"'
-                text, found = re.subn(rf"(?m)^{key} *=.*", line, text)
-                text += "" if found else line + "\n"
-            self._write_settings(name, text)
+        print(end=holdfastctl("cluster", "record", self._path,
+                              "--wait", f"{self._plan['wait_seconds']}s"))

@@ -46,12 +46,9 @@ class Services:
 
     def _withdraw(self, name: str) -> None:
         """The mark goes last, so that the next run completes an interrupted one."""
-        if name in self._users:
-            self._cluster.run("user", "delete", name)
-        if name in self._roles:
-            self._cluster.run("role", "delete", name)
+        holdfastctl("service", "remove", self._plan["dir"], name)
         self._cluster.run("role", "delete", MARK + name)
-        print(f"deleted the user and the role {name}")
+        print(f"removed the service {name}")
 
     def _has_own_role(self, name: str) -> bool:
         """`service add` refuses a role of that name which was made for somebody else."""
