@@ -200,10 +200,11 @@ class ClusterExaminer {
           platform_.show_log);
     } else {
       add("member-down", fmt::format("does not respond ({})", member.silent_why()),
-          fmt::format(
-              "Start it if it has stopped. If it runs, check its load and its network. "
-              "{}This shows its state",
-              has_leader_ ? "Only if its machine is gone for good, use `member replace`. " : ""),
+          fmt::format("Start it if it has stopped. If it runs, check its load and its network. "
+                      "{}This shows its state",
+                      has_leader_ ? "Only if its machine is gone for good, use `cluster replace`, "
+                                    "or `member replace` without a directory of `certs`. "
+                                  : ""),
           platform_.show_state);
     }
   }

@@ -37,8 +37,10 @@ CertsOutput OutputForNewMember(const PlannedMember& member) {
 }
 
 CertsOutput OutputForClient(const std::string& name) {
-  return {"clients/" + name, "logs in as the user " + name +
-                                 (name == "root" ? "" : ", which `user add` creates if it is new")};
+  return {
+      "clients/" + name,
+      "logs in as the user " + name +
+          (name == "root" ? "" : "; copy it to that user, whom `user add` creates if it is new")};
 }
 
 CertsResult InitCerts(const CertsArgs& args, Io io) {

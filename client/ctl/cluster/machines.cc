@@ -90,7 +90,7 @@ absl::Status AwaitProgram(const absl::StatusOr<pid_t>& pid, std::string_view wha
   }
   if (status == 0) return absl::OkStatus();
   if (WIFEXITED(status) && WEXITSTATUS(status) == kSshFailed)
-    return absl::UnavailableError("the ssh connection has failed");
+    return absl::UnavailableError("ssh has failed; check the address, and that the machine runs");
   return absl::FailedPreconditionError(fmt::format("{} {}", what, base::DescribeExit(status)));
 }
 
