@@ -15,7 +15,7 @@
 #include "base/steady.h"
 #include "base/strings.h"
 #include "base/user_text.h"
-#include "client/ctl/certs/cluster_directory.h"
+#include "client/ctl/certs/certs_command.h"
 #include "client/ctl/certs/service_command.h"
 #include "client/ctl/remote/admin.h"
 #include "holdfast/access.grpc.pb.h"
@@ -191,7 +191,7 @@ absl::StatusOr<size_t> ChangeListsAndCluster(ClusterDirectory& directory, const 
 absl::StatusOr<size_t> RevokeInDirectory(Common common, const RevokeArgs& args, bool takes_back,
                                          Io io) {
   const std::string& dir = args.paths.front();
-  auto directory = ClusterDirectory::Open(dir, absl::Now(), /*days=*/1);
+  auto directory = OpenClusterDirectory({.dir = dir});
   if (!directory.ok()) return directory.status();
   auto files = CertificateFilesOf(dir, std::span(args.paths).subspan(1));
   if (!files.ok()) return files.status();
