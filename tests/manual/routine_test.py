@@ -4,6 +4,7 @@
 routine_test.py BUILD_DIR CASE
 """
 
+import json
 import subprocess
 import sys
 import tempfile
@@ -43,6 +44,17 @@ cluster() { holdfastctl cluster $1 ~/prod "${@:2}"; }
 ctl put /key first
 """
 
+# `role STEP` runs a step of the Ansible role for an inventory in which d replaces c.
+ROLE_PLAN = {
+    "programs": "/usr/bin", "dir": "/root/prod", "services": {}, "renew": False, "renew_days": 90,
+    "certificate_days": 730, "wait_seconds": 60,
+    "members": {name: {"hosts": [f"10.0.0.{number}"], "settings": {"site": name},
+                       "replaces": "c" if name == "d" else None}
+                for name, number in (("a", 1), ("b", 2), ("d", 4))},
+    "machines": {"d": {"has_data": False, "running": False, "revocations": ""}}}
+ROLE = ("role() { python3 -B $SOURCE/deploy/ansible/roles/holdfast/files/admin.py $1 "
+        f"<<< '{json.dumps(ROLE_PLAN)}'; }}")
+
 CASES = {
     "replace": """
         unchanged fails 5 'c still runs' cluster replace c d=10.0.0.4
@@ -70,6 +82,20 @@ CASES = {
         ssh 10.0.0.1 grep -q d=https://10.0.0.4:2380 /etc/holdfast/holdfastd.toml
         fails 5 'the directory lacks' holdfastctl cluster add ~/before e=10.0.0.5
         openssl crl -text -in ~/prod/member-ca/revoked.crl | grep 'Serial Number'
+    """,
+    "role": """
+        echo 'site = "c"  # From the inventory.' >> ~/prod/members/c/holdfastd.toml
+        unchanged fails 1 'c still runs' role prepare
+        ssh 10.0.0.3 systemctl stop holdfastd; eventually ctl put /key second
+        cp -a ~/prod ~/before
+        role prepare | grep 'd replaces c'
+        cp -a ~/before/members/c ~/prod/members; holdfastctl certs client ~/prod root
+        role prepare | grep 'd replaces c'  # As if it had been interrupted.
+        [ "$(grep site ~/prod/members/d/holdfastd.toml)" = 'site = "d"  # From the inventory.' ]
+        install -m 640 -g holdfast ~/prod/members/d/* /etc/holdfast; systemctl start holdfastd
+        role record
+        [ "$(members)" = 'a, voter b, voter d, voter' ]
+        [ -z "$(role prepare; role record)" ]
     """,
     "add": """
         sed -i '$a cache-bytes = "64M"' ~/prod/members/*/holdfastd.toml
@@ -147,7 +173,7 @@ def run_case(build, case, directory):
     lines = [line.strip() for line in CASES[case].strip().splitlines()]
     commands = "\n".join(lines).replace("\n+ ", "\0").splitlines()  # A plus continues a command.
     steps = [Step(number, command.replace("\0", "\n"), "d")
-             for number, command in enumerate([TOOLS, *commands])]
+             for number, command in enumerate([TOOLS, ROLE, *commands])]
     try:
         for step in preparation("production") + steps:
             machines.run(step)
