@@ -66,7 +66,7 @@ class Paused(Doctor):
         self.assertIn("has paused", self.ctl("compact 1", UNAVAILABLE))
 
     def test_the_library_and_the_agent_pass_it_over_and_report_who_responds(self):
-        a, _, c = self.members
+        a, b, c = self.members
         endpoints = [c.url, a.url]
         self.service(client={"endpoints": endpoints})
         address = self.agent(dict(prefix="/c/"), endpoints=endpoints)
@@ -77,7 +77,8 @@ class Paused(Doctor):
         def reported():
             return [{one["address"]: one.get("member") for one in client["endpoints"]}
                     for client in self.json(f"--endpoints {a.url} clients")["clients"]]
-        eventually(lambda: reported() == [{c.client: None, a.client: f"{int(a.id()):x}"}] * 2)
+        responding = {one.client: f"{int(one.id()):x}" for one in (a, b)}  # They have learned b.
+        eventually(lambda: reported() == [{c.client: None, **responding}] * 2)
 
     def test_it_serves_stale_reads_only_while_the_quorum_is_gone(self):
         for member in self.members[:2]:
