@@ -111,7 +111,12 @@ class Rolling(Peers):
 
 class Mixed(ClusterUnderLoad):
     def every_call(self, leading: Path, other: Path) -> None:
-        leader, alike, unlike = self.start_with_stable_leader(leading, leading, other)
+        # An old member begins, because new ones alone would raise the cluster version.
+        old, alike, new = self.start_with_stable_leader(last_release(), leading, NEW)
+        leader, unlike = (new, old) if leading == NEW else (old, new)
+        if leader is new:
+            old.call("maintenance/transfer-leadership", targetID=new.id())
+            self.settle()
         term = leader.status()["raftTerm"]
         self.writers.start(self.members)
         self.await_peer_connections()
