@@ -10,9 +10,10 @@ from agent.agents import ENVIRONMENT, holdfastctl, main, run
 from harness.waiting import PATIENCE
 from recovery.operators import UNAVAILABLE, OperatorTest
 
-# These commands need no server, except for `watch`, which is meant to wait for one.
+# These commands need no server, except for `watch`, which is meant to wait for one, and for
+# `cluster start`, which first needs ssh.
 LEFT_OUT = ("cache", "certs", "snapshot status", "snapshot restore", "backup verify", "backup list",
-            "snapshot drill", "store undo", "watch")
+            "snapshot drill", "store undo", "watch", "cluster install", "cluster restore", "cluster start")
 ARGUMENTS = {
     "get": "k", "put": "k v", "del": "k", "history": "k", "diff": "1", "rollback": "k --to 1 --yes",
     "undo": "2 --yes", "accept": "k", "move-leader": "1", "compact": "1", "backup": "backups",
@@ -30,7 +31,9 @@ ARGUMENTS = {
     "apply": "/k/ source.env --yes", "export": "/k/ exported", "canary": "/k/ --check true",
     "rule set": "/k/ --staged", "rule remove": "/k/", "rollout halt": "/k/", "rollout next": "/k/",
     "rollout push": "/k/ --why now", "rollout confirm": "/k/", "rule limit": "/k/ --max-keys 1",
-    "store keep": "1.1.0", "service add": "certs s --read /k/",
+    "store keep": "1.1.0", "service add": "certs s --read /k/", "service remove": "certs s",
+    "cluster add": "certs b=127.0.0.2", "cluster replace": "certs a b=127.0.0.2",
+    "cluster record": "certs --wait 1s",
     **{f"accounts {name}": "u" for name in ("disable", "enable", "end-sessions", "key", "remove", "show")},
 }
 HASH = "$2b$04$38Li2XCJlgJGBlAroeRz6.FNGSnUGQKbHcM/d/48ynSQX2mGCs0RW"
