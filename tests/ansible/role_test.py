@@ -179,12 +179,13 @@ class Life(Operator):
         services = wider["all"]["vars"]["holdfast_services"]
         services["edge"]["write"], services["job"] = ["/jobs/"], {"write": ["/jobs/"]}
         self.play(inventory=wider)
-        puts = [f"holdfastctl --service-dir prod/clients/{name} put /jobs/1 done" for name in ("edge", "job")]
+        self.admin.run("cp -r prod/clients/job copy-of-job")
+        puts = [f"holdfastctl --service-dir {path} put /jobs/1 done" for path in ("prod/clients/edge", "copy-of-job")]
         for put in puts:
             self.admin.run(put)
         self.play()
-        for put in puts:
-            self.assertIn("permission denied", self.admin.attempt(put).stdout)
+        for put, error in zip(puts, ("permission denied", "revoked")):
+            self.assertIn(error, self.admin.attempt(put).stdout)
         self.assertEqual(self.ctl("user list").split(), ["edge", "root"])
 
     def test_2_certificates_are_renewed_without_a_restart(self):
@@ -327,11 +328,8 @@ class TakeOver(Operator):
             machine.run("sudo dpkg -i *.deb")
         recipe = (SOURCE / "docs/run/production.md").read_text()
         steps = ["\n".join(re.findall(r"(?m)^\$ (.*)", block)) or block
-                 for block in blocks(recipe, "sh|console")[2:9]]  # From step 3 to the first service.
-        self.admin.run("\n".join(steps[:3]))
-        for member in self.members:
-            eventually(lambda: member.run("curl -fs 127.0.0.1:2381/readyz"), "a leader", tolerate=AssertionError)
-        self.admin.run("\n".join([steps[1], *steps[3:], "holdfastctl put /config/limits 100"]))
+                 for block in blocks(recipe, "sh|console")[2:8]]  # From step 3 to the first service.
+        self.admin.run("\n".join([*steps, "holdfastctl put /config/limits 100"]))
         d, = self.boot("d")
         self.inventory["holdfast_agents"]["hosts"] = {"d": {"holdfast_service": "edge"}}
         with self.load():
