@@ -355,7 +355,8 @@ def collect_packages():
 
 
 if __name__ == "__main__":
-    if not sys.argv[3:] or any(name.startswith("TakeOver") for name in sys.argv[3:]):
+    is_isolated = os.getpid() == 1  # `isolate` runs this script again, without a network.
+    if not is_isolated and (not sys.argv[3:] or any(name.startswith("TakeOver") for name in sys.argv[3:])):
         collect_packages()
     isolate()
     (BUILD / "machines/playbook.log").write_text("")
