@@ -62,6 +62,15 @@
     - {role: holdfast, hf_step: services}
     - {role: holdfast, hf_step: backup, when: holdfast_backup | bool}
 
+- name: Distribute the revocations of withdrawn services
+  hosts: holdfast_members
+  gather_facts: false
+  become: true
+  roles:
+    - role: holdfast
+      hf_step: certificates
+      when: "'removed the service' in hostvars.localhost.hf_services.stdout | default('')"
+
 - name: Set up the agents, beginning with one
   hosts: "{{ 'holdfast_agents' if 'holdfast_agents' in groups else '!all' }}"
   gather_facts: false

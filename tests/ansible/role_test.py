@@ -342,6 +342,8 @@ class TakeOver(Operator):
         self.assertEqual(self.timers(), ["ops"])
         self.assert_backs_up("ops", "prod")
         del self.inventory["holdfast_agents"], self.inventory["all"]  # Both are optional.
+        d.run("sudo systemctl disable --now holdfast-agent.socket holdfast-agent")
+        self.play(archive=RELEASE)  # It withdraws the service.
         self.assertEqual(self.play(archive=RELEASE), 0)
 
 
