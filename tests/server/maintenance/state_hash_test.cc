@@ -7,6 +7,7 @@
 #include <atomic>
 #include <string>
 
+#include "base/rng.h"
 #include "tests/storage/mvcc/mvcc_test_util.h"
 #include "wire/etcd/etcd_errors.h"
 
@@ -126,9 +127,21 @@ TEST(StateHash, AScanThatNobodyWaitsForEnds) {
   EXPECT_EQ(asked, 1);
 }
 
+// Writes 4 MB that do not compress, in many segments. The store's size then hardly depends on how
+// far its background compactions have got.
+void FillSegments(Store& store) {
+  base::Rng rng(1);
+  std::string value(4000, '\0');
+  for (int i = 0; i < 1000; ++i) {
+    for (char& byte : value) byte = static_cast<char>(rng.Next());
+    store.Put("k" + std::to_string(i % 31), value);
+    if (i % 13 == 0) store.Delete("k" + std::to_string(i % 7));
+  }
+}
+
 TEST(Defragment, FreesSpaceAndChangesNothing) {
   Store store;
-  Fill(store, 1000);
+  FillSegments(store);
   const int64_t revision = store.store_->applied().revision;
   const uint32_t before = *store.Hash();
   const uint32_t past = *store.Hash(revision - 50);
@@ -140,7 +153,7 @@ TEST(Defragment, FreesSpaceAndChangesNothing) {
   EXPECT_LT(store.store_->disk_bytes(), size_before / 2);
   EXPECT_NE(*store.Hash(), before) << "the compact revision counts";
   Store twin;
-  Fill(twin, 1000);
+  FillSegments(twin);
   twin.Compact(revision - 50);
   EXPECT_EQ(*store.Hash(), *twin.Hash());
   EXPECT_EQ(*store.Hash(revision - 50), *twin.Hash(revision - 50));
