@@ -43,6 +43,7 @@ add_library(holdfast_ctl STATIC
   migrate/ordered_writer.cc
   output.cc
   run.cc
+  usage_text.cc
   variables.cc
   remote/remote.cc remote/first_to_connect.cc
   backup/snapshot_commands.cc

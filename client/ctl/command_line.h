@@ -81,8 +81,5 @@ void DeclareCommandLine(CLI::App& app, CommandLine& line);
 void RejectEmptyOptionValues(int argc, char** argv);
 // Validates and converts the values in `line` after parsing. Throws a CLI11 error for a bad value.
 void FinishCommandLine(const CLI::App& app, CommandLine& line);
-// Returns the message for a command line that failed to parse: what is wrong with it, and what the
-// user probably meant.
-std::string UsageText(const CLI::App& app, const CLI::ParseError& error);
 
 }  // namespace holdfast::ctl

@@ -17,6 +17,7 @@
 #include "client/ctl/command_line.h"
 #include "client/ctl/members/member_commands.h"
 #include "client/ctl/piped_secrets.h"
+#include "client/ctl/usage_text.h"
 #include "client/ctl/variables.h"
 
 namespace holdfast::ctl {
