@@ -66,10 +66,7 @@
   hosts: holdfast_members
   gather_facts: false
   become: true
-  roles:
-    - role: holdfast
-      hf_step: certificates
-      when: "'removed the service' in hostvars.localhost.hf_services.stdout | default('')"
+  roles: [{role: holdfast, hf_step: certificates}]
 
 - name: Set up the agents, beginning with one
   hosts: "{{ 'holdfast_agents' if 'holdfast_agents' in groups else '!all' }}"

@@ -185,6 +185,8 @@ class Life(Operator):
         connect = "cd copy-of-job; curl -fsS --cacert ca.crt --cert client.crt --key client.key https://10.0.0.1:2379/version"
         self.admin.run(f"{put}; holdfastctl --service-dir copy-of-job put /jobs/1 done; {connect}")
         self.play()
+        self.assertEqual((self.members[0].root / "etc/holdfast/client-ca.crl").read_text(),
+                         (self.admin.home / "prod/client-ca/revoked.crl").read_text())
         self.assertIn("permission denied", self.admin.attempt(put).stdout)
         self.assertNotEqual(self.admin.attempt(connect).returncode, 0)
         self.assertEqual(self.ctl("user list").split(), ["edge", "root"])
