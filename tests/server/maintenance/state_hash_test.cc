@@ -150,7 +150,7 @@ TEST(Defragment, FreesSpaceAndChangesNothing) {
   store.Compact(revision - 50);
   std::atomic<bool> stop = false;
   ASSERT_TRUE(store.store_->Defragment(&stop).ok());
-  EXPECT_LT(store.store_->disk_bytes(), size_before / 2);
+  EXPECT_LT(store.store_->disk_bytes(), size_before / 4);
   EXPECT_NE(*store.Hash(), before) << "the compact revision counts";
   Store twin;
   FillSegments(twin);
