@@ -18,10 +18,12 @@ add_library(holdfast_agent STATIC
   store/permission_cache.cc store/forward_watchdog.cc serve/load.cc start/first_process.cc
   serve/call.cc serve/endless_streams.cc serve/forward.cc serve/reads.cc serve/routes.cc
   serve/login_checks.cc serve/mark_bad.cc serve/watch_call.cc serve/writes.cc
-  serve/reports.cc copy/mirror_log.cc
+  serve/reports.cc copy/mirror_log.cc copy/prefix_summaries.cc store/feeder_call.cc
+  config/site_config.cc site/reader_file.cc site/reader_table.cc site/site_readers.cc
+  site/site_routes.cc
   serve/workers_kv_backend.cc serve/listener.cc start/reload_request.cc start/sockets.cc agent.cc)
 target_link_libraries(holdfast_agent PUBLIC holdfast_workers_kv holdfast::holdfast holdfast_key_files
-  OpenSSL::Crypto)
+  holdfast_deny_file holdfast_load_admission OpenSSL::Crypto)
 
 add_executable(holdfast-agent main.cc)
 target_link_libraries(holdfast-agent PRIVATE holdfast_agent holdfast_agent_flags holdfast_steady_absl)

@@ -84,7 +84,15 @@ Agent::Agent(base::Runtime* runtime, Config config, Directory directory,
       sockets_(std::move(sockets)),
       engine_(config_.client),
       members_(runtime, &engine_.dispatcher(), !config_.client.tls.cert_file.empty()),
-      mirrors_(runtime, config_, &engine_, &timers_, [this] { return CountConnections(); }) {}
+      mirrors_(runtime, config_, &engine_, &members_, &timers_,
+               [this] { return CountConnections(); }) {}
+
+std::unique_ptr<SiteReaders> Agent::MakeSiteReaders() {
+  if (!config_.is_site_agent) return nullptr;
+  return std::make_unique<SiteReaders>(SiteReaders::Options{runtime_, &engine_, &members_,
+                                                            &mirrors_, config_.client.disk_dir,
+                                                            [this] { return CountConnections(); }});
+}
 
 absl::Status Agent::Serve(const Predecessor& predecessor) {
   const int fds_end = DescriptorsForCallers();
@@ -107,6 +115,7 @@ absl::Status Agent::Serve(const Predecessor& predecessor) {
                                                                     : authorizer_.Disable();
   time_.Start(/*polls=*/std::ranges::any_of(config_.prefix_configs, &PrefixConfig::workers_kv));
   for (size_t i = 0; i < listeners_.size(); ++i) {
+    if (config_.listeners[i].is_site) site_readers_->Start(listeners_[i]->tls());
     listening_.insert(listening_.end(), sockets_[i].fds().begin(), sockets_[i].fds().end());
     if (absl::Status status = listeners_[i]->Accept(std::move(sockets_[i])); !status.ok())
       return status;
@@ -242,6 +251,7 @@ void Agent::RestoreEventBuffers(const v1::AgentEstate& state) {
 }
 
 void Agent::StartWatches(const v1::AgentEstate* handoff) {
+  if (config_.is_site_agent) return;  // All its watches get the cluster's events.
   for (const auto& mirror : mirrors_.all()) {
     if (handoff == nullptr) {
       mirror->FollowReads(std::nullopt);
@@ -317,6 +327,7 @@ absl::StatusOr<pid_t> Agent::GracefulReload(SuccessorOptions options) {
     if (!successor.ok()) mirrors_.hub().TakeBack(mirror->topic());
   }
   has_successor_ = successor.ok();
+  if (has_successor_ && site_readers_ != nullptr) site_readers_->StopSaving();
   successor.ok() ? authorizer_.Close(/*for_successor=*/true) : mirrors_.EnableFileUpdates(true);
   successor.ok() ? directory_.CloseLock() : directory_.WritePid();
   return successor;

@@ -56,6 +56,7 @@ class Agent {
   void Stop();
 
  private:
+  std::unique_ptr<SiteReaders> MakeSiteReaders();
   absl::Status TakeOverFrom(const Predecessor& predecessor);
   absl::Status AwaitMirrors(const v1::AgentEstate& state);
   absl::Status AwaitMirror(const AgentMirror& mirror, const v1::AgentEstate::Ring& old,
@@ -93,13 +94,24 @@ class Agent {
   LoginCounts logins_;
   AgentMirrors mirrors_;
   TimeKeeper time_{runtime_, &members_, directory_.lock().valid() ? config_.client.disk_dir : ""};
-  const AgentContext context_{
-      *runtime_,   config_,
-      engine_,     timers_,
-      mirrors_,    members_,
-      authorizer_, endless_streams_,
-      reads_,      logins_,
-      time_,       std::make_shared<workers_kv::MemoryBudget>(runtime_, config_.memory)};
+  // These two are null unless this is a site agent.
+  const std::unique_ptr<SiteReaders> site_readers_ = MakeSiteReaders();
+  const std::unique_ptr<SiteLoads> site_loads_ =
+      config_.is_site_agent ? std::make_unique<SiteLoads>(runtime_) : nullptr;
+  const AgentContext context_{*runtime_,
+                              config_,
+                              engine_,
+                              timers_,
+                              mirrors_,
+                              members_,
+                              authorizer_,
+                              endless_streams_,
+                              reads_,
+                              logins_,
+                              time_,
+                              std::make_shared<workers_kv::MemoryBudget>(runtime_, config_.memory),
+                              site_readers_.get(),
+                              site_loads_.get()};
 };
 
 }  // namespace holdfast::agent

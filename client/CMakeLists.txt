@@ -62,7 +62,7 @@ add_library(holdfast_client STATIC
   status/cache_listing.cc status/mirror_log.cc mirror/mirror_metrics.cc mirror/mirror_fork.cc
   mirror/exit_report.cc mirror/lost_revocations.cc mirror/mirror_restores.cc
   disk/cluster_caches.cc disk/time_file.cc mirror/mirror_time.cc mirror/own_write_wait.cc
-  mirror/core/override_ends.cc
+  mirror/core/override_ends.cc mirror/mirror_site.cc mirror/site_route.cc call/site_monitor.cc
   versions/block_heap.cc versions/expiry_index.cc versions/record_batch.cc versions/store_records.cc
   versions/key_tree.cc versions/pins.cc versions/shard_table.cc versions/snapshot.cc
   versions/version_store.cc c/c_bridge.cc c/c_txn.cc c/c_watch.cc

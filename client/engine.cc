@@ -34,6 +34,7 @@ absl::Status Engine::OpenMirrors(const ClientOptions& options, MirrorHosting hos
           .clock = dispatcher_.clock(),
           .max_clock_slow = options.max_clock_slow,
           .seed = options.seed.value_or(base::RandomSeed()),
+          .timing = hosting.is_site_agent ? MirrorTiming::OfSiteAgent() : MirrorTiming(),
           .surroundings = SurroundingsOf(dispatcher_.clock()),
           .logins = dispatcher_.logins(),
           .monitor = &dispatcher_.monitor(),
@@ -48,7 +49,8 @@ absl::Status Engine::OpenMirrors(const ClientOptions& options, MirrorHosting hos
           .labels = options.labels,
           .stores = &dispatcher_.stores(),
           .log = std::move(log),
-          .endpoint_list = &dispatcher_.endpoints()},
+          .endpoint_list = &dispatcher_.endpoints(),
+          .site_monitor = dispatcher_.site_monitor()},
       scheduler_, MakeGrpcUplinks(scheduler_));
   return mirrors_->Open();
 }
@@ -68,7 +70,8 @@ void Engine::Reconnect() {
   grpc_.emplace();
   dispatcher_.Reconnect();
   session_exit_.Resume();
-  if (mirrors_ != nullptr) mirrors_->ResumeConnection(&dispatcher_.monitor());
+  if (mirrors_ != nullptr)
+    mirrors_->ResumeConnection(&dispatcher_.monitor(), dispatcher_.site_monitor());
 }
 
 void Engine::Close() {

@@ -8,3 +8,7 @@ target_link_libraries(holdfast_protocol PUBLIC holdfast_base
 # This is a separate library because it needs libcrypt.
 add_library(holdfast_recovery_request STATIC recovery_request.cc)
 target_link_libraries(holdfast_recovery_request PUBLIC holdfast_crypto)
+
+# Only members and site agents need this, so it stays out of the client library.
+add_library(holdfast_deny_file STATIC deny_file.cc operator_file.cc)
+target_link_libraries(holdfast_deny_file PUBLIC holdfast_base)

@@ -7,10 +7,6 @@ target_link_libraries(holdfast_server_config
   PUBLIC holdfast_wire holdfast_damage holdfast_protocol
   PRIVATE CLI11::CLI11 nlohmann_json::nlohmann_json tomlplusplus::tomlplusplus)
 
-# It is apart because the bench's model links it.
-add_library(holdfast_load_admission STATIC mirror/load_admission.cc)
-target_link_libraries(holdfast_load_admission PUBLIC holdfast_base)
-
 # The files of the operators' page, as a source file.
 set(page_bytes ${CMAKE_CURRENT_BINARY_DIR}/page_bytes.cc)
 file(GLOB page_files CONFIGURE_DEPENDS ui/page/*.html ui/page/*.css ui/page/*.js)
@@ -72,10 +68,11 @@ add_library(holdfast_server STATIC
   concurrency/lock_service.cc concurrency/observation.cc concurrency/queue_wait.cc
   concurrency/retry_pause.cc concurrency/waiting_calls.cc
   auth/audit_file.cc auth/audit_log.cc auth/auth.cc auth/auth_handler.cc auth/auth_host.cc
-  auth/auth_service.cc auth/call_audit.cc auth/deny_file.cc auth/auth_interceptor.cc auth/identities.cc
-  auth/jwt_tokens.cc auth/logins.cc auth/operator_files.cc auth/password_pool.cc
+  auth/auth_service.cc auth/call_audit.cc auth/auth_interceptor.cc auth/identities.cc
+  auth/jwt_tokens.cc auth/logins.cc auth/root_password_file.cc auth/password_pool.cc
   auth/root_recovery.cc auth/rpc_permissions.cc auth/tokens.cc auth/auth_maintenance.cc
-  auth/ended_tokens.cc auth/certificate_revocations.cc members/version_raiser.cc
+  auth/ended_tokens.cc auth/certificate_revocations.cc auth/reader_listing.cc
+  members/version_raiser.cc
   changes/change_plan.cc changes/changed_keys.cc changes/changes_service.cc changes/differences.cc
   changes/history_list.cc changes/revision_lookup.cc changes/plan_warnings.cc
   changes/revocations.cc rollouts/steering_plan.cc
@@ -93,7 +90,7 @@ add_library(holdfast_server STATIC
   rollouts/rollouts_service.cc rollouts/rules.cc
   tls/auto_tls.cc tls/browser_rules.cc tls/exposure.cc tls/member_tls.cc
   http/client_port.cc http/descriptor_plan.cc http/health.cc http/turn_away_rule.cc
-  ui/cause_finder.cc ui/endpoint_coverage.cc ui/problem_summary.cc ui/store_usage.cc
+  ui/cause_finder.cc ui/endpoint_coverage.cc ui/site_coverage.cc ui/problem_summary.cc ui/store_usage.cc
   ui/client_census.cc ui/overview_service.cc ui/page_files.cc ui/shared_rounds.cc
   ui/deleted_live_keys.cc ui/write_status.cc ui/checkup.cc ui/client_diagnosis.cc ui/diagnosis.cc
   request/client_access.cc request/slow_requests.cc request/visibility.cc
@@ -103,7 +100,8 @@ add_library(holdfast_server STATIC
   start/outdated_store.cc start/shrinking_backup.cc
   peer_metrics.cc replica.cc server.cc ${page_bytes})
 target_link_libraries(holdfast_server
-  PUBLIC holdfast_server_config holdfast_load_admission holdfast_workers_kv holdfast_wire_link
+  PUBLIC holdfast_server_config holdfast_load_admission holdfast_deny_file
+         holdfast_workers_kv holdfast_wire_link
          holdfast_messages holdfast_mvcc holdfast_raft_log holdfast_raft holdfast_recovery_request
          holdfast_certificate
          absl::any_invocable absl::flat_hash_set absl::function_ref absl::hash

@@ -15,7 +15,7 @@
 #include "server/auth/auth.h"
 #include "server/auth/call_audit.h"
 #include "server/auth/jwt_tokens.h"
-#include "server/auth/operator_files.h"
+#include "server/auth/root_password_file.h"
 #include "server/changes/changes_service.h"
 #include "server/concurrency/coordination.h"
 #include "server/config/flags.h"
@@ -364,7 +364,10 @@ void ServerImpl::MakeComponents(const absl::StatusOr<std::string>& root_hash) {
   const auto own_store = [this] { return replica_->store(); };
   auto* const board = Add<RolloutCache>();
   const auto resolve_revision = std::bind_front(ResolveFirstRevision, member_.machine);
-  const ClientTable::Options clients;
+  const size_t client_factor = ClientLimitFactor();
+  ClientTable::Options clients;
+  clients.clients *= client_factor;
+  clients.bytes *= client_factor;
   WatchLimits watches;
   for (size_t* const bytes : {&watches.pending_bytes, &watches.recent_bytes, &watches.total_bytes})
     *bytes = std::min(*bytes, memory_.watch_queue);
@@ -426,7 +429,8 @@ void ServerImpl::MakeComponents(const absl::StatusOr<std::string>& root_hash) {
                     .tls = {tls_->context(), tls_->peer_accepting()}}));
   Rollouts* const rollouts =
       Add<Rollouts>(config_.site, config_.max_request_bytes,
-                    std::bind_front(&ClientTable::FindRevocations, mirrors->client_table()), board);
+                    std::bind_front(&ClientTable::FindRevocations, mirrors->client_table()), board,
+                    client_factor * CheckIns::kMirrorsDefault);
   Add<ChangesService>(std::bind_front(&Rollouts::FindCredentials, rollouts));
   Add<LimitedPrefixes>();
   Add<Leases>(Leases::Options{
@@ -451,7 +455,8 @@ void ServerImpl::MakeComponents(const absl::StatusOr<std::string>& root_hash) {
       .client_table = mirrors->client_table(),
       .setup = {.platform = config_.is_in_kubernetes ? kKubernetes : kSystemd,
                 .has_joined = replica_->has_joined(),
-                .forces_new_cluster = [this] { return SettingsForceNewCluster(config_); }}});
+                .forces_new_cluster = [this] { return SettingsForceNewCluster(config_); },
+                .omits_check_ins = std::bind_front(&Rollouts::OmitsCheckIns, rollouts)}});
   Add<Coordination>(kStopGrace);
   succession_ = Add<StoreReplacement>(StoreReplacement::Options{
       .data_dir = config_.data_dir,

@@ -19,6 +19,12 @@ target_link_libraries(holdfast_wire
   PRIVATE holdfast_deps::beast holdfast_deps::nghttp2 OpenSSL::SSL ZLIB::ZLIB)
 # This file defines a Boost macro, which must come before all of Boost's headers.
 set_source_files_properties(http_request_parser.cc PROPERTIES SKIP_UNITY_BUILD_INCLUSION ON)
+
+# Members and site agents ration their full syncs with this. It is apart because the bench's model
+# links it.
+add_library(holdfast_load_admission STATIC load_admission.cc)
+target_link_libraries(holdfast_load_admission PUBLIC holdfast_base)
+
 add_subdirectory(etcd)
 add_subdirectory(link)
 add_subdirectory(tls)

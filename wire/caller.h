@@ -12,6 +12,7 @@ namespace holdfast::server {
 struct CallerCertificates {
   uint64_t own = 0;
   uint64_t intermediate = 0;  // Its issuer, unless that is the top of the verified chain.
+  int64_t own_end = 0;        // When `own` expires, in Unix seconds.
 
   auto operator<=>(const CallerCertificates&) const = default;  // NOLINT(modernize-use-nullptr)
 };

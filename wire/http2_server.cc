@@ -1,5 +1,8 @@
 #include "wire/http2_server.h"
 
+#include <sched.h>
+
+#include <algorithm>
 #include <functional>
 #include <utility>
 
@@ -44,6 +47,15 @@ Http2Server::Http2Server(const Options& options)
       tracker_(options.limits.max_connection_bytes, options.limits.max_bytes) {
   CHECK(options.rejections != nullptr && options.loops > 0);
   http_.options = options.http;
+}
+
+size_t Http2Server::LoopsForThisMachine() {
+  // More loops find less to do at once, and the rest of the process needs cores too.
+  constexpr size_t kCoresPerLoop = 2;
+  constexpr size_t kLoopsMax = 8;
+  cpu_set_t cores;
+  if (sched_getaffinity(0, sizeof(cores), &cores) != 0) return kLoopsMax;
+  return std::clamp<size_t>(CPU_COUNT(&cores) / kCoresPerLoop, 1, kLoopsMax);
 }
 
 absl::StatusOr<std::unique_ptr<Http2Server>> Http2Server::Start(const Options& options) {

@@ -46,6 +46,8 @@ class Http2Server {
     EventLoop::Factory start_loop = EventLoop::Start;
     const TurnAway* turn_away = nullptr;  // If it is null, no client is ever turned away.
   };
+  // Returns the value of Options::loops for a port that serves many machines.
+  static size_t LoopsForThisMachine();
   // Starts the event loops. The server does not listen: it gets its connections from AddConnection.
   // Returns ResourceExhausted if no file descriptors are left.
   static absl::StatusOr<std::unique_ptr<Http2Server>> Start(const Options& options);

@@ -261,7 +261,11 @@ CallerCertificates Socket::Certificates() const {
     return base::NumberOfCertificate(base::CertificateId(sk_X509_value(chain, depth)));
   };
   const int length = sk_X509_num(chain);
-  return {.own = length > 0 ? number_at(0) : 0, .intermediate = length > 2 ? number_at(1) : 0};
+  if (length <= 0) return {};
+  return {
+      .own = number_at(0),
+      .intermediate = length > 2 ? number_at(1) : 0,
+      .own_end = absl::ToUnixSeconds(openssl::TimeOf(X509_get0_notAfter(sk_X509_value(chain, 0))))};
 }
 
 bool Socket::CertificateRevoked() {

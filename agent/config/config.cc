@@ -18,6 +18,7 @@
 #include "absl/strings/strip.h"
 #include "agent/config/check_program.h"
 #include "agent/config/default_directory.h"
+#include "agent/config/site_config.h"
 #include "base/file.h"
 #include "base/json_reader.h"
 #include "base/memory_limit.h"
@@ -120,8 +121,22 @@ void ParseListenerTls(ConfigFields& fields, ListenerConfig& listener) {
       fields.Fail(name, "is empty");
     }
   }
-  if (listener.url.tls && (tls.cert_file.empty() || tls.key_file.empty())) {
-    fields.Fail("address", R"(begins with "https://", which needs "cert_file" and "key_file")");
+}
+
+void ParseSiteListener(ConfigFields& fields, const SiteSettings& site, const ClientOptions& client,
+                       ListenerConfig& listener) {
+  for (const char* name : {"identity", "readers"})
+    RejectField(fields, name,
+                "does not apply to a site agent, which admits whom the members admit");
+  AddSiteCertificates(site, client, listener);
+  const auto has_tls = [](const std::string& one) { return base::Trim(one).starts_with("https:"); };
+  if (listener.is_unix()) {
+    fields.Fail("address", "must be a TCP address, because a site agent serves other machines");
+  } else if (!listener.url.tls &&
+             (client.tls.given() || std::ranges::any_of(client.endpoints, has_tls))) {
+    fields.Fail("address", R"(must begin with "https://", because the members use TLS)");
+  } else if (!client.tls.cert_file.empty() && listener.tls.trusted_ca_file.empty()) {
+    fields.Fail("trusted_ca_file", "is missing: name the CA of the clients' certificates");
   }
 }
 
@@ -162,14 +177,15 @@ bool LogsIn(const ClientOptions& client) {
 }
 
 absl::StatusOr<ListenerConfig> ParseListener(const json& object, size_t index,
-                                             const ClientOptions& client,
+                                             const ClientOptions& client, const SiteSettings& site,
                                              const std::vector<ListenerConfig>& before) {
   ConfigFields fields(object, fmt::format("listen[{}].", index));
   ListenerConfig listener;
   std::string serves = "all";
   fields.Text("serves", &serves);
-  if (serves != "all" && serves != "health" && serves != "logins")
-    fields.Fail("serves", R"(must be "all" or "health" or "logins")");
+  if (serves != "all" && serves != "health" && serves != "logins" && serves != "site")
+    fields.Fail("serves", R"(must be "all" or "health" or "logins" or "site")");
+  listener.is_site = serves == "site";
   listener.health_only = serves != "all";
   if (serves != "logins") {
     RejectField(fields, "accounts", R"(applies only to a listener with "serves": "logins")");
@@ -190,6 +206,9 @@ absl::StatusOr<ListenerConfig> ParseListener(const json& object, size_t index,
   ParseAccess(fields, listener);
   if (ParseEitherOr(fields, "identity", "caller", "agent")) listener.identity = Identity::kAgent;
   listener.by_token = ParseEitherOr(fields, "readers", "anybody", "by-token");
+  if (listener.is_site) ParseSiteListener(fields, site, client, listener);
+  if (listener.url.tls && (listener.tls.cert_file.empty() || listener.tls.key_file.empty()))
+    fields.Fail("address", R"(begins with "https://", which needs "cert_file" and "key_file")");
   if (LogsIn(client) && !listener.is_unix() && !listener.health_only && !fields.Has("readers"))
     fields.Fail("readers", fmt::format("is missing: {}", kNameTheReaders));
   if (listener.by_token && listener.identity == Identity::kAgent) {
@@ -205,10 +224,10 @@ absl::StatusOr<ListenerConfig> ParseListener(const json& object, size_t index,
   return listener;
 }
 
-absl::Status ParseListeners(const json& list, const ClientOptions& client,
+absl::Status ParseListeners(const json& list, const ClientOptions& client, const SiteSettings& site,
                             std::vector<ListenerConfig>* listeners) {
   for (size_t i = 0; i < list.size(); ++i) {
-    absl::StatusOr<ListenerConfig> listener = ParseListener(list[i], i, client, *listeners);
+    absl::StatusOr<ListenerConfig> listener = ParseListener(list[i], i, client, site, *listeners);
     if (!listener.ok()) return listener.status();
     listeners->push_back(*std::move(listener));
   }
@@ -311,7 +330,8 @@ std::string DescribeListener(const ListenerConfig& listener) {
   }
   if (!listener.accounts.empty())
     return text + ", serves logins of " + base::EscapeForMessage(listener.accounts) + "\n";
-  if (listener.health_only) return text + ", serves health\n";
+  if (listener.health_only)
+    return text + (listener.is_site ? ", serves site\n" : ", serves health\n");
   return text + fmt::format(", readers {}, identity {}\n",
                             listener.by_token ? "by-token" : "anybody",
                             listener.identity == Identity::kAgent ? "agent" : "caller");
@@ -325,6 +345,7 @@ std::string DescribePrefix(const PrefixOptions& one, const PrefixConfig& setting
                                      ? "latest"
                                      : kRules.at(static_cast<size_t>(policy.rule())));
   if (policy.rule() == Policy::Rule::kNeverStale) return text + "\n";
+  if (settings.is_of_site_agent) return text + fmt::format(", max_bytes {}\n", policy.max_bytes());
   if (policy.rule() != Policy::Rule::kFailStatic) {
     text += " after " + absl::FormatDuration(policy.max_age());
   }
@@ -369,6 +390,8 @@ absl::StatusOr<Config> ParseConfig(std::string_view bytes, const std::string& na
     return absl::InvalidArgumentError(
         fmt::format("{}:{}: {}", name, root.error().line, root.error().what));
   }
+  const absl::StatusOr<SiteSettings> site = FindSiteSettings(*root);
+  if (!site.ok()) return AtLine(site.status(), *file, name);
   Config config;
   const json* listen = nullptr;
   bool has_service_dir = false;
@@ -392,13 +415,18 @@ absl::StatusOr<Config> ParseConfig(std::string_view bytes, const std::string& na
     }
     RejectField(fields, "handle_termination",
                 "does not apply to the agent: it handles signals itself");
+    if (site->is_site_agent)
+      RejectField(fields, "site_agents", "does not apply to a site agent, which only members feed");
   };
   const auto of_prefix = [&](ConfigFields& fields, PrefixOptions& prefix) {
     if (prefix.policy.rule() != Policy::Rule::kNeverStale && !fields.Has("max_bytes")) {
       unbounded.push_back(config.prefix_configs.size());
     }
     config.prefix_configs.push_back(ParsePrefixConfig(fields, prefix, config.prefix_configs));
-    if (config.prefix_configs.back().workers_kv) {
+    if (site->is_site_agent) {
+      MakeNeutral(fields, prefix);
+      config.prefix_configs.back() = {.check = {}, .files = std::nullopt, .is_of_site_agent = true};
+    } else if (config.prefix_configs.back().workers_kv) {
       // Workers write and delete any number of keys, and a guard would delay their logouts.
       if (!fields.Has("hold_if_deletes")) prefix.policy.HoldIfDeletes(1);
       if (!fields.Has("hold_if_grows")) prefix.policy.HoldIfGrows(HUGE_VAL);
@@ -410,9 +438,10 @@ absl::StatusOr<Config> ParseConfig(std::string_view bytes, const std::string& na
   auto client = internal::ParseClientConfigTree(*root, {of_root, of_prefix});
   absl::Status status = client.status();
   if (status.ok() && client->disk_dir.empty()) client->disk_dir = DefaultDirectory();
-  if (status.ok()) {
-    status = listen != nullptr ? ParseListeners(*listen, *client, &config.listeners)
-                               : AddDefaultListener(*client, has_service_dir, &config.listeners);
+  if (status.ok() && listen != nullptr) {
+    status = ParseListeners(*listen, *client, *site, &config.listeners);
+  } else if (status.ok() && !site->is_site_agent) {
+    status = AddDefaultListener(*client, has_service_dir, &config.listeners);
   }
   if (status.ok()) status = client->Validate();
   for (const ListenerConfig& listener : config.listeners) {
@@ -421,6 +450,8 @@ absl::StatusOr<Config> ParseConfig(std::string_view bytes, const std::string& na
   if (!status.ok()) return AtLine(status, *file, name);
   config.memory = memory;
   config.client = *std::move(client);
+  if (site->is_site_agent) status = CompleteSiteAgent(*site, config);
+  if (!status.ok()) return AtLine(status, *file, name);
   config.client.handle_termination = false;
   for (size_t i = 0; i < config.prefix_configs.size(); ++i) {
     config.prefix_configs[i].has_accounts =
@@ -492,6 +523,8 @@ absl::Status CheckReferencedFiles(const Config& config) {
 std::string Describe(const Config& config) {
   const ClientOptions& client = config.client;
   std::string text = fmt::format("endpoints {}\n", fmt::join(client.endpoints, " "));
+  if (!client.site_agents.empty() && !client.credentials.given())
+    text += fmt::format("site_agents {}\n", fmt::join(client.site_agents, " "));
   if (client.credentials.given()) {
     const std::string& user = client.credentials.user();
     text += user.empty() ? "logs in with a token\n"

@@ -43,10 +43,12 @@ struct ListenerConfig {
   Identity identity = Identity::kCaller;
   // If true, a caller may read only the mirrored keys that its auth token permits.
   bool by_token = false;
-  // If true, the listener does not serve the store. Only such a listener may use a TCP address
+  // If true, the listener does not serve the etcd API. Only such a listener may use a TCP address
   // other than loopback, and only without `accounts`.
   bool health_only = false;
   std::string accounts;  // If not empty, it checks logins against this prefix.
+  // If true, it feeds the mirrors of other machines (Site S1). It is then also `health_only`.
+  bool is_site = false;
 
   bool is_unix() const { return !path.empty(); }
   // The address as it is written in the configuration file, and as etcd clients expect it.
@@ -68,6 +70,7 @@ struct PrefixConfig {
   bool has_accounts = false;  // A listener checks logins against it.
   // Set if the agent also keeps the keys as files in a directory.
   std::optional<FilesConfig> files;
+  bool is_of_site_agent = false;
 
   // Returns true if each update has to pass the check program, or be valid as files.
   bool validates() const { return !check.empty() || files.has_value(); }
@@ -86,6 +89,7 @@ struct Config {
   // How often an idle watch gets a progress notification, if it has requested them.
   absl::Duration progress_notify_interval = absl::Minutes(10);
   std::optional<size_t> memory;  // The memory limit of this process, in bytes.
+  bool is_site_agent = false;    // One of the listeners is then `is_site`.
 };
 
 // Parses `bytes`, the content of the file called `name`. `memory` is the memory limit of this

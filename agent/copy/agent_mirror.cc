@@ -6,12 +6,14 @@
 
 #include "agent/config/check_program.h"
 #include "agent/messages.h"
+#include "agent/store/feeder_call.h"
 #include "base/log.h"
 #include "base/strings.h"
 #include "base/user_text.h"
 #include "client/common/claim.h"
 #include "client/disk/cache_directory.h"
 #include "protocol/reasons.h"
+#include "wire/etcd/call_terms.h"
 
 namespace holdfast::agent {
 namespace {
@@ -66,11 +68,22 @@ bool IsOverSizeLimit(const internal::MirrorImpl& impl) {
   return hold.has_value() && hold->reason == internal::RejectionCause::Reason::kSize;
 }
 
+// The revision query of CatchUp reads the prefix itself as a key, which the agent is permitted to
+// read and which costs a member one lookup.
+etcdserverpb::RangeRequest RevisionQueryOf(const std::string& prefix) {
+  etcdserverpb::RangeRequest request;
+  request.set_key(prefix);
+  request.set_count_only(true);
+  request.set_holdfast_epoch(true);
+  return request;
+}
+
 }  // namespace
 
 AgentMirror::AgentMirror(base::Runtime* runtime, const PrefixOptions& options,
                          const PrefixConfig& settings, internal::Engine* engine,
-                         internal::Scheduler* scheduler, WatchHub* hub, const std::string& disk_dir)
+                         MemberClient* members, internal::Scheduler* scheduler, WatchHub* hub,
+                         const std::string& disk_dir)
     // An operator who sets a guard or a check wants the old data after a rejection (Agent R10).
     : keeps_deletions_(settings.workers_kv && !settings.validates() &&
                        options.policy.hold_if_deletes() >= 1 &&
@@ -79,6 +92,7 @@ AgentMirror::AgentMirror(base::Runtime* runtime, const PrefixOptions& options,
       settings_(settings),
       span_(KeySpan::OfPrefix(options.prefix)),
       engine_(*engine),
+      members_(*members),
       scheduler_(*scheduler),
       hub_(*hub),
       topic_(hub->AddTopic(/*checked=*/settings.validates())),
@@ -163,20 +177,46 @@ void AgentMirror::DropServedWrites(const Position& served) {
   if (served.revision != 0 && !is_replaced) writes_.DropUpTo(incarnation, served.revision);
 }
 
-// Sends the revision query for CatchUp. It reads the prefix itself as a key, which the agent is
-// permitted to read and which costs a member one lookup.
 void AgentMirror::QueryRevision() {
+  const internal::MirrorSet::Feeder feeder = engine_.mirrors()->feeder();
+  feeder.is_site_agent&& feeder.channel != nullptr ? QuerySiteAgent(feeder)
+                                                   : QueryMembers(CatchUp::kQueryTimeMax);
+}
+
+// A query that the site agent cannot confirm goes to the members, unless they are known to have no
+// leader. A fleet would otherwise fall on the last of them (Site S9).
+void AgentMirror::QuerySiteAgent(const internal::MirrorSet::Feeder& feeder) {
+  const absl::Duration began = scheduler_.Now();
+  const Envelope envelope = {.path = internal::PathOf(internal::Method::kRange),
+                             .identity = Identity::kAgent,
+                             .deadline = began + CatchUp::kQueryTimeMax / 2,
+                             .from_agent = true};
+  const auto done = [this, began, is_outage = feeder.finds_no_leader](const Reply& reply) {
+    etcdserverpb::RangeResponse response;
+    if (reply.status.ok() && Decode(reply.body, &response)) {
+      const protocol::StoreId store =
+          members_.stores().Complete({.cluster_id = response.header().cluster_id(),
+                                      .incarnation = internal::ParseIncarnation(
+                                          Find(reply.trailers, server::kIncarnationKey))});
+      if (members_.stores().CheckFromSiteAgent(store).ok()) {
+        return catch_up_.OnQueryResult(
+            Position{{store}, response.header().revision(), response.holdfast_epoch()});
+      }
+    }
+    is_outage ? catch_up_.OnQueryResult(std::nullopt)
+              : QueryMembers(began + CatchUp::kQueryTimeMax - scheduler_.Now());
+  };
+  CallFeeder(members_, feeder.channel, envelope, Encode(RevisionQueryOf(prefix())), done);
+}
+
+void AgentMirror::QueryMembers(absl::Duration timeout) {
   internal::CallSpec spec;
   spec.what = {.verb = "Revision check of", .key = internal::ShortText(prefix())};
   spec.rungs = {{}};
   spec.strict = true;  // The endpoint may be another agent.
-  spec.deadline = CatchUp::kQueryTimeMax;
+  spec.deadline = timeout;
   spec.encode = [this](const internal::Rung&) {
-    etcdserverpb::RangeRequest request;
-    request.set_key(prefix());
-    request.set_count_only(true);
-    request.set_holdfast_epoch(true);
-    return request.SerializeAsString();
+    return RevisionQueryOf(prefix()).SerializeAsString();
   };
   const auto epoch = std::make_shared<uint64_t>(0);
   spec.decode = [epoch](internal::RpcReply& reply, internal::AnswerHeader* header) {
@@ -290,7 +330,9 @@ void AgentMirror::DropOldVersions() {
 }
 
 AgentMirrors::AgentMirrors(base::Runtime* runtime, const Config& config, internal::Engine* engine,
-                           internal::Scheduler* scheduler, std::function<uint32_t()> callers) {
+                           MemberClient* members, internal::Scheduler* scheduler,
+                           std::function<uint32_t()> callers)
+    : engine_(*engine) {
   ClientOptions options = config.client;
   options.observer = log_;
   for (size_t i = 0; i < options.prefixes.size(); ++i) {
@@ -302,7 +344,8 @@ AgentMirrors::AgentMirrors(base::Runtime* runtime, const Config& config, interna
     }
     if (settings.strict) policy.NoTrials();  // A proposed value is not linearizable.
     mirrors_.push_back(std::make_unique<AgentMirror>(runtime, config.client.prefixes[i], settings,
-                                                     engine, scheduler, &hub_, options.disk_dir));
+                                                     engine, members, scheduler, &hub_,
+                                                     options.disk_dir));
     const absl::Duration of_files =
         settings.files.has_value() ? settings.files->check_timeout : absl::ZeroDuration();
     if (settings.validates())
@@ -313,7 +356,10 @@ AgentMirrors::AgentMirrors(base::Runtime* runtime, const Config& config, interna
   };
   // OpenMirrors cannot fail with start_empty.
   engine
-      ->OpenMirrors(options, {.start_empty = true, .tap_of = tap_of, .callers = std::move(callers)})
+      ->OpenMirrors(options, {.start_empty = true,
+                              .tap_of = tap_of,
+                              .callers = std::move(callers),
+                              .is_site_agent = config.is_site_agent})
       .IgnoreError();
   for (const auto& mirror : mirrors_) mirror->Attach(engine->mirrors()->Find(mirror->prefix()));
   LogStalenessPeriodically(scheduler);
@@ -322,6 +368,7 @@ AgentMirrors::AgentMirrors(base::Runtime* runtime, const Config& config, interna
 void AgentMirrors::LogStalenessPeriodically(internal::Scheduler* scheduler) {
   for (const auto& mirror : mirrors_)
     log_->OnCheck(mirror->prefix(), FollowsQuorum(*mirror), scheduler->Now());
+  if (engine_.mirrors() != nullptr) log_->OnSiteCheck(engine_.mirrors()->feeder().site_problem);
   scheduler->After(kLogCheckEvery, [this, scheduler] { LogStalenessPeriodically(scheduler); });
 }
 

@@ -23,6 +23,7 @@
 #include "agent/copy/catch_up.h"
 #include "agent/copy/mirror_log.h"
 #include "agent/copy/pending_writes.h"
+#include "agent/copy/prefix_summaries.h"
 #include "agent/copy/watch_hub.h"
 #include "agent/files/file_keeper.h"
 #include "agent/key_span.h"
@@ -41,12 +42,12 @@ inline constexpr absl::Duration kKeptFor = absl::Seconds(30);
 class AgentMirror final : public internal::MirrorTap {
  public:
   // `options` has the prefix and the client library's policy for it, and `settings` has the agent's
-  // own settings for it. `engine` is the client library's core, which runs the mirror. `scheduler`
-  // runs this object's timers, and `hub` serves its watches. All arguments must outlive this
-  // object.
+  // own settings for it. `engine` is the client library's core, which runs the mirror, and
+  // `members` makes its calls to a site agent. `scheduler` runs this object's timers, and `hub`
+  // serves its watches. All arguments must outlive this object.
   AgentMirror(base::Runtime* runtime, const PrefixOptions& options, const PrefixConfig& settings,
-              internal::Engine* engine, internal::Scheduler* scheduler, WatchHub* hub,
-              const std::string& disk_dir);
+              internal::Engine* engine, MemberClient* members, internal::Scheduler* scheduler,
+              WatchHub* hub, const std::string& disk_dir);
   // Connects this object to the library's mirror. Call it after the engine has opened its mirrors,
   // and before the first read.
   void Attach(internal::MirrorImpl* impl);
@@ -68,6 +69,7 @@ class AgentMirror final : public internal::MirrorTap {
   FileKeeper* files() const { return files_.get(); }  // Null if the prefix is not kept as files.
   // Lets a request wait until this mirror has caught up with the cluster.
   CatchUp& catch_up() { return catch_up_; }
+  PrefixSummaries& summaries() { return summaries_; }
   // This prefix's event buffer and watches, as an argument for the methods of WatchHub.
   WatchHub::Topic* topic() const { return topic_; }
   // Returns the revision of the data being served, and the history that it belongs to. The revision
@@ -109,8 +111,10 @@ class AgentMirror final : public internal::MirrorTap {
   // KeepsDeletions is true if a deletion must stay in effect even after a crash or a rejected
   // update. That holds for a Cloudflare Workers KV prefix without guards and validators.
   bool KeepsDeletions() const override { return keeps_deletions_; }
-  // With a guard or a check, only reads of Workers KV are kept from a deleted key (Agent R10).
-  bool LogsDeletions() const override { return settings_.workers_kv; }
+  // With a guard or a check, only reads of Workers KV are kept from a deleted key (Agent R10). A
+  // site agent must not give a new machine what it has seen revoked before a crash.
+  bool LogsDeletions() const override { return settings_.workers_kv || IsNeutral(); }
+  bool IsNeutral() const override { return settings_.is_of_site_agent; }
   // Makes the mirror validate a rejected update again later. The result of a check of files also
   // depends on the machine, for example on DNS or a certificate, so it may change.
   bool RepeatsValidation() const override {
@@ -145,15 +149,19 @@ class AgentMirror final : public internal::MirrorTap {
   };
   void DropServedWrites(const Position& served);
   void QueryRevision();
+  void QuerySiteAgent(const internal::MirrorSet::Feeder& feeder);
+  void QueryMembers(absl::Duration timeout);
   void DropOldVersions();
 
   const PrefixOptions& options_;
   const PrefixConfig& settings_;
   const KeySpan span_;
   internal::Engine& engine_;
+  MemberClient& members_;
   internal::Scheduler& scheduler_;
   WatchHub& hub_;
   WatchHub::Topic* const topic_;
+  PrefixSummaries summaries_{&hub_, topic_};
   const std::string served_path_;  // Empty if there is no disk cache directory.
   internal::MirrorImpl* impl_ = nullptr;
   std::unique_ptr<Accounts> accounts_;
@@ -176,7 +184,8 @@ class AgentMirrors {
   // without waiting for it (Agent R7). All arguments must outlive this object. `callers` returns
   // the number of client connections.
   AgentMirrors(base::Runtime* runtime, const Config& config, internal::Engine* engine,
-               internal::Scheduler* scheduler, std::function<uint32_t()> callers);
+               MemberClient* members, internal::Scheduler* scheduler,
+               std::function<uint32_t()> callers);
 
   // Returns the mirror that contains all of `keys`, or null if there is none.
   AgentMirror* Containing(const KeySpan& keys) const;
@@ -196,6 +205,7 @@ class AgentMirrors {
  private:
   void LogStalenessPeriodically(internal::Scheduler* scheduler);
 
+  internal::Engine& engine_;
   const std::shared_ptr<MirrorEventLog> log_ = std::make_shared<MirrorEventLog>();
   WatchHub hub_;
   std::vector<std::unique_ptr<AgentMirror>> mirrors_;

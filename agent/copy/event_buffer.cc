@@ -164,21 +164,23 @@ EventBuffer::Change EventBuffer::OnPublished(const MirrorSnapshot& records,
   return {Change::kEvents, batch.size()};
 }
 
-std::optional<EventBuffer::EarlierDigest> EventBuffer::DigestBeforeDeletions(
-    const KeySpan& keys, int64_t revision) const {
-  if (revision < std::max(first_ - 1, resumable_from_)) return std::nullopt;
-  auto missed = std::ranges::subrange(From(revision + 1), events_.end());
-  const auto deletes = [&keys](const mvccpb::Event& event) {
-    return event.type() == mvccpb::Event::DELETE && keys.Contains(event.kv().key());
+std::optional<RecordSummary> EventBuffer::SummaryAt(const KeySpan& keys, RecordSummary summary,
+                                                    int64_t from, int64_t to) const {
+  const auto [earlier, later] = std::minmax(from, to);
+  if (earlier < std::max(first_ - 1, resumable_from_) || later > last_) return std::nullopt;
+  const auto count = [&summary](const mvccpb::KeyValue& kv, bool is_added) {
+    const size_t bytes = kv.key().size() + kv.value().size() + kv.holdfast_metadata().size();
+    is_added ? summary.digest.Add(DigestOfKeyValue(kv))
+             : summary.digest.Remove(DigestOfKeyValue(kv));
+    summary.records = is_added ? summary.records + 1 : summary.records - 1;
+    summary.bytes = is_added ? summary.bytes + bytes : summary.bytes - bytes;
   };
-  if (std::ranges::none_of(missed, deletes)) return std::nullopt;
-  EarlierDigest earlier = {.records = {records_, hidden_by_trial_}};
-  for (const mvccpb::Event& event : missed) {
+  for (const mvccpb::Event& event : std::ranges::subrange(From(earlier + 1), From(later + 1))) {
     if (!keys.Contains(event.kv().key())) continue;
-    if (event.type() == mvccpb::Event::PUT) earlier.difference.Remove(DigestOfKeyValue(event.kv()));
-    if (event.has_prev_kv()) earlier.difference.Add(DigestOfKeyValue(event.prev_kv()));
+    if (event.type() == mvccpb::Event::PUT) count(event.kv(), /*is_added=*/from < to);
+    if (event.has_prev_kv()) count(event.prev_kv(), /*is_added=*/from > to);
   }
-  return earlier;
+  return summary;
 }
 
 void EventBuffer::DropThrough(int64_t revision) {

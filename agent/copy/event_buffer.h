@@ -51,6 +51,13 @@ inline Position PositionOf(const internal::VersionInfo& info) {
 // changed it. The id is 0 if there are none.
 v1::LoadHead::Override DescribeOverride(const internal::VersionInfo& info);
 
+// Describes the records of a range of keys at one revision.
+struct RecordSummary {
+  protocol::RecordDigest digest = {};
+  uint64_t records = 0;
+  uint64_t bytes = 0;
+};
+
 class EventBuffer {
  public:
   // Ordered by revision. Each event has its prev_kv, if the key existed before.
@@ -114,15 +121,11 @@ class EventBuffer {
   // Returns the first event at or after `revision`, or events().end() if there is none.
   Events::const_iterator From(int64_t revision) const;
 
-  // What the digest of some keys was at an earlier revision: that of their `records` now, plus
-  // `difference`.
-  struct EarlierDigest {
-    internal::StoreRecords records;
-    protocol::RecordDigest difference = {};
-  };
-  // Returns that for `revision` if one of `keys` was deleted after it, and a library's mirror can
-  // catch up from there by a watch (Agent R8).
-  std::optional<EarlierDigest> DigestBeforeDeletions(const KeySpan& keys, int64_t revision) const;
+  // Converts the summary of `keys` at the revision `from` into that at the earlier or later
+  // revision `to`. Returns nullopt unless a library's mirror could get from one to the other by a
+  // watch (Agent R8).
+  std::optional<RecordSummary> SummaryAt(const KeySpan& keys, RecordSummary summary, int64_t from,
+                                         int64_t to) const;
 
   // Call this if clients may hold values from a trial in an earlier agent process. The next two
   // published revisions then invalidate all earlier reads. It takes two, because the first may be

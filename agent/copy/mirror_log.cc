@@ -36,6 +36,15 @@ void MirrorEventLog::OnCheck(const std::string& prefix, bool is_current, absl::D
       stale.why.empty() ? "no member confirms its data, so the quorum may be lost" : stale.why);
 }
 
+void MirrorEventLog::OnSiteCheck(std::string_view problem) {
+  if (std::exchange(has_site_problem_, !problem.empty()) == !problem.empty()) return;
+  if (problem.empty()) {
+    LOG_INFO("a site agent feeds the mirrors again");
+  } else {
+    LOG_WARN("no site agent feeds the mirrors, so a new machine may need the cluster: {}", problem);
+  }
+}
+
 void MirrorEventLog::OnState(const StateChange& change) {
   const std::string why = ReasonForLog(change.why);
   const bool is_denied =

@@ -23,6 +23,8 @@ class MirrorEventLog final : public Observer {
   // Call this about once a second for each prefix. `is_current` says whether its mirror follows a
   // cluster that has a quorum. `now` is Runtime::Now().
   void OnCheck(const std::string& prefix, bool is_current, absl::Duration now);
+  // Call this as often, with the reason why no site agent feeds the mirrors, if there is one.
+  void OnSiteCheck(std::string_view problem);
 
   void OnState(const StateChange& change) override;
   void OnRejected(const Rejection& set) override;
@@ -38,6 +40,7 @@ class MirrorEventLog final : public Observer {
 
   base::LogLimit rejections_;
   base::LogLimit disk_problems_;
+  bool has_site_problem_ = false;
   std::mutex mutex_;
   std::map<std::string, Staleness> prefixes_;
 };

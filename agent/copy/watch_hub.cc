@@ -6,6 +6,7 @@
 #include "base/invariant.h"
 #include "base/strings.h"
 #include "client/common/claim.h"
+#include "protocol/site_agents.h"
 #include "wire/etcd/etcd_errors.h"
 
 namespace holdfast::agent {
@@ -161,19 +162,17 @@ void WatchHub::Restore(Topic* topic, const v1::AgentEstate::Ring& old) {
   topic->buffer_.Restore(old);
 }
 
-bool WatchHub::CanReplayDeletions(const Topic* topic, const KeySpan& keys, int64_t revision,
-                                  std::string_view digest) {
-  std::unique_lock lock(mutex_);
-  const auto earlier = topic->buffer_.DigestBeforeDeletions(keys, revision);
-  lock.unlock();
-  if (!earlier.has_value()) return false;
-  protocol::RecordDigest sum = earlier->difference;
-  earlier->records.ScanFrom(keys.begin, [&](const EntryView& record) {
-    if (!keys.Contains(record.key)) return false;
-    sum.Add(internal::DigestOfEntry(record));
-    return true;
-  });
-  return sum.ToBytes() == digest;
+std::optional<RecordSummary> WatchHub::SummaryAt(const Topic* topic, const KeySpan& keys,
+                                                 const RecordSummary& summary, const Position& from,
+                                                 int64_t to) {
+  const std::lock_guard lock(mutex_);
+  if (from.origin != topic->buffer_.origin()) return std::nullopt;
+  return topic->buffer_.SummaryAt(keys, summary, from.revision, to);
+}
+
+void WatchHub::SetSiteNews(v1::BookmarkExtension news) {
+  const std::lock_guard lock(mutex_);
+  site_news_ = std::move(news);
 }
 
 size_t WatchHub::watches() {
@@ -280,6 +279,7 @@ void WatchHub::Stream::RequestBookmark(const etcdserverpb::WatchMark& probe) {
   const std::lock_guard lock(hub_.mutex_);
   if (watch.follows) StopFollowing(watch);
   if (watch.probe_nonces.size() < kProbesPerWatch) watch.probe_nonces.push_back(probe.nonce());
+  watch.unconfirmed = probe.since_revision();
   MakeReady(watch);
 }
 
@@ -374,7 +374,10 @@ void WatchHub::Stream::ServeNext() {
     bookmark->set_incarnation(buffer.origin().store.incarnation);
     bookmark->set_override_id(buffer.override_id());
     bookmark->set_rollouts(watch.topic->rollouts_);
-    v1::BookmarkExtension extension;
+    bookmark->set_behind(watch.unconfirmed > buffer.last());
+    v1::BookmarkExtension extension = hub_.site_news_.value_or(v1::BookmarkExtension());
+    if (hub_.site_news_.has_value())
+      extension.set_is_stale(!fresh.Within(protocol::kSiteDataAgeMax, Proof::kProven));
     // The cluster knows this mirror only by its reports, so one is due as soon as it connects.
     extension.set_report_revision(std::max<uint64_t>(watch.topic->report_revision, 1));
     extension.set_from_agent(true);

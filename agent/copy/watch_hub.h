@@ -134,10 +134,12 @@ class WatchHub {
   std::string HandOver(Topic* topic);
   void TakeBack(Topic* topic);
 
-  // Returns true if a mirror of `keys` with this revision and digest has missed a deletion, and a
-  // watch can bring it up to date. Its guards need the single events to judge deletions (Agent R8).
-  bool CanReplayDeletions(const Topic* topic, const KeySpan& keys, int64_t revision,
-                          std::string_view digest);
+  // As EventBuffer::SummaryAt. It also returns nullopt if `from` is of another history.
+  std::optional<RecordSummary> SummaryAt(const Topic* topic, const KeySpan& keys,
+                                         const RecordSummary& summary, const Position& from,
+                                         int64_t to);
+  // Sets the fields that a site agent adds to all its bookmarks.
+  void SetSiteNews(v1::BookmarkExtension news);
 
   // Returns the number of watches of all streams.
   size_t watches();
@@ -270,6 +272,7 @@ class WatchHub {
   std::mutex mutex_;
   std::deque<Topic> topics_;
   size_t watches_ = 0;
+  std::optional<v1::BookmarkExtension> site_news_;
 };
 
 struct WatchHub::Watch {
@@ -288,6 +291,7 @@ struct WatchHub::Watch {
   bool invalidated = false;  // It must be cancelled as compacted, whatever its revision.
   bool quiet = true;         // It has had no event since the last NotifyProgress.
   std::vector<uint64_t> probe_nonces;
+  int64_t unconfirmed = 0;  // The revision that its last probe has asked the agent to confirm.
   std::optional<std::list<Watch*>::iterator> ready;
 
   // The rest applies only to a watch that follows reads.

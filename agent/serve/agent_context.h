@@ -8,6 +8,8 @@
 #include "agent/config/config.h"
 #include "agent/copy/agent_mirror.h"
 #include "agent/serve/endless_streams.h"
+#include "agent/site/site_loads.h"
+#include "agent/site/site_readers.h"
 #include "agent/store/member_client.h"
 #include "agent/store/time_keeper.h"
 #include "agent/store/token_authorizer.h"
@@ -54,6 +56,9 @@ struct AgentContext {
   TimeKeeper& time;
   // Limits the memory of large Workers KV requests and responses, across all listeners.
   std::shared_ptr<workers_kv::MemoryBudget> workers_kv_memory;
+  // These two are null unless this is a site agent.
+  SiteReaders* site_readers;
+  SiteLoads* site_loads;
 };
 
 }  // namespace holdfast::agent

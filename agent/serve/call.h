@@ -19,6 +19,7 @@
 #include "absl/status/status.h"
 #include "agent/config/config.h"
 #include "agent/serve/plain_status.h"
+#include "agent/site/reader_table.h"
 #include "agent/store/envelope.h"
 #include "base/runtime.h"
 #include "wire/grpc/call_context.h"
@@ -36,6 +37,8 @@ class Call final : public server::BidiReactor<grpc::ByteBuffer, grpc::ByteBuffer
   const ListenerConfig& listener() const { return listener_; }
   // True if the caller is an etcd client that knows nothing of Holdfast.
   bool is_of_plain_client() const { return is_of_plain_client_; }
+  // Who is calling. It is empty unless the listener is a site agent's.
+  const SiteReader& site_reader() const { return site_reader_; }
   // Only the code that will finish the call may use the context, and only until it does so.
   server::CallContext& context() const { return context_; }
   // Returns the method, credentials, metadata and deadline with which to forward this call. It uses
@@ -76,7 +79,11 @@ class Call final : public server::BidiReactor<grpc::ByteBuffer, grpc::ByteBuffer
       : context_(*context),
         path_(std::move(path)),
         listener_(*listener),
-        is_of_plain_client_(IsOfPlainClient(path_, *context)) {}
+        is_of_plain_client_(IsOfPlainClient(path_, *context)) {
+    if (!listener->is_site) return;
+    site_reader_ = {std::string(context->certificate_name()), context->caller().certificates,
+                    context->peer()};
+  }
   // Returns false if the call was already finished.
   // REQUIRES: mutex_ is held.
   bool BeginFinish(const Metadata& trailers);
@@ -90,6 +97,7 @@ class Call final : public server::BidiReactor<grpc::ByteBuffer, grpc::ByteBuffer
   const std::string path_;
   const ListenerConfig& listener_;
   const bool is_of_plain_client_;
+  SiteReader site_reader_;
   bool is_read_only_ = false;
   std::shared_ptr<Call> self_;  // Keeps this object alive until OnDone.
   grpc::ByteBuffer incoming_;

@@ -14,6 +14,7 @@
 #include "agent/serve/login_checks.h"
 #include "agent/serve/routes.h"
 #include "agent/serve/workers_kv_backend.h"
+#include "agent/site/site_routes.h"
 #include "base/log.h"
 #include "base/strings.h"
 #include "wire/etcd/etcd_errors.h"
@@ -33,6 +34,8 @@ using server::HttpRequest;
 using server::HttpResponse;
 
 constexpr absl::Duration kReloadTlsEvery = absl::Seconds(10);
+// The largest request to a site agent is a report of many prefixes.
+constexpr size_t kSiteRequestBytesMax = size_t{4} << 20;
 constexpr int kForbidden = 403;
 constexpr int kNotFound = 404;
 constexpr int kNotAllowed = 405;
@@ -125,6 +128,10 @@ class Listener::Servers {
     http2.other_methods = &any_method_.methods().front();
     http2.http = http;
     http2.limits.max_message_bytes = http.max_body_bytes;
+    if (options_.config.is_site) {
+      http2.limits.max_message_bytes = kSiteRequestBytesMax;
+      http2.loops = server::Http2Server::LoopsForThisMachine();
+    }
     http2.rejections = rejections;
     auto started = server::Http2Server::Start(http2);
     if (!started.ok()) return started.status();
@@ -166,6 +173,7 @@ class Listener::Servers {
 
   void HandleCall(const std::shared_ptr<Call>& call) const {
     if (serves_store()) return Route(options_.agent, call);
+    if (options_.config.is_site) return RouteSiteCall(options_.agent, call);
     call->Reject(allowed_
                      ? absl::UnimplementedError("holdfast: this listener serves only health checks")
                      : server::ErrPermissionDenied());
@@ -291,7 +299,7 @@ absl::Status Listener::Accept(server::ListenSockets sockets) {
 }
 
 uint32_t Listener::callers() const {
-  if (options_.config.health_only) return 0;
+  if (options_.config.health_only && !options_.config.is_site) return 0;
   return static_cast<uint32_t>(servers_->http2().tracker().Count() +
                                servers_->http1().connections());
 }

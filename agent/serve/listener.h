@@ -2,7 +2,7 @@
 // client port. Connections from users that "allow_users" does not list have all requests rejected.
 // The others are handled as follows, where Route is the agent's dispatcher of gRPC calls:
 //
-//   - gRPC calls over HTTP/2 go to Route.
+//   - gRPC calls over HTTP/2 go to Route, or at a site agent to RouteSiteCall.
 //   - Plain HTTP/1.1 or HTTP/2 requests get /livez, /readyz, /metrics, /version and /dump.
 //   - The JSON gateway under /v3/ turns requests into in-process calls, which also go to Route.
 //
@@ -41,6 +41,8 @@ class Listener {
 
   // Starts to accept connections on `sockets`, and returns immediately. Call it once.
   absl::Status Accept(server::ListenSockets sockets);
+  // Null without TLS.
+  const std::shared_ptr<server::TlsContext>& tls() const { return tls_; }
   // Returns the number of open connections of allowed users, or 0 if the listener serves only
   // health checks.
   uint32_t callers() const;

@@ -1,6 +1,7 @@
 #include "agent/serve/load.h"
 
 #include <algorithm>
+#include <functional>
 #include <optional>
 #include <string>
 #include <utility>
@@ -26,6 +27,7 @@ constexpr absl::Duration kLoadCatchUpTimeout = absl::Seconds(1);
 // A load is limited in time, because the version being sent keeps its records in memory after
 // they were replaced.
 constexpr absl::Duration kLoadTimeMax = absl::Minutes(2);
+constexpr absl::Duration kLoadStallMax = absl::Seconds(30);
 
 class LoadCall : public OnStrand<LoadCall> {
  public:
@@ -38,10 +40,29 @@ class LoadCall : public OnStrand<LoadCall> {
         keys_(KeySpan::OfPrefix(request_.prefix())),
         mirror_(*mirror) {}
 
-  void Start() { Authorize(mirror_.AccessTo(keys_)); }
+  void Start() {
+    load_class_ =
+        server::ParseLoadClass(call_->context().Metadata(server::kLoadClassKey).value_or(""));
+    Authorize(mirror_.AccessTo(keys_));
+  }
 
  private:
+  bool is_at_site() const { return call_->listener().is_site; }
+
+  // Returns true if the load may go on. Otherwise it has been rejected, or `again` runs later.
+  bool IsAllowedAtSite(void (LoadCall::*again)()) {
+    if (!is_at_site()) return true;
+    const absl::Status verdict = agent_.site_readers->Check(call_->site_reader(), mirror_, keys_);
+    if (absl::IsAborted(verdict)) {
+      agent_.timers.After(SiteReaders::kRecheckAfter, Step(again));
+    } else if (!verdict.ok()) {
+      call_->Reject(verdict);
+    }
+    return verdict.ok();
+  }
+
   void Authorize(const KeyAccess& access) {
+    if (!IsAllowedAtSite(&LoadCall::Start)) return;
     authorized_incarnation_ = access.incarnation;
     if (!call_->listener().by_token) return OnAuthorized(absl::OkStatus());
     agent_.authorizer.Authorize(TokenOf(call_->context()), {access}, Step(&LoadCall::OnAuthorized));
@@ -54,6 +75,7 @@ class LoadCall : public OnStrand<LoadCall> {
 
   void OnCatchUpDone(CatchUp::Verdict verdict) {
     auto all = mirror_.impl().ExportRecords();
+    if (!IsAllowedAtSite(&LoadCall::Start)) return;
     if (all.ok() && all->info.withdrawn != nullptr && !request_.takes_override()) {
       all = absl::FailedPreconditionError(
           "some of its keys have updates that are blocked by a rejected change");
@@ -68,7 +90,8 @@ class LoadCall : public OnStrand<LoadCall> {
     const bool in_doubt =
         request_.revision() != 0 && (other_store || ahead) && verdict != CatchUp::Verdict::kCurrent;
     if (all.ok() && !in_doubt) return Begin(*all, /*forked=*/ahead);
-    if (!mirror_.ForbidsForwarding() && verdict != CatchUp::Verdict::kNoQuorum) {
+    if (is_at_site() && ahead) return ResumeUnchecked(*all);
+    if (!is_at_site() && !mirror_.ForbidsForwarding() && verdict != CatchUp::Verdict::kNoQuorum) {
       return ForwardStream(agent_, call_, call_->ToEnvelope(agent_.runtime), {.request = bytes_});
     }
     call_->Reject(absl::UnavailableError(fmt::format(
@@ -77,15 +100,21 @@ class LoadCall : public OnStrand<LoadCall> {
                  : base::Message(all.status()))));
   }
 
-  void Begin(const internal::MirrorImpl::Export& all, bool forked) {
-    trailers_ = FreshnessTrailers(agent_, all.fresh, all.info.store.incarnation);
+  v1::LoadResponse FirstResponse(const internal::VersionInfo& info) const {
     v1::LoadResponse first;
     v1::LoadHead& head = *first.mutable_head();
-    head.set_revision(all.info.revision);
-    head.set_incarnation(all.info.store.incarnation);
-    head.set_cluster_id(all.info.store.cluster_id);
-    head.set_since_ms(agent_.members.stores().Complete(all.info.store).since_ms);
-    head.set_epoch(all.info.epoch);
+    head.set_revision(info.revision);
+    head.set_incarnation(info.store.incarnation);
+    head.set_cluster_id(info.store.cluster_id);
+    head.set_since_ms(agent_.members.stores().Complete(info.store).since_ms);
+    head.set_epoch(info.epoch);
+    return first;
+  }
+
+  void Begin(const internal::MirrorImpl::Export& all, bool forked) {
+    trailers_ = FreshnessTrailers(agent_, all.fresh, all.info.store.incarnation);
+    v1::LoadResponse first = FirstResponse(all.info);
+    v1::LoadHead& head = *first.mutable_head();
     head.set_forked(forked && request_.has_epoch());
     if (auto over = DescribeOverride(all.info); over.id() != 0)
       *head.mutable_agent_override() = std::move(over);
@@ -93,33 +122,57 @@ class LoadCall : public OnStrand<LoadCall> {
     if (whole && !forked && request_.digest() == all.records.Digest().ToBytes()) {
       return RespondWithoutRecords(first, v1::LoadHead::UNCHANGED);
     }
-    if (CanResume(head)) {
-      head.set_revision(request_.revision());
-      head.set_epoch(0);
-      return RespondWithoutRecords(first, v1::LoadHead::RESUME);
-    }
-    protocol::RecordDigest digest;
-    all.records.ScanFrom(keys_.begin, [&](const EntryView& record) {
-      if (!keys_.Contains(record.key)) return false;
-      if (!whole) digest.Add(internal::DigestOfEntry(record));
-      head.set_records(head.records() + 1);
-      head.set_bytes(head.bytes() + record.key.size() + record.value.size() +
-                     record.metadata.size());
-      return true;
-    });
-    if (!whole && !forked && request_.digest() == digest.ToBytes())
+    const Position now = PositionOf(all.info);
+    const RecordSummary summary = mirror_.summaries().Of(request_.prefix(), all.records, now);
+    if (!forked && request_.digest() == summary.digest.ToBytes())
       return RespondWithoutRecords(first, v1::LoadHead::UNCHANGED);
+    if (!head.has_agent_override() && CanResume(summary, now)) return Resume(first);
+    if (is_at_site() &&
+        IsDeferred(agent_.site_loads->AdmitFullSync(load_class_, summary.bytes, &place_))) {
+      return;
+    }
+    head.set_records(summary.records);
+    head.set_bytes(summary.bytes);
     records_ = all.records;
     agent_.timers.After(kLoadTimeMax, WeakStep(&LoadCall::OnTimeout));
-    call_->Write(Encode(first), Step(&LoadCall::SendPart));
+    Write(first);
   }
 
-  bool CanResume(const v1::LoadHead& head) const {
-    return request_.incarnation() == head.incarnation() && request_.revision() != 0 &&
-           request_.revision() < head.revision() && !head.has_agent_override() &&
-           agent_.mirrors.hub().CanReplayDeletions(mirror_.topic(), keys_,
-                                                   static_cast<int64_t>(request_.revision()),
-                                                   request_.digest());
+  // The caller's guards need the single events to judge what it has missed.
+  bool CanResume(const RecordSummary& summary, const Position& now) const {
+    const auto revision = static_cast<int64_t>(request_.revision());
+    if (request_.incarnation() != now.origin.store.incarnation || revision <= 0 ||
+        revision >= now.revision) {
+      return false;
+    }
+    const std::optional<RecordSummary> earlier =
+        agent_.mirrors.hub().SummaryAt(mirror_.topic(), keys_, summary, now, revision);
+    return earlier.has_value() && earlier->digest.ToBytes() == request_.digest();
+  }
+
+  // In an outage, a caller from the other site agent may be a little ahead. It keeps its data, and
+  // stays here instead of going to a member. It loads again once this mirror has reached it.
+  void ResumeUnchecked(const internal::MirrorImpl::Export& all) {
+    v1::LoadResponse first = FirstResponse(all.info);
+    first.mutable_head()->set_unchecked(true);
+    Resume(first);
+  }
+
+  void Resume(v1::LoadResponse& first) {
+    if (is_at_site() && IsDeferred(agent_.site_loads->AdmitResume())) return;
+    first.mutable_head()->set_revision(request_.revision());
+    first.mutable_head()->set_epoch(0);
+    RespondWithoutRecords(first, v1::LoadHead::RESUME);
+  }
+
+  // Rejects the call, and returns true, if the caller has been told to come back later.
+  bool IsDeferred(std::optional<absl::Duration> retry_after) {
+    if (!retry_after.has_value()) return false;
+    const int64_t ms = absl::ToInt64Milliseconds(*retry_after);
+    call_->Reject(absl::ResourceExhaustedError(fmt::format(
+                      "holdfast: too many mirrors are loading: try again in {} ms", ms)),
+                  {{server::kRetryAfterKey, std::to_string(ms)}});
+    return true;
   }
 
   void RespondWithoutRecords(v1::LoadResponse& first, v1::LoadHead::Kind kind) {
@@ -128,9 +181,28 @@ class LoadCall : public OnStrand<LoadCall> {
     call_->Respond(Encode(first), trailers_);
   }
 
-  void SendPart(bool written) {
-    if (!records_.has_value()) return;
+  void Write(const v1::LoadResponse& response) {
+    is_writing_ = true;
+    call_->Write(Encode(response), Step(&LoadCall::OnWritten));
+    if (is_at_site())
+      agent_.timers.After(kLoadStallMax,
+                          std::bind_front(WeakStep(&LoadCall::OnStallCheck), ++writes_));
+  }
+
+  void OnWritten(bool written) {
+    is_writing_ = false;
     if (!written) return call_->Finish(grpc::Status::CANCELLED);
+    if (pause_ <= absl::ZeroDuration()) return SendPart();
+    agent_.timers.After(pause_, Step(&LoadCall::SendPart));
+  }
+
+  // A caller that reads nothing must not keep others from its place.
+  void OnStallCheck(uint64_t write) {
+    if (is_writing_ && write == writes_) OnTimeout();
+  }
+
+  void SendPart() {
+    if (!records_.has_value() || !IsAllowedAtSite(&LoadCall::SendPart)) return;
     v1::LoadResponse part;
     part.set_last(true);
     size_t bytes = 0;
@@ -142,13 +214,15 @@ class LoadCall : public OnStrand<LoadCall> {
       if (part.last()) FillKeyValue(record, part.add_records());
       return part.last();
     });
+    if (is_at_site()) pause_ = agent_.site_loads->ReserveBytes(load_class_, bytes);
     if (part.last()) return call_->Respond(Encode(part), trailers_);
     keys_.begin = part.records().rbegin()->key() + '\0';
-    call_->Write(Encode(part), Step(&LoadCall::SendPart));
+    Write(part);
   }
 
   void OnTimeout() {
     records_.reset();
+    place_ = nullptr;
     call_->Reject(
         absl::AbortedError("holdfast: the client read the full sync too slowly: start it again"));
   }
@@ -162,6 +236,12 @@ class LoadCall : public OnStrand<LoadCall> {
   uint64_t authorized_incarnation_ = 0;
   std::optional<internal::StoreRecords> records_;
   Metadata trailers_;
+  // The rest applies only at a site agent.
+  server::LoadClass load_class_ = server::LoadClass::kConfig;
+  std::shared_ptr<const void> place_;
+  absl::Duration pause_;  // Before the next part.
+  uint64_t writes_ = 0;
+  bool is_writing_ = false;
 };
 
 }  // namespace
@@ -171,6 +251,8 @@ void ServeLoad(const AgentContext& agent, const std::shared_ptr<Call>& call,
   v1::LoadRequest request;
   if (const absl::Status bad = DecodeRequest(bytes, &request); !bad.ok()) return call->Reject(bad);
   AgentMirror* const mirror = agent.mirrors.Containing(KeySpan::OfPrefix(request.prefix()));
+  if (mirror == nullptr && call->listener().is_site)
+    return call->Reject(NotMirroredBySiteAgent(request.prefix()));
   if (mirror == nullptr)
     return ForwardStream(agent, call, call->ToEnvelope(agent.runtime), {.request = bytes});
   const auto load = std::make_shared<LoadCall>(agent, call, bytes, std::move(request), mirror);

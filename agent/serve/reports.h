@@ -20,7 +20,7 @@ void ServeCheckIn(const AgentContext& agent, const std::shared_ptr<Call>& call,
 
 // Tells a member that the library with the id `client_id` has disconnected. `envelope` is that of
 // the library's watch stream at `listener`.
-void ReportDisconnect(const AgentContext& agent, const ListenerConfig& listener, Envelope envelope,
+void ReportDisconnect(const AgentContext& agent, const Call& call, Envelope envelope,
                       std::string_view client_id);
 
 }  // namespace holdfast::agent

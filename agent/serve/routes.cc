@@ -118,7 +118,13 @@ std::string Warnings(const AgentContext& agent) {
     }
   }
   if (agent.authorizer.disk_failing()) text += "warning: agent.readers cannot be written to disk\n";
+  if (agent.site_readers != nullptr && agent.site_readers->disk_failing())
+    text += "warning: site.readers cannot be written to disk\n";
   return text;
+}
+
+std::string SiteProblem(const AgentContext& agent) {
+  return agent.site_readers != nullptr ? agent.site_readers->Problem() : "";
 }
 
 server::HttpResponse Readiness(const AgentContext& agent) {
@@ -128,6 +134,7 @@ server::HttpResponse Readiness(const AgentContext& agent) {
     missing += fmt::format("no data for {} yet\n", base::EscapeForMessage(mirror->prefix()));
   }
   missing += agent.mirrors.MissingFiles();
+  if (const std::string problem = SiteProblem(agent); !problem.empty()) missing += problem + "\n";
   if (missing.empty()) return {.body = "ok\n" + Warnings(agent)};
   return {.status = kServiceUnavailable, .body = missing + Warnings(agent)};
 }
@@ -160,11 +167,12 @@ std::string MetricsText(const AgentContext& agent, uint32_t callers) {
   family("log_lines_dropped_total", "counter", "Log lines that standard error did not accept.");
   sample("log_lines_dropped_total", base::DroppedLogLines());
   family("disk_failing", "gauge",
-         "1 if a disk cache or the permissions of tokens cannot be written to disk.");
+         "1 if a disk cache or the permissions of readers cannot be written to disk.");
   const auto failing = [](const auto& mirror) { return mirror->impl().disk_failing(); };
-  sample(
-      "disk_failing",
-      agent.authorizer.disk_failing() || std::ranges::any_of(agent.mirrors.all(), failing) ? 1 : 0);
+  const bool loses_readers = agent.authorizer.disk_failing() ||
+                             (agent.site_readers != nullptr && agent.site_readers->disk_failing());
+  sample("disk_failing",
+         loses_readers || std::ranges::any_of(agent.mirrors.all(), failing) ? 1 : 0);
   family("files_failing", "gauge",
          "Prefixes whose files differ from the store or are not reloaded.");
   sample("files_failing", std::ranges::count_if(agent.mirrors.all(), [](const auto& mirror) {

@@ -51,7 +51,7 @@ class WatchCall : public OnStrand<WatchCall> {
         call_(std::move(call)),
         envelope_(call_->ToEnvelope(agent.runtime)),
         wants_leader_(server::WantsLeader(call_->context())),
-        is_plain_(!Find(envelope_.metadata, internal::kClientIdKey)) {}
+        is_plain_(!is_at_site() && !Find(envelope_.metadata, internal::kClientIdKey)) {}
 
   void Start();
 
@@ -86,6 +86,12 @@ class WatchCall : public OnStrand<WatchCall> {
     bool at_member = false;
     uint64_t authorized_incarnation = 0;
   };
+
+  bool is_at_site() const { return call_->listener().is_site; }
+  // Returns the next response, unless there is none or the caller may not have it now (Site S4).
+  std::optional<WatchResponse> NextResponse();
+  absl::Status CheckAtSite(const KeySpan& keys) const;
+  void OnSiteRecheck();
 
   void Pump();
   void OnWritten(bool ok);
@@ -159,6 +165,10 @@ class WatchCall : public OnStrand<WatchCall> {
   bool notifying_ = false;
   bool releasing_ = false;  // A timer for ReleaseWatches is set.
   bool knows_age_ = false;  // The caller is a library, which applies its own policy.
+  // At a site agent: the keys of each watch, and a response that waits for the table of readers.
+  std::multimap<int64_t, KeySpan> site_watches_;
+  std::optional<WatchResponse> withheld_;
+  bool awaits_site_recheck_ = false;
 };
 
 void WatchCall::Start() {
@@ -174,13 +184,49 @@ void WatchCall::Start() {
   Pump();
 }
 
+absl::Status WatchCall::CheckAtSite(const KeySpan& keys) const {
+  const AgentMirror* const mirror = agent_.mirrors.Containing(keys);
+  if (mirror == nullptr) return NotMirroredBySiteAgent(keys.begin);
+  return agent_.site_readers->Check(call_->site_reader(), *mirror, keys);
+}
+
+// A library probes every second, so it loses its stream soon even if nothing changes.
+std::optional<WatchResponse> WatchCall::NextResponse() {
+  if (awaits_site_recheck_) return std::nullopt;
+  std::optional<WatchResponse> response = std::exchange(withheld_, std::nullopt);
+  if (!response.has_value() && !local_->Next(&response.emplace())) return std::nullopt;
+  if (!is_at_site()) return response;
+  // An id may be in use again before the responses of its earlier watch have been sent.
+  const auto watch = site_watches_.lower_bound(response->watch_id());
+  if (watch == site_watches_.end() || watch->first != response->watch_id()) return response;
+  const absl::Status verdict = CheckAtSite(watch->second);
+  if (verdict.ok()) {
+    if (response->canceled()) site_watches_.erase(watch);
+    return response;
+  }
+  if (absl::IsAborted(verdict)) {
+    withheld_ = std::move(response);
+    awaits_site_recheck_ = true;
+    agent_.timers.After(SiteReaders::kRecheckAfter, WeakStep(&WatchCall::OnSiteRecheck));
+  } else {
+    End({grpc::StatusCode::UNAVAILABLE, std::string(verdict.message())});
+  }
+  return std::nullopt;
+}
+
+void WatchCall::OnSiteRecheck() {
+  awaits_site_recheck_ = false;
+  Pump();
+}
+
 void WatchCall::Pump() {
   if (ended()) return;
   local_->SetHasForwardedWatches(!upstream_.members_id.empty() || !resumable_.requests().empty());
-  if (WatchResponse response; !writing_ && local_->Next(&response)) {
+  if (const std::optional<WatchResponse> response = writing_ ? std::nullopt : NextResponse()) {
     writing_ = true;
-    call_->Write(Encode(response), Step(&WatchCall::OnWritten));
+    call_->Write(Encode(*response), Step(&WatchCall::OnWritten));
   }
+  if (ended()) return;
   if (local_->must_resume()) {
     return End({grpc::StatusCode::UNAVAILABLE,
                 "holdfast: the store was replaced, so the watch has to be authorized again"});
@@ -250,7 +296,7 @@ void WatchCall::Cancel(int64_t id) {
 // No member sees this stream end, so writers would go on waiting for the caller's mirrors.
 void WatchCall::OnCallerCancelled() {
   if (const auto id = Find(envelope_.metadata, internal::kClientIdKey); id && !ended())
-    ReportDisconnect(agent_, call_->listener(), envelope_, *id);
+    ReportDisconnect(agent_, *call_, envelope_, *id);
   End(grpc::Status::CANCELLED);
 }
 
@@ -272,6 +318,12 @@ void WatchCall::Create() {
   if (request.watch_id() != 0 && Has(request.watch_id())) {
     return RejectCreate(
         absl::InvalidArgumentError("mvcc: duplicate watch ID provided on the WatchStream"));
+  }
+  if (is_at_site()) {
+    const absl::Status verdict = CheckAtSite(KeySpan::Of(request.key(), request.range_end()));
+    if (absl::IsAborted(verdict))
+      return agent_.timers.After(SiteReaders::kRecheckAfter, WeakStep(&WatchCall::Create));
+    return verdict.ok() ? CreateLocally() : RejectCreate(server::AsCancelReason(verdict));
   }
   if (pending_create_->mirror == nullptr) return CreateAtMember();
   if (!call_->listener().by_token) return OnAuthorized(absl::OkStatus());
@@ -317,7 +369,10 @@ absl::Status WatchCall::AddLocalWatch(AgentMirror* mirror, int64_t id,
     agent_.timers.After(agent_.config.progress_notify_interval,
                         WeakStep(&WatchCall::NotifyProgress));
   }
-  return local_->Create(mirror->topic(), id, request, moved);
+  absl::Status status = local_->Create(mirror->topic(), id, request, moved);
+  if (status.ok() && is_at_site())
+    site_watches_.emplace(id, KeySpan::Of(request.key(), request.range_end()));
+  return status;
 }
 
 void WatchCall::RejectCreate(const absl::Status& why) {

@@ -38,6 +38,16 @@ std::optional<std::string_view> Find(const Metadata& metadata, std::string_view 
   return it == metadata.end() ? std::nullopt : std::optional<std::string_view>(it->second);
 }
 
+Metadata TrailersOf(const grpc::ClientContext& context) {
+  Metadata trailers;
+  for (const auto& [key, value] : context.GetServerTrailingMetadata()) {
+    const std::string_view name(key.data(), key.size());
+    const std::string_view text(value.data(), value.size());
+    if (MayForward(name, text)) trailers.emplace_back(name, text);
+  }
+  return trailers;
+}
+
 internal::AgeReport AgeFromTrailers(const Metadata& trailers) {
   return internal::ParseAgeReport(Find(trailers, server::kAgeKey),
                                   Find(trailers, server::kProofKey), std::nullopt);

@@ -8,6 +8,7 @@
 #include <utility>
 #include <vector>
 
+#include <grpcpp/client_context.h>
 #include <grpcpp/support/byte_buffer.h>
 #include <grpcpp/support/status.h>
 
@@ -47,6 +48,8 @@ struct Reply {
 
 // Returns the first value of `key`, which points into `metadata`, or nullopt if there is none.
 std::optional<std::string_view> Find(const Metadata& metadata, std::string_view key);
+// Returns those trailers of an ended call that may be passed on.
+Metadata TrailersOf(const grpc::ClientContext& context);
 // Parses the trailers that report how stale a member's response can be. The result's `age` is unset
 // unless the member has proven that bound.
 internal::AgeReport AgeFromTrailers(const Metadata& trailers);

@@ -152,9 +152,7 @@ void MemberClient::AwaitConnected(std::unique_ptr<Search> search, Connection con
     dispatcher_.router().Report(connection.endpoint, Outcome::kNotSent, /*needs_quorum=*/false);
     return TryNext(std::move(search));
   }
-  if (search->identity == Identity::kAgent && dispatcher_.logins() != nullptr) {
-    connection.agent_token = dispatcher_.logins()->current_token();
-  }
+  if (search->identity == Identity::kAgent) connection.agent_token = AgentToken();
   if (search->prefers_leader) return AskForLeader(std::move(search), std::move(connection));
   std::move(search->done)(std::move(connection));
 }
@@ -265,11 +263,7 @@ Reply MemberClient::ProcessResult(const Envelope& envelope, const Connection& co
     // The invalid token was the placeholder.
     reply.status = server::ToGrpc(server::ErrUserEmpty());
   }
-  for (const auto& [key, value] : context.GetServerTrailingMetadata()) {
-    const std::string_view name(key.data(), key.size());
-    const std::string_view text(value.data(), value.size());
-    if (MayForward(name, text)) reply.trailers.emplace_back(name, text);
-  }
+  reply.trailers = TrailersOf(context);
   // Avoid a member whose permission data is old, because a revocation must not wait for one member
   // that is unreachable or partitioned.
   const bool outdated =
@@ -280,6 +274,11 @@ Reply MemberClient::ProcessResult(const Envelope& envelope, const Connection& co
     dispatcher_.router().Report(connection.endpoint, Outcome::kOldRights, /*needs_quorum=*/false);
   }
   return reply;
+}
+
+internal::Logins::IssuedToken MemberClient::AgentToken() const {
+  const internal::Logins* const logins = dispatcher_.logins();
+  return logins != nullptr ? logins->current_token() : internal::Logins::IssuedToken();
 }
 
 void MemberClient::LogInAgain(const Connection& connection,

@@ -88,6 +88,8 @@ class MemberClient {
   // routing of later calls.
   Reply ProcessResult(const Envelope& envelope, const Connection& connection,
                       const grpc::ClientContext& context, const grpc::Status& status);
+  // Returns the agent's current token, which is null if it has none.
+  internal::Logins::IssuedToken AgentToken() const;
   // Logs in again after a member has rejected the agent's token in `connection`. `done` receives
   // whether there is a new token.
   void LogInAgain(const Connection& connection, absl::AnyInvocable<void(bool) &&> done);

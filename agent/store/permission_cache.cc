@@ -27,22 +27,10 @@ bool Covers(const v1::Readable& readable, absl::Duration age, const KeySpan& key
   return false;
 }
 
-absl::Duration ProvenAge(const internal::Claim& claim, const base::ClockSample& now) {
-  if (claim.proof != Proof::kProven) return absl::InfiniteDuration();
-  return claim.extra + base::Elapsed(claim.at, now);
-}
-
-// Returns true if `result` includes every change that the store had made when `earlier` arrived.
-bool IsProvenLater(const AuthResult& result, const AuthResult& earlier) {
-  return result.freshness.proof == Proof::kProven &&
-         absl::Nanoseconds(result.freshness.at.boot_ns - earlier.arrival.boot_ns) >
-             result.freshness.extra;
-}
-
 // Returns true if `result` should replace `known`. A lagging or partitioned member must not bring
 // back a permission that another member has reported as revoked.
 bool Supersedes(const AuthResult& result, const AuthResult& known) {
-  if (!result.rejection.ok() || IsProvenLater(result, known)) return true;
+  if (!result.rejection.ok() || IsProvenLater(result.freshness, known.arrival)) return true;
   if (!known.rejection.ok()) return false;
   if (result.version() != 0 && known.version() != 0) return result.version() >= known.version();
   return ProvenAge(result.freshness, result.arrival) <=
@@ -54,14 +42,29 @@ bool Supersedes(const AuthResult& result, const AuthResult& known) {
 absl::Status MayRead(const v1::WhoAmIResponse& permissions, absl::Duration age,
                      const KeySpan& keys) {
   if (!permissions.auth_enabled()) return absl::OkStatus();
-  const bool is_recent = !IsBeyond(permissions.max_age_ms(), age);
-  if (is_recent && Covers(permissions.readable(), age, keys)) return absl::OkStatus();
-  if (is_recent && !Covers(permissions.readable(), absl::ZeroDuration(), keys)) {
+  return MayRead(permissions.max_age_ms(), permissions.readable(), age, keys);
+}
+
+absl::Status MayRead(uint64_t max_age_ms, const v1::Readable& readable, absl::Duration age,
+                     const KeySpan& keys) {
+  const bool is_recent = !IsBeyond(max_age_ms, age);
+  if (is_recent && Covers(readable, age, keys)) return absl::OkStatus();
+  if (is_recent && !Covers(readable, absl::ZeroDuration(), keys)) {
     return server::ErrPermissionDenied();
   }
   return server::ErrRightsTooOld(
       "this agent's copy of the caller's permissions is older than the limit of the user or its "
       "role");
+}
+
+absl::Duration ProvenAge(const internal::Claim& claim, const base::ClockSample& now) {
+  if (claim.proof != Proof::kProven) return absl::InfiniteDuration();
+  return claim.extra + base::Elapsed(claim.at, now);
+}
+
+bool IsProvenLater(const internal::Claim& claim, const base::ClockSample& time) {
+  return claim.proof == Proof::kProven &&
+         absl::Nanoseconds(claim.at.boot_ns - time.boot_ns) > claim.extra;
 }
 
 AuthEra PermissionCache::RecordStore(uint64_t incarnation, const AuthResult& result) {
@@ -77,7 +80,7 @@ AuthEra PermissionCache::RecordStore(uint64_t incarnation, const AuthResult& res
       return era;
     }
     if (result.version() < state.version()) {
-      if (!IsProvenLater(result, state)) return era;  // That member lags.
+      if (!IsProvenLater(result.freshness, state.arrival)) return era;  // That member lags.
       ++era.rollbacks;
     }
   }

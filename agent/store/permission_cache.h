@@ -40,6 +40,14 @@ inline constexpr size_t kErasPerTokenMax = 4;
 // REQUIRES: the intervals in `permissions` are sorted by their first key.
 absl::Status MayRead(const v1::WhoAmIResponse& permissions, absl::Duration age,
                      const KeySpan& keys);
+// The same with auth enabled, for a user with the age limit `max_age_ms`.
+absl::Status MayRead(uint64_t max_age_ms, const v1::Readable& readable, absl::Duration age,
+                     const KeySpan& keys);
+
+// Returns the age that the claim proves at `now`, which is infinite without a proof.
+absl::Duration ProvenAge(const internal::Claim& claim, const base::ClockSample& now);
+// Returns true if data with this claim includes every change that the store had made at `time`.
+bool IsProvenLater(const internal::Claim& claim, const base::ClockSample& time);
 
 // Identifies one history of users and roles. A new era begins when the cluster gets a new
 // incarnation, as after a restore, or when its auth version goes back.

@@ -13,7 +13,7 @@
 
 #include "absl/time/time.h"
 #include "client/mirror/reconnect_schedule.h"
-#include "server/mirror/load_admission.h"
+#include "wire/load_admission.h"
 
 namespace holdfast::bench {
 
@@ -82,7 +82,7 @@ struct StormResult {
   Times together = {};
   std::vector<double> live_at = {};  // by second from the return on: clients that are live
 };
-// The members' real admission (server/mirror/load_admission.h) in virtual time.
+// The members' real admission (wire/load_admission.h) in virtual time.
 // REQUIRES: clients, members > 0, the shares' sum 1.
 StormResult Storm(const CrowdCosts& costs, const StormModel& storm, uint64_t seed);
 

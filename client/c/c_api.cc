@@ -326,8 +326,10 @@ static hf_code OpenAfter(const hf::ClientOptions* earlier, const char* config_js
                          const hf_open_options* options, hf_client** out, hf_error** error) {
   auto parsed = hf::internal::ParseClientConfig(config_json == nullptr ? "" : config_json, earlier);
   if (!parsed.ok()) return Fail(parsed.status(), error);
-  hf::ClientOptions resolved = {
-      .endpoints = parsed->endpoints, .prefixes = parsed->prefixes, .name = parsed->name};
+  hf::ClientOptions resolved = {.endpoints = parsed->endpoints,
+                                .prefixes = parsed->prefixes,
+                                .name = parsed->name,
+                                .site_agents = parsed->site_agents};
   const hf_open_options with = options == nullptr ? hf_open_options{} : *options;
   if (with.observer != nullptr) parsed->observer = std::make_shared<CObserver>(*with.observer);
   for (size_t i = 0; i < with.validators_size; ++i) {

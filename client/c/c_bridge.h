@@ -40,7 +40,8 @@ struct hf_client {
   // The ProcessGeneration that opened the client. A forked child has a different one.
   uint64_t process = 0;
   std::unique_ptr<holdfast::Client> client;  // Null after hf_retire.
-  // Only the endpoints, the prefixes and the name, for a forked worker that runs as another user.
+  // Only the endpoints, the site agents, the prefixes and the name, for a forked worker that runs
+  // as another user.
   holdfast::ClientOptions resolved = {};
   std::mutex feeds_mutex = {};
   // One feed, the source of a watch's updates, for each mirror that has been watched. Guarded by

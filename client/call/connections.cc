@@ -109,6 +109,7 @@ std::shared_ptr<grpc::Channel> Connections::ForTry(size_t endpoint) {
   if (uses_tls_.load(std::memory_order_relaxed)) TakeNewFiles(endpoint);
   absl::MutexLock lock(&mutex_);
   Slot& slot = slots_[endpoint];
+  slot.was_used = true;
   if (!redial_.IsOut(endpoint) || slot.channel == nullptr) return slot.channel;
   const absl::Duration now = Now();
   const std::optional<absl::Duration> out = redial_.OutFor(endpoint, now);
@@ -147,6 +148,16 @@ void Connections::OnResponds(size_t endpoint) {
 void Connections::Replace(size_t endpoint) {
   const absl::MutexLock lock(&mutex_);
   Renew(endpoint, /*patient=*/false);
+}
+
+bool Connections::CloseIfIdle(size_t endpoint) {
+  const absl::MutexLock lock(&mutex_);
+  if (endpoint >= slots_.size()) return false;
+  Slot& slot = slots_[endpoint];
+  if (std::exchange(slot.was_used, false) || slot.channel == nullptr) return false;
+  if (slot.channel->GetState(/*try_to_connect=*/false) == GRPC_CHANNEL_READY)
+    Renew(endpoint, /*patient=*/false);
+  return true;
 }
 
 void Connections::SetCause(size_t endpoint, std::string cause) {

@@ -78,6 +78,9 @@ class Connections {
   void OnResponds(size_t endpoint);
   // The endpoint has another address. Calls that are under way keep the old channel.
   void Replace(size_t endpoint);
+  // Closes the connection if no try has used it since the last call, and then returns true. Calls
+  // that are under way keep it.
+  bool CloseIfIdle(size_t endpoint);
   // Adds, replaces or removes the learned endpoint with this index. Tries to a vacant one fail.
   void SetLearned(size_t index, const Endpoint& endpoint);
   // Why it could not be reached, for the tries that fail while it rests; empty: nothing to tell.
@@ -97,6 +100,7 @@ class Connections {
     std::shared_ptr<const TlsMaterial> made_with = nullptr;  // or with newer ones
     absl::Duration read_files_at = -absl::InfiniteDuration();
     std::string cause = {};
+    bool was_used = false;
   };
 
   absl::Duration Now() const { return absl::Nanoseconds(clock_->Sample().boot_ns); }

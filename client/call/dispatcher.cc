@@ -54,20 +54,34 @@ uint64_t SeedOf(const ClientOptions& options) {
 }
 
 // Every client starts at another endpoint, or a restart of a fleet would meet on the first.
-std::vector<Endpoint> Shuffled(const ClientOptions& options) {
-  base::Rng rng(SeedOf(options));
-  auto tls = std::make_shared<TlsFiles>(options.tls);
-  if (Dispatcher::parent != nullptr) {
-    for (const Endpoint& one : Dispatcher::parent->endpoints().configured()) {
-      if (one.tls != nullptr) tls = one.tls;
-    }
-  }
+std::vector<Endpoint> Shuffled(const std::vector<std::string>& texts,
+                               const std::shared_ptr<TlsFiles>& tls, uint64_t seed) {
+  base::Rng rng(seed);
   std::vector<Endpoint> endpoints;
-  for (const std::string& text : options.endpoints) endpoints.push_back(*ParseEndpoint(text, tls));
+  for (const std::string& text : texts) endpoints.push_back(*ParseEndpoint(text, tls));
   for (size_t i = endpoints.size(); i > 1; --i) {
     std::swap(endpoints[i - 1], endpoints[rng.Below(i)]);
   }
   return endpoints;
+}
+
+// Returns the TLS files that the endpoints of `dispatcher` use, or else those of the options.
+std::shared_ptr<TlsFiles> TlsFilesOf(const Dispatcher* dispatcher, const ClientOptions& options) {
+  if (dispatcher != nullptr) {
+    for (const Endpoint& one : dispatcher->endpoints().configured()) {
+      if (one.tls != nullptr) return one.tls;
+    }
+  }
+  return std::make_shared<TlsFiles>(options.tls);
+}
+
+// A site agent feeds only mirrors, and knows its callers only by their certificates.
+std::vector<std::string> SiteAgentsOf(const ClientOptions& options) {
+  const auto is_mirrored = [](const PrefixOptions& one) {
+    return one.policy.rule() != Policy::Rule::kNeverStale;
+  };
+  if (options.credentials.given() || std::ranges::none_of(options.prefixes, is_mirrored)) return {};
+  return options.site_agents;
 }
 
 // A client that was given no directory and has no disk cache writes no files.
@@ -175,6 +189,16 @@ Dispatcher::Network::Network(Dispatcher& owner, const std::vector<Endpoint>& end
       owner.endpoints_.configured().size() + (owner.follows_members_ ? kLearnedUrlsMax : 0);
   for (size_t i = 0; options.batch_stream && i < indexes; ++i)
     links.push_back(std::make_unique<ExchangeLink>(&loop));
+  if (owner.site_agents_.empty()) return;
+  site_monitor = std::make_unique<SiteMonitor>(
+      &owner, EndpointMonitor::Options{
+                  .endpoints = owner.site_agents_,
+                  .loop = &loop,
+                  .clock = owner.clock_,
+                  .seed = SeedOf(options),
+                  .prefer_nearest = options.endpoint_choice == EndpointChoice::kNearest,
+                  .address_dir = options.disk_dir,
+                  .on_connection_lost = nullptr});
 }
 
 std::unique_ptr<Dispatcher::Network> Dispatcher::MakeNetwork() {
@@ -188,7 +212,8 @@ Dispatcher::Dispatcher(const ClientOptions& options)
       max_clock_slow_(options.max_clock_slow),
       clock_(ClockOf(options)),
       follows_members_(!has_fixed_endpoints),
-      endpoints_(Shuffled(options)),
+      endpoints_(Shuffled(options.endpoints, TlsFilesOf(parent, options), SeedOf(options))),
+      site_agents_(Shuffled(SiteAgentsOf(options), TlsFilesOf(this, options), SeedOf(options))),
       stores_(AddressDirOf(options), endpoints_.configured().size()),
       following_(&endpoints_, &stores_, follows_members_ ? AddressDirOf(options) : "",
                  SeedOf(options)),
@@ -205,6 +230,13 @@ void Dispatcher::FollowMembers(bool has_mirrors) {
   const auto is_socket = [](const Endpoint& one) { return one.target.starts_with("unix:"); };
   if (follows_members_ && !std::ranges::all_of(endpoints_.configured(), is_socket))
     network_->follower.Start(has_mirrors);
+}
+
+void Dispatcher::CloseIdleConnections() {
+  for (size_t i = 0; i < kEndpointsMax; ++i) {
+    if (network_->connections.CloseIfIdle(i) && i < network_->links.size())
+      network_->links[i]->CloseIfIdle();
+  }
 }
 
 void Dispatcher::CancelCalls() {
@@ -235,6 +267,7 @@ void Dispatcher::Close() {
   }
   network_->hedges.Close();
   network_->monitor.Close();
+  if (network_->site_monitor != nullptr) network_->site_monitor->Close();
   for (const auto& link : network_->links) link->Close();
   network_->loop.Stop();
 }
@@ -348,6 +381,12 @@ void Dispatcher::DumpTo(std::string* out) {
         ProbeDump(network_->monitor, endpoints[i], i));
     if (const std::string cause = network_->connections.Cause(i); !cause.empty())
       *out += "  " + cause + "\n";
+  }
+  for (size_t i = 0; i < site_agents_.size(); ++i) {
+    const EndpointMonitor& probes = network_->site_monitor->probes();
+    *out += fmt::format("site agent {}: {}{}\n", site_agents_[i].name,
+                        probes.HasFailed(i) ? "unreachable" : "reachable",
+                        ProbeDump(probes, site_agents_[i], i));
   }
   if (TlsFiles* const files = tls()) *out += TlsDump(files->Read());
   if (logins_ != nullptr) logins_->DumpTo(out);

@@ -21,6 +21,7 @@
 #include "client/call/logins.h"
 #include "client/call/member_follower.h"
 #include "client/call/router.h"
+#include "client/call/site_monitor.h"
 #include "client/config/endpoint.h"
 #include "client/reach/endpoint_list.h"
 #include "client/reach/seen_stores.h"
@@ -78,6 +79,12 @@ class Dispatcher {
 
   SeenStores& stores() { return stores_; }
 
+  // Null unless the client's mirrors use site agents.
+  SiteMonitor* site_monitor() { return network_->site_monitor.get(); }
+  MemberFollower& follower() { return network_->follower; }
+  // Closes the connections of the calls that none has used since the last time.
+  void CloseIdleConnections();
+
   // For Call only.
   bool IsClosing() const;
   void Forget(const Call& call);
@@ -109,6 +116,7 @@ class Dispatcher {
     EndpointMonitor monitor;
     // For each possible index; none without ClientOptions::batch_stream.
     std::vector<std::unique_ptr<ExchangeLink>> links;
+    std::unique_ptr<SiteMonitor> site_monitor;
   };
 
   std::unique_ptr<Network> MakeNetwork();
@@ -121,8 +129,9 @@ class Dispatcher {
   const double max_clock_slow_;
   const std::shared_ptr<const base::Clock> clock_;
   const bool follows_members_;
-  EndpointList endpoints_;  // shuffled
-  SeenStores stores_;       // The monitor of each Network reports to it.
+  EndpointList endpoints_;                   // shuffled
+  const std::vector<Endpoint> site_agents_;  // Likewise.
+  SeenStores stores_;                        // The monitor of each Network reports to it.
   MemberFollower::State following_;
   CallStats stats_;
   const ClientOptions network_options_;

@@ -14,6 +14,8 @@ namespace {
 constexpr absl::Duration kPollIntervalWhileChoosing = absl::Milliseconds(5);
 constexpr absl::Duration kMonitorPollInterval = absl::Seconds(1);
 constexpr absl::Duration kLeaderCheckValidFor = absl::Seconds(3);
+// During a rest, a connection is closed when it has been unused for this long.
+constexpr absl::Duration kRestingConnectionIdleMax = absl::Seconds(6);
 
 ProbeRecord NewProbeRecord(const EndpointMonitor::Options& options, base::Rng* rng) {
   const absl::Duration now = base::SteadyNow();
@@ -28,7 +30,7 @@ ProbeRecord NewProbeRecord(const EndpointMonitor::Options& options, base::Rng* r
 EndpointMonitor::EndpointMonitor(Options options)
     : options_(std::move(options)),
       count_(options_.endpoints.size() - VacanciesOf(options_.endpoints).count()),
-      sends_probes_(count_ > 1),
+      sends_probes_(count_ > 1 || options_.probes_single_endpoint),
       resolving_(std::ranges::any_of(options_.endpoints,
                                      [](const Endpoint& one) { return one.address != nullptr; })),
       choosing_(resolving_ || (sends_probes() && options_.prefer_nearest)),
@@ -98,6 +100,43 @@ std::optional<size_t> EndpointMonitor::BestToAsk(const EndpointFlags& asked) con
 std::shared_ptr<grpc::Channel> EndpointMonitor::ProbeChannelTo(size_t endpoint) const {
   const absl::MutexLock lock(&mutex_);
   return probe_channels_[endpoint].channel;
+}
+
+void EndpointMonitor::Rest(std::optional<absl::Duration> interval) {
+  const absl::MutexLock lock(&mutex_);
+  is_resting_ = interval.has_value();
+  record_.SetMeasureInterval(interval.value_or(ProbeRecord::kMeasureEvery), base::SteadyNow());
+}
+
+void EndpointMonitor::MeasureSoon() {
+  const absl::MutexLock lock(&mutex_);
+  record_.MeasureSoon(base::SteadyNow());
+}
+
+void EndpointMonitor::AskForLeader(std::span<const uint64_t> leaderless) {
+  const absl::MutexLock lock(&mutex_);
+  for (size_t i = 0; i < endpoints_.size(); ++i) {
+    if (!endpoints_[i].is_vacant() && !std::ranges::contains(leaderless, member_ids_[i].load()))
+      StartLeaderCheck(i);
+  }
+}
+
+EndpointMonitor::LeaderSearch EndpointMonitor::FindLeader() const {
+  const absl::MutexLock lock(&mutex_);
+  const absl::Duration now = base::SteadyNow();
+  LeaderSearch search;
+  for (size_t i = 0; i < probe_channels_.size(); ++i) {
+    search.is_pending |= probe_channels_[i].leader_check != nullptr;
+    if (now < probe_channels_[i].has_leader_until &&
+        (!search.found.has_value() || Distance(i) < Distance(*search.found)))
+      search.found = i;
+  }
+  return search;
+}
+
+bool EndpointMonitor::HasFailed(size_t endpoint) const {
+  const absl::MutexLock lock(&mutex_);
+  return record_.HasFailed(endpoint);
 }
 
 void EndpointMonitor::AfterFirstChoice(absl::AnyInvocable<void() &&> then) {
@@ -187,32 +226,56 @@ std::optional<size_t> EndpointMonitor::FindNearer(size_t current) {
 std::optional<size_t> EndpointMonitor::NearerWithLeader(size_t current, absl::Duration now) {
   const std::optional<size_t> nearer = record_.FindNearer(current, now);
   if (!nearer.has_value()) return std::nullopt;
-  ProbeChannel& channel_state = probe_channels_[*nearer];
-  if (now < channel_state.has_leader_until) return nearer;
-  if (closed_ || channel_state.leader_check != nullptr || channel_state.channel == nullptr)
-    return std::nullopt;
-  channel_state.leader_check = Rpc::Start(options_.loop, channel_state.channel,
-                                          {.method = Method::kAuthStatus,
-                                           .body = {},
-                                           .require_leader = true,
-                                           .timeout = kProbeDeadline,
-                                           .stores = options_.stores},
-                                          [this, endpoint = *nearer](const RpcReply& reply) {
-                                            OnLeaderCheckEnd(endpoint, reply.status);
-                                          });
+  if (now < probe_channels_[*nearer].has_leader_until) return nearer;
+  StartLeaderCheck(*nearer);
   return std::nullopt;
+}
+
+void EndpointMonitor::StartLeaderCheck(size_t endpoint) {
+  if (closed_ || probe_channels_[endpoint].leader_check != nullptr) return;
+  probe_channels_[endpoint].leader_check = Rpc::Start(
+      options_.loop, UseChannel(endpoint),
+      {.method = Method::kAuthStatus,
+       .body = {},
+       .require_leader = true,
+       .timeout = kProbeDeadline,
+       .stores = options_.stores},
+      [this, endpoint](const RpcReply& reply) { OnLeaderCheckEnd(endpoint, reply.status); });
+}
+
+const std::shared_ptr<grpc::Channel>& EndpointMonitor::UseChannel(size_t endpoint) {
+  ProbeChannel& channel_state = probe_channels_[endpoint];
+  channel_state.used_at = base::SteadyNow();
+  if (channel_state.channel == nullptr)
+    channel_state.channel = MakeChannel(endpoints_[endpoint], Dialing::kLessAndLess);
+  return channel_state.channel;
+}
+
+void EndpointMonitor::CloseIfUnused(size_t endpoint) {
+  ProbeChannel& channel_state = probe_channels_[endpoint];
+  if (channel_state.probe != nullptr || channel_state.leader_check != nullptr) return;
+  channel_state.channel = nullptr;
+  channel_state.was_connected = false;
+  record_.OnClosed(endpoint);
 }
 
 void EndpointMonitor::OnLeaderCheckEnd(size_t endpoint, const grpc::Status& status) {
   const absl::MutexLock lock(&mutex_);
   probe_channels_[endpoint].leader_check = nullptr;
+  const Outcome outcome = Classify(status, {});
+  if (is_resting_) {
+    // No call or mirror may be talking to the members, which alone decide about the store.
+    options_.stores->OnError(endpoint, status.error_message());
+    if (!Reached(outcome) || !sends_probes()) CloseIfUnused(endpoint);
+  }
   // A server that lacks the method, such as etcd 3.4, is assumed to have a leader.
-  if (MayDifferElsewhere(Classify(status, {}))) {
+  if (MayDifferElsewhere(outcome)) {
+    probe_channels_[endpoint].has_leader_until = -absl::InfiniteDuration();
     record_.OnNoLeader(endpoint, base::SteadyNow());
   } else {
     probe_channels_[endpoint].has_leader_until = base::SteadyNow() + kLeaderCheckValidFor;
   }
-  Update();
+  if (closed_ || sends_probes()) Update();
 }
 
 uint64_t EndpointMonitor::AddressVersion(size_t endpoint) const {
@@ -273,6 +336,8 @@ void EndpointMonitor::Update() {
   const EndpointFlags due = record_.Advance(now);
   for (size_t i = 0; i < probe_channels_.size(); ++i) {
     if (due[i]) StartProbe(i);
+    if (is_resting_ && now - probe_channels_[i].used_at > kRestingConnectionIdleMax)
+      CloseIfUnused(i);
     if (record_.state(i) != ProbeRecord::State::kUnknown)
       options_.stores->NoteReachable(i, record_.state(i) == ProbeRecord::State::kResponds);
   }
@@ -315,11 +380,8 @@ void EndpointMonitor::SteerCalls(absl::Duration now) {
 void EndpointMonitor::StartProbe(size_t endpoint) {
   ProbeChannel& channel_state = probe_channels_[endpoint];
   if (channel_state.moved) return;  // The end of the cancelled probe makes this one due again.
-  if (channel_state.channel == nullptr) {
-    channel_state.channel = MakeChannel(endpoints_[endpoint], Dialing::kLessAndLess);
-  }
   channel_state.probe =
-      Rpc::Start(options_.loop, channel_state.channel,
+      Rpc::Start(options_.loop, UseChannel(endpoint),
                  {.method = Method::kHealthCheck, .body = {}, .timeout = kProbeDeadline},
                  [this, endpoint, sent = options_.clock->Sample()](const RpcReply& reply) {
                    if (reply.member_id != 0) member_ids_[endpoint] = reply.member_id;

@@ -17,6 +17,7 @@
 #include <functional>
 #include <memory>
 #include <optional>
+#include <span>
 #include <string>
 #include <vector>
 
@@ -65,6 +66,8 @@ class EndpointMonitor final : public EndpointAdvice {
     std::string address_dir;
     // Runs on the loop's thread, without a lock, soon after a connection for probes has ended.
     std::function<void()> on_connection_lost;
+    // If true, even a single endpoint is probed, because the caller has an alternative to it.
+    bool probes_single_endpoint = false;
   };
   explicit EndpointMonitor(Options options);
 
@@ -79,6 +82,21 @@ class EndpointMonitor final : public EndpointAdvice {
   std::optional<size_t> BestToAsk(const EndpointFlags& asked) const;
   // Returns null if the probes have no connection there.
   std::shared_ptr<grpc::Channel> ProbeChannelTo(size_t endpoint) const;
+
+  // While the monitor rests, it measures each endpoint only once in `interval`, and keeps no
+  // connection between the probes (Site S11). nullopt ends the rest.
+  void Rest(std::optional<absl::Duration> interval);
+  // Has every endpoint probed within ProbeRecord::kMeasureEvery, even during a rest.
+  void MeasureSoon();
+
+  // Asks each endpoint whether it has a leader, except where one of the members in `leaderless` has
+  // responded last.
+  void AskForLeader(std::span<const uint64_t> leaderless);
+  struct LeaderSearch {
+    std::optional<size_t> found;  // The nearest endpoint that has just confirmed a leader.
+    bool is_pending = false;      // Some endpoint has yet to respond.
+  };
+  LeaderSearch FindLeader() const;
 
   // Returns true while a new client waits for the addresses of its endpoints. No probe is sent and
   // no endpoint is chosen until then.
@@ -113,6 +131,8 @@ class EndpointMonitor final : public EndpointAdvice {
   bool Responds(size_t endpoint) const override;
   uint64_t MemberAt(size_t endpoint) const override { return member_ids_[endpoint]; }
 
+  // Returns true if the endpoint is unresponsive or refuses connections.
+  bool HasFailed(size_t endpoint) const;
   bool IsUnresponsive(size_t endpoint) const {
     return EndpointFlags(unresponsive_.load())[endpoint];
   }
@@ -127,7 +147,8 @@ class EndpointMonitor final : public EndpointAdvice {
     std::shared_ptr<Rpc> probe;              // Null if no probe is in flight.
     std::shared_ptr<Rpc> leader_check;       // Null if no leader check is in flight.
     absl::Duration has_leader_until;
-    bool moved = false;  // True if `probe` was sent to the endpoint's previous address.
+    absl::Duration used_at;  // When the last probe or leader check began.
+    bool moved = false;      // True if `probe` was sent to the endpoint's previous address.
     bool was_connected = false;
     uint64_t replacements = 0;  // How often a learned endpoint has taken or left this index.
   };
@@ -144,6 +165,10 @@ class EndpointMonitor final : public EndpointAdvice {
   // Starts the probes that are due, passes the results to the router, and sets the timer.
   void Update() ABSL_EXCLUSIVE_LOCKS_REQUIRED(mutex_);
   void StartProbe(size_t endpoint) ABSL_EXCLUSIVE_LOCKS_REQUIRED(mutex_);
+  void StartLeaderCheck(size_t endpoint) ABSL_EXCLUSIVE_LOCKS_REQUIRED(mutex_);
+  const std::shared_ptr<grpc::Channel>& UseChannel(size_t endpoint)
+      ABSL_EXCLUSIVE_LOCKS_REQUIRED(mutex_);
+  void CloseIfUnused(size_t endpoint) ABSL_EXCLUSIVE_LOCKS_REQUIRED(mutex_);
   void SteerCalls(absl::Duration now) ABSL_EXCLUSIVE_LOCKS_REQUIRED(mutex_);
   std::optional<size_t> NearerWithLeader(size_t current, absl::Duration now)
       ABSL_EXCLUSIVE_LOCKS_REQUIRED(mutex_);
@@ -173,6 +198,7 @@ class EndpointMonitor final : public EndpointAdvice {
   std::shared_ptr<EventLoop::Timer> timer_ ABSL_GUARDED_BY(mutex_);
   absl::Duration timer_at_ ABSL_GUARDED_BY(mutex_);
   bool closed_ ABSL_GUARDED_BY(mutex_) = false;
+  bool is_resting_ ABSL_GUARDED_BY(mutex_) = false;
 
   AddressKeeper addresses_;  // Declared last, because its callback uses the members above.
 };

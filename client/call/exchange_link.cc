@@ -596,6 +596,13 @@ void ExchangeLink::OnCancelled() {
   }
 }
 
+void ExchangeLink::CloseIfIdle() {
+  const absl::MutexLock lock(&mutex_);
+  if (stream_ == nullptr || tries_.size() > 0) return;
+  stream_->Cancel();
+  LeaveStream();
+}
+
 void ExchangeLink::Close() {
   CHECK(!loop_.OnLoopThread());
   absl::MutexLock lock(&mutex_);

@@ -87,6 +87,8 @@ class ExchangeLink : private Deferred {
                   std::shared_ptr<TryOwner> owner, bool hedge);
   void Cancel(uint64_t id);
 
+  // Ends the stream unless a try is under way. The next try opens another.
+  void CloseIfIdle();
   // Ends the stream, and waits until it is gone. REQUIRES: no try is under way, and none is started
   // any more; not on the loop's thread.
   void Close();

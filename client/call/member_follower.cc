@@ -23,6 +23,7 @@ void MemberFollower::Start(bool has_mirrors) {
   const absl::MutexLock lock(&mutex_);
   state_.has_mirrors = has_mirrors;
   state_.ask_at = has_mirrors ? base::SteadyNow() : TimeWithin(kAskSoon);
+  if (state_.is_resting) state_.ask_at = TimeWithin(kAskRestingEvery);
   SetTimer();
 }
 
@@ -33,9 +34,30 @@ void MemberFollower::Resume() {
 
 void MemberFollower::OnConnectionLost() {
   const absl::MutexLock lock(&mutex_);
-  has_lost_connection_ = true;
+  AskWithin(kAskSoon);
+}
+
+void MemberFollower::SetResting(bool is_resting) {
+  const absl::MutexLock lock(&mutex_);
+  if (std::exchange(state_.is_resting, is_resting) && !is_resting)
+    AskWithin(state_.is_first_round ? absl::ZeroDuration() : kAskEvery);
+}
+
+bool MemberFollower::OnMembersHash(uint64_t hash) {
+  const absl::MutexLock lock(&mutex_);
+  const uint64_t before = std::exchange(state_.members_hash, hash);
+  if (before == hash) return false;
+  // The clients of a site see a change at the same time, and each opens a connection for it.
+  constexpr int64_t kSteps = 1000;
+  const auto step = static_cast<int64_t>(state_.rng.Below(kSteps));
+  AskWithin(before == 0 ? absl::ZeroDuration() : kAskEvery / kSteps * step);
+  return before != 0;
+}
+
+void MemberFollower::AskWithin(absl::Duration pause_max) {
+  if (is_asking_) next_pause_max_ = std::min(next_pause_max_, pause_max);
   if (is_asking_ || state_.ask_at == absl::InfiniteDuration()) return;
-  state_.ask_at = std::min(state_.ask_at, TimeWithin(kAskSoon));
+  state_.ask_at = std::min(state_.ask_at, TimeWithin(pause_max));
   SetTimer();
 }
 
@@ -75,7 +97,8 @@ void MemberFollower::OnTimer() {
       state_.ask_at = std::max(state_.ask_at, now + kFirstRoundPollInterval);
     if (now < state_.ask_at) return SetTimer();
     is_asking_ = true;
-    has_lost_connection_ = has_logged_in_ = false;
+    has_logged_in_ = false;
+    next_pause_max_ = absl::InfiniteDuration();
     asked_.reset();
     const Logins* const logins = dispatcher_.logins();
     const bool is_first = std::exchange(state_.is_first_round, false);
@@ -99,8 +122,12 @@ void MemberFollower::LogIn(uint64_t rejected, bool one_round) {
 
 void MemberFollower::AskNext() {
   const std::optional<size_t> endpoint = dispatcher_.monitor().BestToAsk(asked_);
-  if (!endpoint.has_value())
-    return EndRound(std::exchange(state_.retry_pause, std::min(2 * state_.retry_pause, kAskEvery)));
+  if (!endpoint.has_value()) {
+    const absl::Duration pause_max = state_.is_resting ? kAskSeldomEvery : kAskEvery;
+    const absl::Duration pause = std::min(state_.retry_pause, pause_max);
+    state_.retry_pause = 2 * pause;
+    return EndRound(pause);
+  }
   asked_[*endpoint] = true;
   const Logins* const logins = dispatcher_.logins();
   const Logins::IssuedToken token =
@@ -143,6 +170,8 @@ void MemberFollower::OnReply(size_t endpoint, uint64_t token_number, RpcReply& r
     if (outcome == Outcome::kRefused) return EndRound(kAskSeldomEvery);
     if (outcome != Outcome::kNoLogin) {
       channel_ = nullptr;
+      // No call or mirror may be talking to the members, which alone decide about the store.
+      if (state_.is_resting) dispatcher_.stores().OnError(endpoint, reply.status.error_message());
       if (!Reached(outcome)) dispatcher_.monitor().OnNotConnected(endpoint);
       return AskNext();
     }
@@ -167,7 +196,8 @@ void MemberFollower::TakeList(size_t endpoint, RpcReply& reply) {
   });
   if (concerns_file) Save();
   state_.retry_pause = kAskSoon;
-  EndRound(verdict->is_indirect ? kAskSeldomEvery : kAskEvery);
+  const absl::Duration pause = verdict->is_indirect ? kAskSeldomEvery : kAskEvery;
+  EndRound(state_.is_resting ? kAskRestingEvery : pause);
 }
 
 // This runs after every list, so that a file that was deleted or could not be written comes back.
@@ -189,7 +219,7 @@ void MemberFollower::Save() {
 void MemberFollower::EndRound(absl::Duration pause_max) {
   is_asking_ = false;
   if (pause_max > kAskEvery) channel_ = nullptr;
-  state_.ask_at = TimeWithin(has_lost_connection_ ? kAskSoon : pause_max);
+  state_.ask_at = TimeWithin(std::min(next_pause_max_, pause_max));
   SetTimer();
 }
 

@@ -39,6 +39,8 @@ class MemberFollower {
   // pause after a round without a list starts here too, and doubles up to kAskEvery.
   static constexpr absl::Duration kAskSoon = absl::Milliseconds(1500);
   static constexpr absl::Duration kListDeadline = absl::Seconds(3);
+  // The longest time between two rounds while a site agent feeds the client's mirrors.
+  static constexpr absl::Duration kAskRestingEvery = absl::Hours(1);
 
   // What a client keeps while it is disconnected for a fork.
   struct State {
@@ -51,19 +53,26 @@ class MemberFollower {
     absl::Duration retry_pause = kAskSoon;
     bool has_mirrors = false;
     bool is_first_round = true;
+    bool is_resting = false;
+    uint64_t members_hash = 0;  // As a site agent has named it last.
   };
 
   // All three must outlive this object, which does nothing until Start or Resume.
   MemberFollower(Dispatcher* dispatcher, EventLoop* loop, State* state)
       : dispatcher_(*dispatcher), loop_(*loop), state_(*state) {}
 
-  // A client with mirrors asks at once, so that even a short job keeps its saved URLs current. Call
-  // this after its disk caches have told it which store is its own.
+  // A client with mirrors asks at once, so that even a short job keeps its saved URLs current. One
+  // that rests waits for OnMembersHash instead. Call this after its disk caches have told it which
+  // store is its own.
   void Start(bool has_mirrors);
   // Continues where the previous follower of `state` was closed.
   void Resume();
   // Reports that a connection has ended, which may mean that its member has been removed.
   void OnConnectionLost();
+  // A follower rests while a site agent feeds the mirrors. It then asks only once an hour, and when
+  // the site agent's hash of the members has changed, for which OnMembersHash returns true.
+  void SetResting(bool is_resting);
+  bool OnMembersHash(uint64_t hash);
   // Waits for the request and for disk writes. Call it once before the monitor is closed, and not
   // on the loop's thread.
   void Close();
@@ -80,6 +89,7 @@ class MemberFollower {
   void EndRound(absl::Duration pause_max) ABSL_EXCLUSIVE_LOCKS_REQUIRED(mutex_);
   absl::Duration TimeWithin(absl::Duration pause_max) ABSL_EXCLUSIVE_LOCKS_REQUIRED(mutex_);
   void SetTimer() ABSL_EXCLUSIVE_LOCKS_REQUIRED(mutex_);
+  void AskWithin(absl::Duration pause_max) ABSL_EXCLUSIVE_LOCKS_REQUIRED(mutex_);
 
   Dispatcher& dispatcher_;
   EventLoop& loop_;
@@ -88,9 +98,10 @@ class MemberFollower {
   absl::CondVar ended_;
   State& state_ ABSL_GUARDED_BY(mutex_);
   bool is_asking_ ABSL_GUARDED_BY(mutex_) = false;
-  bool has_lost_connection_ ABSL_GUARDED_BY(mutex_) = false;  // During this round.
-  bool has_logged_in_ ABSL_GUARDED_BY(mutex_) = false;        // During this round.
-  EndpointFlags asked_ ABSL_GUARDED_BY(mutex_);               // During this round.
+  // What AskWithin has asked for during this round.
+  absl::Duration next_pause_max_ ABSL_GUARDED_BY(mutex_) = absl::InfiniteDuration();
+  bool has_logged_in_ ABSL_GUARDED_BY(mutex_) = false;  // During this round.
+  EndpointFlags asked_ ABSL_GUARDED_BY(mutex_);         // During this round.
   std::shared_ptr<Rpc> rpc_ ABSL_GUARDED_BY(mutex_);
   // To an endpoint that has no connection for probes. It is kept only while it works.
   std::shared_ptr<grpc::Channel> channel_ ABSL_GUARDED_BY(mutex_);

@@ -156,6 +156,7 @@ absl::StatusOr<std::vector<PrefixOptions>> ParseServiceDir(Fields& fields,
   absl::Status status = UseServiceLogin(dir, options);
   if (!status.ok() && earlier != nullptr) {
     options->endpoints = earlier->endpoints;
+    options->site_agents = earlier->site_agents;
     status = UseServiceLogin(dir, options);
   }
   if (!status.ok()) return status;
@@ -281,6 +282,8 @@ absl::StatusOr<ClientOptions> ParseClientConfigTree(const json& root, const More
   if (!recorded.ok()) return recorded.status();
   if (absl::Status status = ParsePrefixes(fields, *recorded, more, &options.prefixes); !status.ok())
     return status;
+  if (std::vector<std::string> own; fields.Texts("site_agents", &own))
+    options.site_agents = std::move(own);
   if (const json* who = fields.Find("credentials"); who != nullptr) {
     if (absl::Status status = ParseCredentials(*who, &options.credentials); !status.ok())
       return status;

@@ -136,6 +136,19 @@ absl::Status ClientOptions::Validate() const {
     return absl::InvalidArgumentError(
         "TLS is configured, but every endpoint is http://, which is unencrypted: write https://");
   }
+  if (site_agents.size() > internal::kEndpointsMax) {
+    return Invalid("site_agents",
+                   fmt::format("has more than {} entries: list only the nearest ones",
+                               internal::kEndpointsMax));
+  }
+  for (const std::string& text : site_agents) {
+    const auto agent = internal::ParseEndpoint(text, files);
+    if (!agent.ok())
+      return Invalid("site_agents", fmt::format("has the {}", base::Message(agent.status())));
+    if (tls.given() && agent->tls == nullptr)
+      return Invalid("site_agents",
+                     "has an unencrypted address, but TLS is configured: write https://");
+  }
   if (!(max_clock_slow >= 0 && max_clock_slow < 1)) {
     return Invalid("max_clock_slow", "must be at least 0 and below 1");
   }

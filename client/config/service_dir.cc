@@ -30,27 +30,45 @@ absl::StatusOr<std::string> ReadServiceFile(const std::string& dir, std::string_
   return bytes.ok() ? base::DecodeText(*bytes) : bytes;
 }
 
+absl::StatusOr<std::vector<std::string>> ParseUrls(const std::string& dir, std::string_view file,
+                                                   absl::StatusOr<std::string> text) {
+  if (!text.ok())
+    return UnusableServiceDir(dir,
+                              fmt::format("its file `{}`: {}", file, base::Message(text.status())));
+  std::ranges::replace_if(
+      *text, [](char one) { return one == '\n' || one == '\r'; }, ',');
+  std::vector<std::string> urls;
+  for (const std::string_view item : base::SplitCommaList(*text)) {
+    if (item.contains('#')) {
+      return UnusableServiceDir(
+          dir, fmt::format("its file `{}` may have only URLs, so remove the comment", file));
+    }
+    if (!item.empty()) urls.emplace_back(item);
+  }
+  return urls;
+}
+
 }  // namespace
+
+absl::StatusOr<std::vector<std::string>> ReadOptionalUrls(const std::string& dir,
+                                                          std::string_view file) {
+  const absl::StatusOr<std::string> text = ReadServiceFile(dir, file);
+  return ParseUrls(dir, file, absl::IsNotFound(text.status()) ? "" : text);
+}
 
 absl::Status UseServiceLogin(const std::string& dir, ClientOptions* options) {
   const auto invalid = [&dir](std::string_view why) { return UnusableServiceDir(dir, why); };
   if (dir.empty()) return invalid("its name is empty");
   if (options->tls.given())
     return invalid("it has its own certificates, so remove the other TLS settings");
-  if (std::vector<std::string>& endpoints = options->endpoints; endpoints.empty()) {
-    absl::StatusOr<std::string> text = ReadServiceFile(dir, "endpoints");
-    if (!text.ok())
-      return invalid(fmt::format("its file `endpoints`: {}", base::Message(text.status())));
-    std::ranges::replace_if(
-        *text, [](char one) { return one == '\n' || one == '\r'; }, ',');
-    for (const std::string_view item : base::SplitCommaList(*text)) {
-      if (item.find('#') != std::string_view::npos) {
-        endpoints.clear();
-        return invalid("its file `endpoints` may have only URLs, so remove the comment");
-      }
-      if (!item.empty()) endpoints.emplace_back(item);
-    }
-    if (endpoints.empty()) return invalid("its file `endpoints` is empty");
+  if (options->endpoints.empty()) {
+    const auto endpoints = ParseUrls(dir, "endpoints", ReadServiceFile(dir, "endpoints"));
+    if (!endpoints.ok()) return endpoints.status();
+    if (endpoints->empty()) return invalid("its file `endpoints` is empty");
+    const auto site_agents = ReadOptionalUrls(dir, kSiteAgentsFile);
+    if (!site_agents.ok()) return site_agents.status();
+    options->endpoints = *endpoints;
+    if (options->site_agents.empty()) options->site_agents = *site_agents;
   }
   // Without it, every Python service would have the name python3.
   if (options->name.empty()) options->name = base::Trim(ReadServiceFile(dir, "name").value_or(""));

@@ -13,7 +13,17 @@
 
 namespace holdfast::internal {
 
-// Sets the certificates of `options` from `dir`, and its endpoints and name unless it has some.
+// The file that lists the site agents of a service, and the one that makes a service a site agent.
+// Each has one URL in each line. The second has those at which the service itself is reached.
+inline constexpr char kSiteAgentsFile[] = "site_agents";
+inline constexpr char kSiteUrlsFile[] = "site_urls";
+
+// Returns the URLs in such a file of `dir`. A missing file has none.
+absl::StatusOr<std::vector<std::string>> ReadOptionalUrls(const std::string& dir,
+                                                          std::string_view file);
+
+// Sets the certificates of `options` from `dir`, and its endpoints and name unless it has some. The
+// site agents come with the endpoints, because other endpoints may be those of a local agent.
 absl::Status UseServiceLogin(const std::string& dir, ClientOptions* options);
 
 // The file `prefixes`, which says what the service mirrors. Each line is `read PREFIX` or

@@ -67,7 +67,7 @@ void MirrorSet::OnReportUnknown(uint64_t connection) {
 }
 
 bool MirrorSet::OnTurnedAway(Feed* feed, AuthWord word, const LoadEnd& end) {
-  if (word == AuthWord::kNone) return false;
+  if (word == AuthWord::kNone || site_.agent.has_value()) return false;
   // Auth was enabled in the meantime, and the member treated this client as anonymous or as the
   // user of its certificate.
   const bool mistaken =

@@ -29,6 +29,7 @@ constexpr absl::Duration kFarewellWaitMax = absl::Seconds(1);
 }  // namespace
 
 void MirrorSet::NoteRollouts(Feed& feed, int64_t announced) {
+  if (options_.hosting.is_site_agent) return feed.mirror->tap()->OnRollouts(announced);
   if (announced == 0) feed.mirror->ForgetCrashedRollouts();
   if (std::exchange(feed.rollouts, announced) == announced) return;
   if (MirrorTap* const tap = feed.mirror->tap()) tap->OnRollouts(announced);

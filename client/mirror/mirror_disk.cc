@@ -17,7 +17,8 @@ void MirrorImpl::AttachDisk(DiskKeeper* keeper) {
     const auto self = weak.lock();
     if (self == nullptr) return;
     if (!file.ok()) return self->TellDiskProblem(file.status());
-    self->Step([&] { self->core_.OnOwnOverride(*std::move(file)); });
+    Override usable = self->UsableOverride(*std::move(file));
+    self->Step([&] { self->core_.OnOwnOverride(std::move(usable)); });
   };
   const auto problem = [weak = weak_from_this()](const absl::Status& status) {
     if (const auto self = weak.lock()) self->TellDiskProblem(status);
@@ -27,6 +28,13 @@ void MirrorImpl::AttachDisk(DiskKeeper* keeper) {
   };
   keeper_ = keeper;
   slot_ = keeper->Add(files_.get(), {written, override_changed, problem, needs_repair});
+}
+
+Override MirrorImpl::UsableOverride(Override file) {
+  if (!file.present || !core_.is_neutral()) return file;
+  TellDiskProblem(absl::FailedPreconditionError(
+      "a site agent ignores its override: clear it, and write it on the machines that need it"));
+  return {};
 }
 
 void MirrorImpl::TellDiskProblem(const absl::Status& status) {

@@ -45,13 +45,18 @@ void MirrorSet::SuspendConnection() {
   suspended.wait();
 }
 
-void MirrorSet::ResumeConnection(EndpointAdvice* monitor) {
-  scheduler_->Post([this, monitor] {
+void MirrorSet::ResumeConnection(EndpointAdvice* monitor, SiteMonitor* site_monitor) {
+  scheduler_->Post([this, monitor, site_monitor] {
     options_.monitor = monitor;
+    options_.site_monitor = site_monitor;
     is_suspended_ = false;
     resumed_at_ = scheduler_->Now();
     // Frequent forks must not keep the mirrors waiting for a member that is silent.
-    if (!has_response_.exchange(false)) {
+    const bool had_response = has_response_.exchange(false);
+    if (!had_response && site_.agent.has_value()) {
+      site_route_.OnAgentFailed(*site_.agent, resumed_at_);
+    } else if (!had_response) {
+      site_route_.OnMemberEnded(endpoint_list_.count());
       do {
         endpoint_ = (endpoint_ + 1) % endpoints_.size();
       } while (endpoints_[endpoint_].is_vacant());

@@ -29,7 +29,8 @@ MirrorImpl::MirrorImpl(Options options)
              .keeps_deletions = options_.tap != nullptr && options_.tap->KeepsDeletions(),
              .logs_deletions = options_.tap != nullptr && options_.tap->LogsDeletions(),
              .repeats_validation = options_.tap != nullptr && options_.tap->RepeatsValidation(),
-             .keeps_files = options_.tap != nullptr && options_.tap->KeepsFiles()}),
+             .keeps_files = options_.tap != nullptr && options_.tap->KeepsFiles(),
+             .is_neutral = options_.tap != nullptr && options_.tap->IsNeutral()}),
       callbacks_(&options_.policy, options_.scheduler),
       published_(store_.head()) {
   ConsultWallClock();

@@ -149,6 +149,9 @@ class MirrorImpl : public MirrorReader, public std::enable_shared_from_this<Mirr
     if (!std::exchange(refuses_store_, refuses) && refuses) has_news_ = true;
   }
   bool refuses_store() const { return refuses_store_; }
+  // Why the client's site agents have not fed this mirror for a while, or an empty string.
+  void SetSiteProblem(std::string_view problem) { site_problem_ = problem; }
+  const std::string& site_problem() const { return site_problem_; }
 
   // No rollout is in progress, so nobody needs to hear of crashes during earlier ones.
   void ForgetCrashedRollouts() { RemoveDeadTrials(std::exchange(rollout_records_, {})); }
@@ -248,6 +251,8 @@ class MirrorImpl : public MirrorReader, public std::enable_shared_from_this<Mirr
 
   // The start: mirror_start.cc.
   void ReadOverrides();
+  // Returns `file`, unless this mirror takes no override. It then reports that.
+  Override UsableOverride(Override file);
   void TakeInheritedUpdate();
   absl::Status TryCopy(Loaded& copy, Version* bare);
   absl::Status ValidateHead(const MirrorSnapshot& before) const;
@@ -273,6 +278,7 @@ class MirrorImpl : public MirrorReader, public std::enable_shared_from_this<Mirr
   bool is_stepping_ = false;
   bool has_news_ = false;
   bool refuses_store_ = false;
+  std::string site_problem_;
 
   std::unique_ptr<LastGood> files_;  // Null if there is no disk cache.
   std::string cache_dir_;

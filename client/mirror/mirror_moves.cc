@@ -4,6 +4,7 @@
 #include <utility>
 #include <vector>
 
+#include "client/call/site_monitor.h"
 #include "client/mirror/cache_endpoints.h"
 #include "client/mirror/mirror_set.h"
 
@@ -11,12 +12,14 @@ namespace holdfast::internal {
 
 void MirrorSet::Begin() {
   if (options_.first_endpoint == nullptr) return FirstAttempt();
+  // A site agent need not wait for the choice of a member, whose names may be slow to resolve.
+  if (options_.site_monitor != nullptr) BeginWithSiteAgent();
   options_.first_endpoint([scheduler = scheduler_, weak = weak_from_this()](size_t endpoint) {
     scheduler->Post([weak, endpoint] {
       const auto self = weak.lock();
       if (self == nullptr || self->closed_) return;
-      self->endpoint_ = endpoint;
-      self->FirstAttempt();
+      if (self->connection_ == 0 || self->site_.agent.has_value()) self->endpoint_ = endpoint;
+      if (self->options_.site_monitor == nullptr) self->FirstAttempt();
     });
   });
 }
@@ -38,7 +41,8 @@ void MirrorSet::TakeLearnedEndpoints() {
 }
 
 void MirrorSet::LeaveIfForgotten() {
-  if (uplink_ != nullptr && endpoints_[endpoint_].name != connected_to_.name)
+  if (uplink_ != nullptr && !site_.agent.has_value() &&
+      endpoints_[endpoint_].name != connected_to_.name)
     Break(absl::UnavailableError("no member advertises this endpoint"), /*by_choice=*/true);
 }
 
@@ -56,13 +60,15 @@ void MirrorSet::NoteHeard() {
   asked_at_.reset();
   if (std::ranges::count(feeds_, Feed::Phase::kLoading, &Feed::phase) == 0)
     overdue_timer_ = nullptr;
+  if (site_.agent.has_value()) return options_.site_monitor->probes().OnResponse(*site_.agent);
   if (options_.monitor != nullptr) options_.monitor->OnResponse(endpoint_);
 }
 
 void MirrorSet::NoteAsked() {
   if (options_.monitor == nullptr) return;
   if (!asked_at_.has_value()) asked_at_ = scheduler_->Now();
-  if (overdue_timer_ != nullptr) return;
+  // A busy site agent would only get busier if all its clients opened connections to probe it.
+  if (overdue_timer_ != nullptr || site_.agent.has_value()) return;
   overdue_timer_ = scheduler_->AtUnlessDropped(scheduler_->Now() + EndpointAdvice::kReportEvery,
                                                [weak = weak_from_this()] {
                                                  if (const auto self = weak.lock())
@@ -73,7 +79,8 @@ void MirrorSet::NoteAsked() {
 void MirrorSet::WatchOverdue() {
   overdue_timer_ = nullptr;
   const auto loading = [](const Feed& feed) { return feed.phase == Feed::Phase::kLoading; };
-  if (uplink_ == nullptr || (!asked_at_.has_value() && std::ranges::none_of(feeds_, loading))) {
+  if (uplink_ == nullptr || site_.agent.has_value() ||
+      (!asked_at_.has_value() && std::ranges::none_of(feeds_, loading))) {
     return;
   }
   EndpointAdvice& monitor = *options_.monitor;

@@ -184,6 +184,10 @@ void MirrorSet::Close() {
     self->closed_ = true;
     self->termination_delay_.reset();
     self->uplink_.reset();
+    {
+      const std::lock_guard lock(self->told_mutex_);
+      self->feeder_ = {};
+    }
     for (Feed& feed : self->feeds_) feed.mirror->Close();
     done->Notify();
   });

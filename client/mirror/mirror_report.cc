@@ -56,6 +56,7 @@ class LostCaches {
 
 void FillOutage(const Policy& policy, absl::Duration age, v1::PrefixReport::Outage* outage) {
   outage->set_memory_only(policy.memory_only());
+  outage->set_has_defaults(!policy.defaults().empty());
   if (policy.max_age() == absl::InfiniteDuration()) return;
   outage->set_max_age_ms(absl::ToInt64Milliseconds(policy.max_age()));
   outage->set_fails_open(policy.rule() == Policy::Rule::kFailOpen);
@@ -164,6 +165,8 @@ void MirrorSet::Report() {
   report.set_name(options_.name);
   report.set_version(base::Version());
   if (options_.hosting.callers != nullptr) report.set_callers(options_.hosting.callers());
+  report.set_is_site_agent(options_.hosting.is_site_agent);
+  if (options_.site_monitor != nullptr) *report.mutable_site() = site_.reported;
   for (const auto& [prefix, mirror] : by_prefix_) {
     if (mirror == nullptr) report.add_never_stale(prefix);
   }

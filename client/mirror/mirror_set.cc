@@ -8,8 +8,10 @@
 #include "base/strings.h"
 #include "base/user_text.h"
 #include "client/call/handshake_errors.h"
+#include "client/call/site_monitor.h"
 #include "client/common/claim.h"
 #include "holdfast/types.h"
+#include "protocol/site_agents.h"
 #include "protocol/store_family.h"
 
 namespace holdfast::internal {
@@ -125,22 +127,37 @@ void MirrorSet::Attempt() {
   TakeLearnedEndpoints();
   // The monitor may name an index just before the list has it.
   if (endpoint_ >= endpoints_.size() || endpoints_[endpoint_].is_vacant()) endpoint_ = 0;
-  connected_to_ = endpoints_[endpoint_];
-  {
-    std::lock_guard lock(told_mutex_);
-    told_endpoint_ = connected_to_.name;
-  }
+  site_.agent = ChooseSiteAgent();
+  connected_to_ = site_.agent.has_value() ? options_.site_monitor->agents()[*site_.agent]
+                                          : endpoints_[endpoint_];
   connected_at_ = scheduler_->Now();
   silent_since_ = connected_at_;
   etcd_ = false;
   asked_at_.reset();
   if (options_.monitor != nullptr) address_version_ = options_.monitor->AddressVersion(endpoint_);
   uplink_ = uplinks_->Connect(connected_to_, connection_, weak_from_this());
+  {
+    std::lock_guard lock(told_mutex_);
+    told_endpoint_ = connected_to_.name;
+    feeder_.channel = uplink_->channel();
+    feeder_.is_site_agent = site_.agent.has_value();
+  }
   uplink_->UseClientId(client_id_);
   uplink_->UseOwnStore(stores_.OwnHeader());
   pass_ = TakePass();
   for (Feed& feed : feeds_) feed.heard = connected_at_;
   LoadNext();
+}
+
+void MirrorSet::AttemptAfter(absl::Duration pause) {
+  scheduler_->After(pause, [weak = weak_from_this(), connection = connection_] {
+    const auto self = weak.lock();
+    if (self != nullptr && self->connection_ == connection) self->Attempt();
+  });
+}
+
+absl::Status MirrorSet::CheckStore(const protocol::StoreId& store) const {
+  return site_.agent.has_value() ? stores_.CheckFromSiteAgent(store) : stores_.Check(store);
 }
 
 ReconnectSchedule::EndReason MirrorSet::HowItEnded(const absl::Status& why,
@@ -185,13 +202,15 @@ void MirrorSet::Disconnect(const absl::Status& why) {
   {
     std::lock_guard lock(told_mutex_);
     told_why_ = why;
+    feeder_.channel = nullptr;
   }
   pass_untried_ = logging_in_ = false;
   next_check_in_ = -absl::InfiniteDuration();
   for (Feed& feed : feeds_) {
     feed.Idle();
     // That was this member's word: the next one is asked at once.
-    if (feed.turned_away_on == connection_) feed.load_after = -absl::InfiniteDuration();
+    if (feed.turned_away_on == connection_ || !std::exchange(feed.site_refusal, {}).ok())
+      feed.load_after = -absl::InfiniteDuration();
   }
   UpdateLinks(scheduler_->Now(), why);
   ScheduleTick(feeds_);
@@ -199,6 +218,8 @@ void MirrorSet::Disconnect(const absl::Status& why) {
 
 void MirrorSet::Break(const absl::Status& why, bool by_choice) {
   if (uplink_ == nullptr) return;
+  if (site_.agent.has_value()) return BreakFromSiteAgent(*site_.agent, why);
+  site_route_.OnMemberEnded(endpoint_list_.count());
   const absl::Duration now = scheduler_->Now();
   const ReconnectSchedule::EndReason how =
       by_choice ? ReconnectSchedule::EndReason::kLeft : HowItEnded(why, now);
@@ -230,11 +251,7 @@ void MirrorSet::Break(const absl::Status& why, bool by_choice) {
     if (!is_first_round || now - opened_at_ >= kLoadSilenceMax)
       feed.mirror->NoteClusterUnavailable();
   }
-  scheduler_->After(is_first_round && is_opening_ ? absl::ZeroDuration() : next.wait,
-                    [weak = weak_from_this(), connection = connection_] {
-                      const auto self = weak.lock();
-                      if (self != nullptr && self->connection_ == connection) self->Attempt();
-                    });
+  AttemptAfter(is_first_round && is_opening_ ? absl::ZeroDuration() : next.wait);
 }
 
 void MirrorSet::Shun(const absl::Status& why) {
@@ -289,8 +306,10 @@ void MirrorSet::OnLoadPart(uint64_t connection, size_t index, v1::LoadResponse p
   if (part.has_head()) {
     feed.head = part.head();
     etcd_ = etcd_ || part.head().incarnation() == 0;
-    if (absl::Status newest = stores_.Admit(StoreOf(*feed.head), endpoint_); !newest.ok())
-      return Shun(newest);
+    const protocol::StoreId store = StoreOf(*feed.head);
+    const absl::Status newest = site_.agent.has_value() ? stores_.AdmitFromSiteAgent(store)
+                                                        : stores_.Admit(store, endpoint_);
+    if (!newest.ok()) return Shun(newest);
   }
   if (!feed.head.has_value())
     return Break(absl::InternalError("a full sync began without its header"));
@@ -315,12 +334,15 @@ void MirrorSet::OnLoadEnd(uint64_t connection, size_t index, const LoadEnd& end)
   const absl::Status& status = end.status;
   asked_at_.reset();
   if (status.ok()) {
+    feed.site_refusal = absl::OkStatus();
     OnPermitted(feed);
     FinishLoad(feed, end.age);
     return LoadNext();
   }
   feed.phase = Feed::Phase::kIdle;
   feed.records = {};
+  if (site_.agent.has_value() && !absl::IsResourceExhausted(status) && !absl::IsAborted(status))
+    return OnRefusedBySiteAgent(feed, status);
   if (base::Message(status).starts_with(protocol::kOtherStoreText)) {
     if (!stores_.OnError(endpoint_, base::Message(status)))
       return Shun(absl::FailedPreconditionError(status.message()));
@@ -357,7 +379,7 @@ void MirrorSet::FinishLoad(Feed& feed, std::optional<absl::Duration> age) {
     return Break(absl::InternalError("a full sync ended before its last part"));
   }
   v1::LoadHead head = *std::exchange(feed.head, std::nullopt);
-  if (absl::Status newest = stores_.Check(StoreOf(head)); !newest.ok()) return Shun(newest);
+  if (absl::Status newest = CheckStore(StoreOf(head)); !newest.ok()) return Shun(newest);
   RecordEndpointsOfCache(feed, head.incarnation());
   RecordBatch records = std::exchange(feed.records, {});
   const MirrorImpl::Position position = feed.mirror->position();
@@ -508,7 +530,7 @@ void MirrorSet::OnWatch(uint64_t connection, WatchResponse response) {
   Feed& feed = feeds_[static_cast<size_t>(id) - 1];
   if (feed.phase != Feed::Phase::kWatching) return;
   // A call of this client may have seen a newer store since the load.
-  if (absl::Status newest = stores_.Check(feed.mirror->store()); !newest.ok()) return Shun(newest);
+  if (absl::Status newest = CheckStore(feed.mirror->store()); !newest.ok()) return Shun(newest);
   if (response.canceled()) {
     if (response.compact_revision() == 0) {
       return Break(absl::UnavailableError(base::ToAbsl(fmt::format(
@@ -654,8 +676,16 @@ void MirrorSet::OnBookmark(Feed& feed, const etcdserverpb::WatchBookmark& bookma
   UpdateLink(feed, now, absl::OkStatus());
   const absl::Duration age =
       claim.extra + base::Elapsed(sent, options_.clock->Sample(), options_.max_clock_slow);
-  ConsiderLeaving(feed, now, age > options_.timing.leave_when_older);
-  if (feed.is_starting && feed.live) ContinueStart(feed, claim.extra);
+  if (!site_.agent.has_value()) {
+    ConsiderLeaving(feed, now, age > options_.timing.leave_when_older);
+    if (feed.is_starting && feed.live) ContinueStart(feed, claim.extra);
+    return;
+  }
+  // A bookmark has no age while its watch is catching up, which is no reason to leave.
+  const bool is_old =
+      extension.is_stale() || (claim.proof != Proof::kUnknown && age > protocol::kSiteDataAgeMax);
+  if (feed.is_starting && !is_old) ContinueStart(feed, absl::ZeroDuration());
+  OnSiteBookmark(feed, extension, is_old);
 }
 
 // A member that was cut off from its leader goes on answering, ever older. Another one may be
@@ -669,7 +699,7 @@ void MirrorSet::ConsiderLeaving(Feed& feed, absl::Duration now, bool old) {
     return;
   }
   if (!feed.old_since.has_value()) feed.old_since = now;
-  if (now - *feed.old_since < options_.timing.jeopardy_after) return;
+  if (now - *feed.old_since < options_.timing.leave_after) return;
   Leave(now, "the member's data is getting older, so it may be cut off; trying another member");
 }
 
@@ -737,10 +767,13 @@ void MirrorSet::Tick() {
         }
       }
       LoadNext();
-      MoveIfNearer(now);
+      ReviewSiteAgent();
+      if (uplink_ != nullptr && !MoveToSiteAgent(now) && !site_.agent.has_value())
+        MoveIfNearer(now);
     }
   }
   UpdateLinks(now, why_broken_);
+  UpdateSiteState(now);
   UpdateLogs();
   ReportIfDue(now);
   CheckInIfDue();

@@ -6,7 +6,8 @@
 //
 // One endpoint at a time, whichever answers; a member that is cut off serves as well as any until
 // another one is fresher. Everything here runs on the scheduler's thread. While nothing can be
-// reached, nothing happens but one attempt every 2 s, whatever the reads do.
+// reached, nothing happens but one attempt every 2 s, whatever the reads do. A client with site
+// agents prefers them to the members (site_route.h).
 #pragma once
 
 #include <algorithm>
@@ -38,7 +39,9 @@
 #include "client/disk/termination.h"
 #include "client/mirror/denial_tracker.h"
 #include "client/mirror/mirror_impl.h"
+#include "client/mirror/mirror_timing.h"
 #include "client/mirror/reconnect_schedule.h"
+#include "client/mirror/site_route.h"
 #include "client/mirror/uplink.h"
 #include "client/reach/endpoint_advice.h"
 #include "client/reach/endpoint_list.h"
@@ -48,39 +51,7 @@
 
 namespace holdfast::internal {
 
-struct MirrorTiming {
-  absl::Duration mark_every = absl::Seconds(1);  // Freshness W1
-  // For somebody who waits for a revision: marks follow each other for so long, with pauses that
-  // double while the member is not that far.
-  absl::Duration hurry_for = absl::Seconds(1);
-  absl::Duration hurry_pause = absl::Microseconds(500);
-  absl::Duration jeopardy_after = absl::Seconds(3);
-  absl::Duration lost_after = absl::Seconds(10);
-  absl::Duration tick = absl::Milliseconds(250);
-  // After this long with nothing but timely bookmarks, the only ticks are those that send marks.
-  absl::Duration idle_after = absl::Seconds(5);
-  ReconnectSchedule::Timing turns = {};
-  absl::Duration load_retry_first = absl::Milliseconds(250);
-  absl::Duration load_retry_max = absl::Seconds(10);
-  absl::Duration healthy_after = absl::Seconds(60);
-  // A member whose data grows older than this is left for another one, if there is one.
-  absl::Duration leave_when_older = absl::Seconds(5);
-  absl::Duration leave_first = absl::Seconds(10);  // between two such moves; doubles
-  absl::Duration leave_max = absl::Seconds(60);
-  absl::Duration report_every = absl::Seconds(30);
-  // While a guard holds a set (Changes K1): after so long, and up to `ask_spread` and a tick more.
-  absl::Duration ask_every = absl::Seconds(1);
-  absl::Duration ask_spread = absl::Milliseconds(750);
-
-  // Returns when to send the next mark, which was planned for `planned`, after a member has had no
-  // fresh proof. Members that return from an outage accept connections before they have elected a
-  // leader, so a new watch asks again at twice the usual rate for a short time.
-  absl::Duration NextMarkWhileStale(absl::Duration watching_since, absl::Duration now,
-                                    absl::Duration planned) const {
-    return now - watching_since < turns.interval ? std::min(planned, now + mark_every / 2)
-                                                 : planned;
-  }
-};
+class SiteMonitor;
 
 class MirrorSet : public UplinkSink, public std::enable_shared_from_this<MirrorSet> {
  public:
@@ -107,6 +78,7 @@ class MirrorSet : public UplinkSink, public std::enable_shared_from_this<MirrorS
     std::function<void(const MirrorImpl&, std::string_view)> log = nullptr;
     // `endpoints` and the learned ones. It lives until Close. Null: none are learned.
     const EndpointList* endpoint_list = nullptr;
+    SiteMonitor* site_monitor = nullptr;  // As `logins`. Null if there are no site agents.
   };
 
   // `uplinks` and `scheduler` are shared with whoever wants to.
@@ -136,7 +108,7 @@ class MirrorSet : public UplinkSink, public std::enable_shared_from_this<MirrorS
 
   // These four take the mirrors through a fork (mirror_fork.cc). REQUIRES: as for WriteCopies.
   void SuspendConnection();
-  void ResumeConnection(EndpointAdvice* monitor);
+  void ResumeConnection(EndpointAdvice* monitor, SiteMonitor* site_monitor);
   // Returns once the mirrors' threads hold no lock that a child needs, and run no callback.
   void PauseThreads();
   void ResumeThreads() { pause_.reset(); }
@@ -151,6 +123,14 @@ class MirrorSet : public UplinkSink, public std::enable_shared_from_this<MirrorS
   bool NeverStaleIn(std::string_view key, std::string_view range_end) const;
   std::string Dump() const;
   std::string Metrics() const;
+  // The connection that feeds the mirrors, for a program that makes its own calls on it.
+  struct Feeder {
+    std::shared_ptr<grpc::Channel> channel;  // Null if there is none.
+    bool is_site_agent = false;
+    bool finds_no_leader = false;  // The site agent's data is old, and no member has a leader.
+    std::string site_problem;      // As in MirrorImpl.
+  };
+  Feeder feeder() const;
 
   // --- UplinkSink ---
   void OnLoadPart(uint64_t connection, size_t feed, v1::LoadResponse part) override;
@@ -219,9 +199,11 @@ class MirrorSet : public UplinkSink, public std::enable_shared_from_this<MirrorS
     bool in_check_in = false;  // The last check-in has named this mirror.
     bool is_starting = true;
     int64_t member_revision = 0;  // When the watch was created.
+    absl::Status site_refusal;    // Why the connected site agent does not serve this prefix.
 
     bool IsOnTrial() const { return mirror->trial_id() != 0; }
     bool TakesPart() const { return rollouts != 0 || IsOnTrial(); }
+    bool IsLackingAtSiteAgent() const { return !site_refusal.ok() || old_since.has_value(); }
     void Idle();  // nothing of it is under way any more
   };
 
@@ -243,6 +225,8 @@ class MirrorSet : public UplinkSink, public std::enable_shared_from_this<MirrorS
   void RepeatUntilTrue(const std::function<bool()>& step);
 
   void Attempt();
+  void AttemptAfter(absl::Duration pause);
+  absl::Status CheckStore(const protocol::StoreId& store) const;
   ReconnectSchedule::EndReason HowItEnded(const absl::Status& why, absl::Duration now) const;
   // `by_choice` says that the connection was working, so it is no reason to back off.
   void Break(const absl::Status& why, bool by_choice = false);
@@ -289,6 +273,21 @@ class MirrorSet : public UplinkSink, public std::enable_shared_from_this<MirrorS
   // Whether the mirrors leave this endpoint out, because it is silent.
   bool Avoids(size_t endpoint) const;
   void MoveIfNearer(absl::Duration now);
+
+  // --- site agents: mirror_site.cc ---
+  void BeginWithSiteAgent();
+  // Returns nullopt if the next attempt is to go to a member.
+  std::optional<size_t> ChooseSiteAgent() const;
+  void BreakFromSiteAgent(size_t agent, const absl::Status& why);
+  void OnRefusedBySiteAgent(Feed& feed, const absl::Status& why);
+  void OnSiteBookmark(Feed& feed, const v1::BookmarkExtension& extension, bool is_old);
+  // Leaves the site agent if it is silent, or if it does not suffice and there is a better source.
+  void ReviewSiteAgent();
+  void StayWithoutLeader(size_t agent);
+  void MoveToMember(size_t endpoint);
+  // Returns true if the mirrors have left a member for a site agent, or that for a nearer one.
+  bool MoveToSiteAgent(absl::Duration now);
+  void UpdateSiteState(absl::Duration now);
 
   // --- reports: mirror_report.cc ---
   static void NoteReportRequest(Feed& feed, const v1::BookmarkExtension& extension);
@@ -371,6 +370,16 @@ class MirrorSet : public UplinkSink, public std::enable_shared_from_this<MirrorS
   Endpoint connected_to_;  // Of the last attempt.
   absl::Duration connected_at_;
   ReconnectSchedule turns_;
+  SiteRoute site_route_{&rng_};
+  struct {
+    std::optional<size_t> agent;  // That of the last attempt, or nullopt if it went to a member.
+    std::string why;              // Why the last one did not suffice.
+    absl::Duration fed_at;        // When one last fed all mirrors.
+    std::vector<uint64_t> leaderless;  // These two are from its last bookmark.
+    int64_t callers = 0;
+    Scheduler::Ticket review_timer;
+    v1::ReportRequest::Site reported;
+  } site_;
   bool etcd_ = false;            // this server has no bookmarks
   absl::Duration silent_since_;  // etcd: the last message
   // The first request to which nothing has arrived since.
@@ -406,6 +415,7 @@ class MirrorSet : public UplinkSink, public std::enable_shared_from_this<MirrorS
   mutable std::mutex told_mutex_;
   std::string told_endpoint_;
   absl::Status told_why_;
+  Feeder feeder_;
 };
 
 }  // namespace holdfast::internal

@@ -154,7 +154,7 @@ void MirrorImpl::ReadOverrides() {
   TellDiskProblem(bytes.status());
   v1::LoadHead::Override of_agent;
   if (bytes.ok() && !of_agent.ParseFromString(*bytes)) of_agent.Clear();
-  core_.UseCache(own.value_or(std::nullopt).value_or(Override()), of_agent);
+  core_.UseCache(UsableOverride(own.value_or(std::nullopt).value_or(Override())), of_agent);
 }
 
 // A cache file is validated as it would be served, so an override can correct it. If only the

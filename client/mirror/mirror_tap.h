@@ -37,6 +37,9 @@ class MirrorTap {
   // Returns true if a restart must not forget a deletion, even behind a rejected update. The mirror
   // then logs its changes and MirrorReader::EnforcedKeys. It is called once.
   virtual bool LogsDeletions() const { return false; }
+  // Returns true if the mirror passes the store's data on as it is, for readers that have their own
+  // policies. It then has no guard against a replaced store, and no override. It is called once.
+  virtual bool IsNeutral() const { return false; }
   // Returns true if a validator may give a different result later. A rejected update is then
   // validated again after a growing pause. It is called once.
   virtual bool RepeatsValidation() const { return false; }
@@ -71,6 +74,8 @@ struct MirrorHosting {
   // Returns the number of callers, for `holdfastctl clients`. It runs on the scheduler's thread.
   // Null if this process serves no other programs.
   std::function<uint32_t()> callers = nullptr;
+  // A site agent keeps its data fresher than other clients, and takes no part in rollouts.
+  bool is_site_agent = false;
 };
 
 }  // namespace holdfast::internal

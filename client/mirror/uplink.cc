@@ -453,6 +453,8 @@ class GrpcUplink : public Uplink {
     return stubs_->answered || channel_->GetState(/*try_to_connect=*/false) == GRPC_CHANNEL_READY;
   }
 
+  std::shared_ptr<grpc::Channel> channel() const override { return channel_; }
+
   void Report(const v1::ReportRequest& request, std::function<void()> done) override {
     const auto start = [](Stubs& stubs, auto&&... call) { stubs.mirror.async()->Report(call...); };
     Ask<v1::ReportResponse>(start, request, kUnaryDeadline,

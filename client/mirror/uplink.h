@@ -22,6 +22,10 @@
 #include "holdfast/client.pb.h"
 #include "holdfast/rollouts.pb.h"
 
+namespace grpc {
+class Channel;
+}  // namespace grpc
+
 namespace holdfast::internal {
 
 // Hears what the connection brings, on the scheduler's thread, in order per load and per stream.
@@ -65,6 +69,8 @@ class Uplink {
   virtual void Watch(const etcdserverpb::WatchRequest& request) = 0;
   // Whether the endpoint has said anything; an error is an answer too.
   virtual bool answered() const = 0;
+  // For further calls on this connection. Null if it is not one of gRPC.
+  virtual std::shared_ptr<grpc::Channel> channel() const { return nullptr; }
   // Best effort. `done` may be null, and runs as for CheckIn.
   virtual void Report(const v1::ReportRequest& request, std::function<void()> done) = 0;
   // `done` runs once, on the scheduler's thread, even after this is destroyed.

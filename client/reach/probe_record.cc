@@ -1,6 +1,7 @@
 #include "client/reach/probe_record.h"
 
 #include <algorithm>
+#include <utility>
 
 namespace holdfast::internal {
 namespace {
@@ -48,6 +49,18 @@ void ProbeRecord::SetLearned(size_t endpoint, bool is_present, absl::Duration no
   entry.is_vacant = !is_present;
   entry.is_spare = true;
   entry.since = entry.due = entry.measure_at = now;
+}
+
+void ProbeRecord::SetMeasureInterval(absl::Duration interval, absl::Duration now) {
+  if (interval < std::exchange(measure_interval_, interval)) MeasureSoon(now);
+}
+
+void ProbeRecord::MeasureSoon(absl::Duration now) {
+  const absl::Duration at = now + kMeasureEvery * (static_cast<double>(rng_.Below(1000)) / 1000);
+  for (Entry& entry : entries_) {
+    entry.measure_at = std::min(entry.measure_at, at);
+    entry.due = std::min(entry.due, at);
+  }
 }
 
 bool ProbeRecord::HasFailed(const Entry& entry) {
@@ -203,7 +216,7 @@ void ProbeRecord::OnResponse(Entry& entry, absl::Duration round_trip, absl::Dura
       entry.round_trip = entry.quickest;
       entry.samples = 0;
       entry.quickest = absl::InfiniteDuration();
-      entry.measure_at = now + kMeasureEvery * (static_cast<double>(80 + rng_.Below(21)) / 100);
+      entry.measure_at = now + measure_interval_ * (static_cast<double>(80 + rng_.Below(21)) / 100);
     }
   }
   entry.due = entry.measure_at;

@@ -54,6 +54,13 @@ class ProbeRecord {
   // Adds, replaces or removes the learned endpoint with this index. It forgets a probe in flight.
   void SetLearned(size_t endpoint, bool is_present, absl::Duration now);
 
+  // Replaces kMeasureEvery for the endpoints that respond.
+  void SetMeasureInterval(absl::Duration interval, absl::Duration now);
+  // Has every endpoint measured again within kMeasureEvery.
+  void MeasureSoon(absl::Duration now);
+  // Reports that the connection of the probes has been closed between two of them.
+  void OnClosed(size_t endpoint) { entries_[endpoint].connected = false; }
+
   // Reports that a request has been waiting for the endpoint since `since`.
   void OnRequestWaiting(size_t endpoint, absl::Duration since, absl::Duration now);
   // Reports that a connection to the endpoint has failed. One that counts as responding is probed.
@@ -134,6 +141,7 @@ class ProbeRecord {
   base::Rng& rng_;
   const size_t configured_;
   absl::Duration opened_;
+  absl::Duration measure_interval_ = kMeasureEvery;
   std::vector<Entry> entries_;
   std::optional<FirstResponse> first_response_;  // Of a configured endpoint.
 };

@@ -189,6 +189,28 @@ absl::Status SeenStores::Admit(const protocol::StoreId& store, size_t endpoint) 
   return absl::OkStatus();
 }
 
+absl::Status SeenStores::CheckFromSiteAgentLocked(const protocol::StoreId& store) const {
+  if (!protocol::AreUnrelated(store.incarnation, own_)) return CheckLocked(store);
+  return absl::FailedPreconditionError(
+      fmt::format("the site agent has the data of another cluster (its incarnation is {:x}, and "
+                  "this client's is {:x})",
+                  store.incarnation, own_));
+}
+
+absl::Status SeenStores::CheckFromSiteAgent(const protocol::StoreId& store) const {
+  const std::lock_guard lock(mutex_);
+  return CheckFromSiteAgentLocked(store);
+}
+
+absl::Status SeenStores::AdmitFromSiteAgent(const protocol::StoreId& store) {
+  const std::lock_guard lock(mutex_);
+  const protocol::StoreId corrected = CorrectForFastClocks(store);
+  if (absl::Status status = CheckFromSiteAgentLocked(corrected); !status.ok()) return status;
+  if (own_ == 0) own_ = store.incarnation;
+  if (Add(corrected)) Save();
+  return absl::OkStatus();
+}
+
 void SeenStores::AddFromFile(const protocol::StoreId& store) {
   const std::lock_guard lock(mutex_);
   // Without its time, the store would be ordered by its generation number. That order is not

@@ -58,6 +58,10 @@ class SeenStores {
   absl::Status Check(const protocol::StoreId& store) const;
   // Like Check, but also records the store as seen, unless its cluster id is missing.
   absl::Status Admit(const protocol::StoreId& store, size_t endpoint = 0);
+  // These are Check and Admit for the word of a site agent, which is no vote. It makes a store the
+  // client's own only if that has none (Site S10).
+  absl::Status CheckFromSiteAgent(const protocol::StoreId& store) const;
+  absl::Status AdmitFromSiteAgent(const protocol::StoreId& store);
   // Takes the message of any failed call, which may say that another store is at `endpoint`.
   // Returns true if the client accepts that store by now, so that the call should be repeated.
   bool OnError(size_t endpoint, std::string_view message);
@@ -112,6 +116,7 @@ class SeenStores {
   absl::Status CheckLocked(const protocol::StoreId& store) const;
   bool Add(const protocol::StoreId& store);
   absl::Status CheckOwnLocked(uint64_t incarnation) const;
+  absl::Status CheckFromSiteAgentLocked(const protocol::StoreId& store) const;
   void CountVote(size_t endpoint, uint64_t incarnation);
   // A client with a single endpoint accepts whatever store is there.
   bool HasChoice() const { return configured_ + learned_.size() > 1; }

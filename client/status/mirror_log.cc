@@ -62,6 +62,9 @@ void MirrorLog::Update(const MirrorImpl& mirror, bool has_observer, std::string_
   report(mirror.disk_notice(), "reports from its disk cache", mirror.disk_notice(), "");
   report(status.denied.ok() ? "" : "denied", "is denied access", base::Message(status.denied),
          "has access again");
+  report(mirror.site_problem().empty() ? "" : "site",
+         "is not fed by a site agent, so a new machine may need the cluster", mirror.site_problem(),
+         "is fed by a site agent again");
   const MissingLiveKey missing =
       status.fresh.source() == Source::kDefault ? MissingLiveKey() : mirror.missing_live_key();
   report(missing.key, DescribeMissingKey(missing.outcome), missing.key,

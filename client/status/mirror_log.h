@@ -33,7 +33,7 @@ class MirrorLog {
     absl::Duration next_at = -absl::InfiniteDuration();
   };
 
-  std::array<Topic, 6> topics_;
+  std::array<Topic, 7> topics_;
   absl::Duration fresh_at_ = -absl::InfiniteDuration();
 };
 

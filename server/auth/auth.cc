@@ -13,8 +13,10 @@ Auth::Auth(AuthHost host, const Options& options)
       pool_(host_.runtime, {.cost = options.bcrypt_cost}),
       handler_(&host_, &pool_, options.password_min_length),
       revocations_(&host_, options.tls),
+      readers_(&host_, options.tls.clients),
       auth_service_(NewAuthService(&handler_, &logins_)),
-      access_service_(NewAccessService(&handler_, identities_.ended_tokens(), &revocations_)),
+      access_service_(
+          NewAccessService(&handler_, identities_.ended_tokens(), &revocations_, &readers_)),
       deny_file_(options.data_dir),
       maintenance_(&host_, &blocking_calls_, options.root_hash),
       recovery_(&host_, &blocking_calls_, options.data_dir) {
@@ -37,7 +39,10 @@ void Auth::RunBackgroundTasks() {
 }
 
 void Auth::ReloadDenyFile() {
-  if (auto names = deny_file_.ReadIfChanged(*host_.machine->auth())) {
+  const auto may_be_user = [tables = host_.machine->auth()](std::string_view name) {
+    return !tables->enabled() || tables->FindUser(name) != nullptr;
+  };
+  if (auto names = deny_file_.ReadIfChanged(may_be_user)) {
     host_.Audit("deny-users-changed", {});
     host_.admission->SetDeniedUsers(*std::move(names));
   }

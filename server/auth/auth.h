@@ -10,12 +10,13 @@
 #include <vector>
 
 #include "base/timer.h"
+#include "protocol/deny_file.h"
 #include "server/auth/auth_handler.h"
 #include "server/auth/auth_interceptor.h"
 #include "server/auth/auth_maintenance.h"
 #include "server/auth/certificate_revocations.h"
-#include "server/auth/deny_file.h"
 #include "server/auth/logins.h"
+#include "server/auth/reader_listing.h"
 #include "server/auth/root_recovery.h"
 #include "server/rpc/component.h"
 
@@ -73,9 +74,10 @@ class Auth : public Component {
   Logins logins_{&host_, &identities_, &pool_};
   AuthHandler handler_;
   CertificateRevocations revocations_;
+  ReaderListing readers_;
   const std::unique_ptr<RpcService> auth_service_;
   const std::unique_ptr<RpcService> access_service_;
-  DenyFile deny_file_;
+  protocol::DenyFile deny_file_;
   std::atomic<bool> deny_file_failing_ = false;
   BlockingCalls blocking_calls_{&host_};
   AuthMaintenance maintenance_;

@@ -84,12 +84,14 @@ AuthHandler::Reactor* AuthHandler::Query(CallContext* context, QueryKind query_k
   absl::Status admitted = host_.admission->Admit(*context, Admission::Call::kAdmin);
   admitted.Update(read_options.status());
   if (!admitted.ok()) return FinishWith(context, ToGrpc(admitted));
-  const bool linearizable = !read_options->max_age.has_value() && query_kind != QueryKind::kLocal;
+  const bool is_local = query_kind == QueryKind::kLocal || query_kind == QueryKind::kLocalListing;
+  const bool linearizable = !read_options->max_age.has_value() && !is_local;
   if (read_options->max_age == kAnyAge) read_options->max_age.reset();
 
   const Call call = {context, context->DefaultReactor(), header};
   auto run_query = [this, call, query_kind, read_options = *read_options, fill = std::move(fill)] {
-    if (query_kind != QueryKind::kListing) return RunQuery(call, read_options, fill);
+    if (query_kind == QueryKind::kShort || query_kind == QueryKind::kLocal)
+      return RunQuery(call, read_options, fill);
     const absl::Status posted = listings_.Post([=, this] { RunQuery(call, read_options, fill); });
     if (!posted.ok()) FinishCall(call, posted);
   };

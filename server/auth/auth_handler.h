@@ -26,7 +26,7 @@ class AuthHandler {
  public:
   using Reactor = UnaryReactor;
   using Header = etcdserverpb::ResponseHeader;
-  // Beyond this many waiting queries of kind kListing, another fails with ErrTooManyRequests.
+  // Beyond this many waiting listings, another fails with ErrTooManyRequests.
   static constexpr size_t kListingsWaitingMax = 1024;
 
   // `host` and `pool` must outlive this object. `password_min_length` is in characters.
@@ -44,12 +44,12 @@ class AuthHandler {
                               const std::string& hash, Header* header);
 
   // Serves a query: calls `fill` to build the response, and finishes the call with its status. The
-  // query is linearizable, unless its kind is kLocal or the call has the holdfast-max-age-ms
+  // query is linearizable, unless its kind is local or the call has the holdfast-max-age-ms
   // metadata, which limits how stale the data may be. In those cases it reads this member's local
   // data. `fill` must authorize the caller again, against the same tables that it reads (Auth P4).
   using Fill = std::function<absl::Status(const CallerPermissions&)>;
   // kShort and kLocal run `fill` directly. A listing can be large, so it runs on a worker thread.
-  enum class QueryKind { kShort, kListing, kLocal };
+  enum class QueryKind { kShort, kListing, kLocal, kLocalListing };
   Reactor* Query(CallContext* context, QueryKind query_kind, Header* header, Fill fill);
 
   // Stops the worker thread. Later listings fail with ErrStopped.

@@ -242,12 +242,14 @@ class AuthService final : public RpcService {
 class AccessService final : public RpcService {
  public:
   AccessService(AuthHandler* handler, EndedTokens* ended_tokens,
-                CertificateRevocations* revocations)
+                CertificateRevocations* revocations, ReaderListing* readers)
       : RpcService("holdfast.v1.Access"),
         handler_(handler),
         ended_tokens_(ended_tokens),
-        revocations_(revocations) {
+        revocations_(revocations),
+        readers_(readers) {
     Serve("WhoAmI", &AccessService::WhoAmI);
+    Serve("Readers", &AccessService::Readers);
     Serve("SetLimit", &AccessService::SetLimit);
     Serve("Limits", &AccessService::Limits);
     Serve("EndTokens", &AccessService::EndTokens);
@@ -277,6 +279,14 @@ class AccessService final : public RpcService {
       return permissions.CheckUser();
     };
     return handler_->Query(context, QueryKind::kLocal, out->mutable_header(), fill);
+  }
+
+  // All listings run on one thread, as ReaderListing requires.
+  Reactor* Readers(CallContext* context, const v1::ReadersRequest* in, v1::ReadersResponse* out) {
+    const auto fill = [this, in, out](const CallerPermissions& permissions) {
+      return readers_->Fill(permissions, *in, out);
+    };
+    return handler_->Query(context, QueryKind::kLocalListing, out->mutable_header(), fill);
   }
 
   Reactor* SetLimit(CallContext* context, const v1::SetLimitRequest* in,
@@ -354,6 +364,7 @@ class AccessService final : public RpcService {
   AuthHandler* const handler_;
   EndedTokens* const ended_tokens_;
   CertificateRevocations* const revocations_;
+  ReaderListing* const readers_;
 };
 
 }  // namespace
@@ -363,8 +374,9 @@ std::unique_ptr<RpcService> NewAuthService(AuthHandler* handler, Logins* logins)
 }
 
 std::unique_ptr<RpcService> NewAccessService(AuthHandler* handler, EndedTokens* ended_tokens,
-                                             CertificateRevocations* revocations) {
-  return std::make_unique<AccessService>(handler, ended_tokens, revocations);
+                                             CertificateRevocations* revocations,
+                                             ReaderListing* readers) {
+  return std::make_unique<AccessService>(handler, ended_tokens, revocations, readers);
 }
 
 }  // namespace holdfast::server

@@ -9,6 +9,7 @@
 #include "server/auth/certificate_revocations.h"
 #include "server/auth/ended_tokens.h"
 #include "server/auth/logins.h"
+#include "server/auth/reader_listing.h"
 #include "wire/grpc/service.h"
 
 namespace holdfast::server {
@@ -18,6 +19,7 @@ std::unique_ptr<RpcService> NewAuthService(AuthHandler* handler, Logins* logins)
 // The Access service tells callers who they are, limits how stale a member's copy of permissions
 // may be, revokes tokens, and rotates the token signing key.
 std::unique_ptr<RpcService> NewAccessService(AuthHandler* handler, EndedTokens* ended_tokens,
-                                             CertificateRevocations* revocations);
+                                             CertificateRevocations* revocations,
+                                             ReaderListing* readers);
 
 }  // namespace holdfast::server

@@ -17,7 +17,7 @@
 #include "base/log.h"
 #include "base/strings.h"
 #include "base/user_text.h"
-#include "server/auth/operator_files.h"
+#include "protocol/operator_file.h"
 #include "server/config/jwt_options.h"
 
 namespace holdfast::server {
@@ -104,8 +104,8 @@ Fingerprint JwtTokens::FingerprintOfKeys(std::string_view auth_token_flag) {
     if (equals == std::string_view::npos || !base::Trim(item.substr(0, equals)).ends_with("-key")) {
       continue;
     }
-    absl::StatusOr<std::string> bytes =
-        ReadOperatorsFile(std::string(base::Trim(item.substr(equals + 1))), kKeyFileBytesMax);
+    absl::StatusOr<std::string> bytes = protocol::ReadOperatorsFile(
+        std::string(base::Trim(item.substr(equals + 1))), kKeyFileBytesMax);
     contents += bytes.ok() ? *bytes : bytes.status().ToString();
     if (bytes.ok()) base::Wipe(&*bytes);
   }

@@ -7,7 +7,7 @@
 
 #include "base/log.h"
 #include "base/strings.h"
-#include "server/auth/operator_files.h"
+#include "protocol/operator_file.h"
 #include "server/config/data_dir.h"
 #include "server/rights/auth_change.h"
 #include "server/rights/recovery_votes.h"
@@ -43,7 +43,8 @@ void RootRecovery::LogCompletedRecovery() {
 
 void RootRecovery::ProcessRequest() {
   const std::string path = fmt::format("{}/{}", data_dir_, protocol::kRecoveryRequestFile);
-  const absl::StatusOr<std::string> file = ReadOperatorsFile(path, protocol::kRecoveryBytesMax);
+  const absl::StatusOr<std::string> file =
+      protocol::ReadOperatorsFile(path, protocol::kRecoveryBytesMax);
   // If unlink fails, the request may have been withdrawn.
   if (absl::IsNotFound(file.status()) || unlink(path.c_str()) != 0) return;
   const absl::StatusOr<auth::v1::Change> vote = PrepareVote(file);

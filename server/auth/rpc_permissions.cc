@@ -3,6 +3,7 @@
 #include "etcd/auth.pb.h"
 #include "etcd/rpc.pb.h"
 #include "holdfast/client.pb.h"
+#include "server/request/site_caller.h"
 
 namespace holdfast::server {
 namespace {
@@ -24,6 +25,9 @@ absl::Status AnyUser(const CallerPermissions& permissions, const Message*) {
 }
 absl::Status RootOnly(const CallerPermissions& permissions, const Message*) {
   return permissions.CheckRoot();
+}
+absl::Status SiteAgentsOnly(const CallerPermissions& permissions, const Message*) {
+  return CheckIsSiteAgent(permissions);
 }
 // The service checks the permissions on keys, because the interceptor cannot see those keys.
 constexpr auto kServiceChecksKeys = AnyUser;
@@ -157,6 +161,7 @@ constexpr RpcPermission kRpcPermissions[] = {
     {"/etcdserverpb.Auth/RoleGrantPermission", RootOnly},
     {"/etcdserverpb.Auth/RoleRevokePermission", RootOnly},
     {"/holdfast.v1.Access/WhoAmI", AnyUser},
+    {"/holdfast.v1.Access/Readers", SiteAgentsOnly},
     {"/holdfast.v1.Access/LogOut", AnyUser},
     {"/holdfast.v1.Access/SetLimit", RootOnly},
     {"/holdfast.v1.Access/Limits", RootOnly},

@@ -35,6 +35,10 @@ constexpr uint64_t kBlockCacheDivisor = 8;
 constexpr uint64_t kSmallBudgetBlockCacheDivisor = 2;
 constexpr uint64_t kBlockCacheBytesEnough = 64 * kMebibyte;
 
+uint64_t MachineBytes() {
+  return static_cast<uint64_t>(sysconf(_SC_PHYS_PAGES) * sysconf(_SC_PAGESIZE));
+}
+
 }  // namespace
 
 uint64_t DefaultStoreMemory(uint64_t machine_bytes, std::optional<uint64_t> limit) {
@@ -59,8 +63,7 @@ StoreMemory DivideStoreMemory(const Config& config, uint64_t default_budget) {
 }
 
 StoreMemory DivideStoreMemory(const Config& config) {
-  const auto machine_bytes = static_cast<uint64_t>(sysconf(_SC_PHYS_PAGES) * sysconf(_SC_PAGESIZE));
-  return DivideStoreMemory(config, DefaultStoreMemory(machine_bytes, base::CgroupMemory()));
+  return DivideStoreMemory(config, DefaultStoreMemory(MachineBytes(), base::CgroupMemory()));
 }
 
 WorkMemory DivideWorkMemory(uint64_t store_budget, std::optional<uint64_t> limit) {
@@ -81,6 +84,16 @@ WorkMemory DivideWorkMemory(uint64_t store_budget, std::optional<uint64_t> limit
 
 WorkMemory DivideWorkMemory(const Config& config) {
   return DivideWorkMemory(DivideStoreMemory(config).budget, base::MemoryLimit());
+}
+
+size_t ClientLimitFactor(uint64_t memory_bytes) {
+  constexpr uint64_t kFactorMax = 20;
+  return std::clamp<uint64_t>(memory_bytes / (1024 * kMebibyte), 1, kFactorMax);
+}
+
+size_t ClientLimitFactor() {
+  return ClientLimitFactor(
+      std::min<uint64_t>(base::CgroupMemory().value_or(SIZE_MAX), MachineBytes()));
 }
 
 }  // namespace holdfast::server

@@ -4,6 +4,7 @@
 // arrives.
 #pragma once
 
+#include <cstddef>
 #include <cstdint>
 #include <optional>
 
@@ -52,5 +53,10 @@ struct WorkMemory {
 WorkMemory DivideWorkMemory(uint64_t store_budget, std::optional<uint64_t> limit);
 // The same, for this process's cgroup.
 WorkMemory DivideWorkMemory(const Config& config);
+
+// Returns by how much to multiply the limits on clients' reports and check-ins, which are set for
+// a member with 1 GiB. `memory_bytes` is the memory limit, or else the machine's memory.
+size_t ClientLimitFactor(uint64_t memory_bytes);
+size_t ClientLimitFactor();
 
 }  // namespace holdfast::server

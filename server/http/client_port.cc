@@ -1,7 +1,6 @@
 #include "server/http/client_port.h"
 
 #include <fmt/format.h>
-#include <sched.h>
 
 #include <algorithm>
 #include <chrono>
@@ -19,21 +18,12 @@ namespace {
 
 constexpr size_t kMetricsConnectionsMax = 64;
 
-// More loops find less to do at once, and the rest of the member needs cores too.
-constexpr size_t kCoresPerLoop = 2;
-constexpr size_t kLoopsMax = 8;
 // As JSON, a response is larger, and it has to fit into the buffers beside others.
 constexpr size_t kMemoryPerJsonRange = 3;
 // So many streams may have a full buffer within `memory_bytes`.
 constexpr size_t kFullStreamBuffers = 1024;
 // For up to this long after a pause has begun, calls still arrive and fail.
 constexpr absl::Duration kPausePollInterval = absl::Milliseconds(100);
-
-size_t LoopsForThisMachine() {
-  cpu_set_t cores;
-  if (sched_getaffinity(0, sizeof(cores), &cores) != 0) return kLoopsMax;
-  return std::clamp<size_t>(CPU_COUNT(&cores) / kCoresPerLoop, 1, kLoopsMax);
-}
 
 // For HTTP/1.1, and for who is still silent: gRPC's clients keep at least half of the descriptors.
 size_t QuarterOf(int descriptors) { return static_cast<size_t>(descriptors) / 4; }
@@ -209,7 +199,7 @@ absl::Status ClientPort::StartHttp2(const Options& options, const HttpServer::Op
   http2.limits.max_bytes = std::min(http2.limits.max_bytes, options.memory_bytes);
   http2.rejections = &counts_->rejections;
   http2.turn_away = &turn_away_;
-  http2.loops = LoopsForThisMachine();
+  http2.loops = Http2Server::LoopsForThisMachine();
   absl::StatusOr<std::unique_ptr<Http2Server>> started = Http2Server::Start(http2);
   if (!started.ok()) return started.status();
   http2_ = *std::move(started);

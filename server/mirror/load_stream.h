@@ -21,13 +21,13 @@
 #include "holdfast/client.pb.h"
 #include "replication/raft_node.h"
 #include "server/apply/state_machine.h"
-#include "server/mirror/load_admission.h"
 #include "server/mirror/mirror_service.h"
 #include "server/mirror/prefix_summaries.h"
 #include "server/request/admission.h"
 #include "server/request/response_helpers.h"
 #include "server/request/scan_pool.h"
 #include "wire/grpc/call_context.h"
+#include "wire/load_admission.h"
 
 namespace holdfast::server {
 

@@ -1,5 +1,7 @@
 #include "server/mirror/mirror_service.h"
 
+#include <memory>
+#include <optional>
 #include <string>
 #include <utility>
 #include <vector>
@@ -9,6 +11,8 @@
 #include "holdfast/client.pb.h"
 #include "server/mirror/approvals.h"
 #include "server/mirror/load_stream.h"
+#include "server/request/client_access.h"
+#include "server/request/site_caller.h"
 #include "server/request/visibility.h"
 #include "wire/etcd/etcd_errors.h"
 #include "wire/grpc/service.h"
@@ -58,7 +62,7 @@ class MirrorServiceImpl : public MirrorService, public RpcService {
   UnaryReactor* Report(CallContext* context, const v1::ReportRequest* request,
                        v1::ReportResponse* response) {
     absl::Status status = host_.admission->Admit(*context, Admission::Call::kLocal);
-    if (status.ok()) status = clients_.Take(CrediblePartOf(*request, *context), context->peer());
+    if (status.ok()) status = TakeReport(*request, *context);
     if (status.ok()) status = approvals_.Fill(context->caller(), *request, response);
     return FinishWith(context, ToGrpc(status));
   }
@@ -86,16 +90,24 @@ class MirrorServiceImpl : public MirrorService, public RpcService {
   }
 
  private:
-  // `doctor` advises locking out the accounts that are named here, so only a reader may name them.
-  v1::ReportRequest CrediblePartOf(v1::ReportRequest report, const CallContext& context) const {
+  absl::Status TakeReport(v1::ReportRequest report, const CallContext& context) {
+    const CallerPermissions sender = host_.admission->RightsOf(context.caller(), *host_.machine);
+    // `doctor` advises locking out the accounts that are named here, so only a reader may name
+    // them.
     for (v1::PrefixReport& mirror : *report.mutable_prefixes()) {
       if (mirror.lost_revocations().empty() && mirror.lost_revocation_count() == 0) continue;
-      const CallerPermissions caller = host_.admission->RightsOf(context.caller(), *host_.machine);
-      if (caller.CheckReadPrefix(mirror.prefix()).ok()) continue;
+      if (sender.CheckReadPrefix(mirror.prefix()).ok()) continue;
       mirror.clear_lost_revocations();
       mirror.clear_lost_revocation_count();
     }
-    return report;
+    const std::optional<v1::SiteCaller> caller = SiteCallerOf(context, sender);
+    if (!caller.has_value()) return clients_.Take(std::move(report), context.peer());
+    std::shared_ptr<void> certificate;
+    if (host_.access != nullptr && !caller->user().empty()) {
+      certificate = host_.access->AddConnection(caller->user(), caller->address(),
+                                                absl::FromUnixSeconds(caller->certificate_end()));
+    }
+    return clients_.Take(std::move(report), caller->address(), std::move(certificate));
   }
 
   mutable LoadHost host_;  // its lock is in it

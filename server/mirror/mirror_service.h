@@ -8,7 +8,7 @@
 // on its way, on a view of its own. So a stream holds one part, and pins nothing while its client
 // is slow; a client that takes nothing for `stall_max` is cut off. Any member answers from its own
 // data, with or without a leader; one that is behind the caller says so.
-// Admission by class: load_admission.h.
+// Admission by class: wire/load_admission.h.
 //
 // Errors of Load, beside those that every read has:
 //   FAILED_PRECONDITION  this member is behind the caller's copy: ask another member
@@ -30,7 +30,6 @@
 #include "replication/raft_node.h"
 #include "server/apply/state_machine.h"
 #include "server/metrics/metrics.h"
-#include "server/mirror/load_admission.h"
 #include "server/mirror/prefix_summaries.h"
 #include "server/request/admission.h"
 #include "server/request/client_table.h"
@@ -38,12 +37,9 @@
 #include "server/rpc/component.h"
 #include "wire/etcd/call_terms.h"
 #include "wire/grpc/service.h"
+#include "wire/load_admission.h"
 
 namespace holdfast::server {
-
-// Request metadata of Load.
-inline constexpr char kLoadClassKey[] = "holdfast-class";
-// Trailing metadata of a refusal: whole milliseconds.
 
 class MirrorService : public Component {
  public:

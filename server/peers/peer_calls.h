@@ -39,6 +39,13 @@ inline constexpr std::string_view kCheckupPath = "/holdfast.raft.v1.PeerOverview
 inline constexpr std::string_view kEndTokenPath = "/holdfast.raft.v1.PeerAuth/EndToken";
 // The unary call that asks a member whether a revocation of certificates concerns it.
 inline constexpr std::string_view kCertificateUsePath = "/holdfast.raft.v1.PeerAuth/CertificateUse";
+// The unary call with which a member asks another one through a third.
+inline constexpr std::string_view kRelayPath = "/holdfast.raft.v1.PeerRelay/Ask";
+
+// Returns the size limit for a reply to a unary call. Only a census grows with the clients.
+constexpr size_t ReplyBytesMaxOf(std::string_view path) {
+  return path == kCensusPath || path == kRelayPath ? size_t{32} << 20 : kPeerRpcBytesMax;
+}
 
 // Returns FailedPrecondition if the binary of `member` is too old (Peers N12, Auth G2), that is, if
 // `supported_version`, the highest cluster version that it supports, is below kOldestPeerVersion or
@@ -65,7 +72,7 @@ struct PeerRpc {
   // Sends `request` without blocking. Pass the result to Await.
   PeerCallRef Ask(Messenger* messenger, const Messenger::Destination& to, const Request& request,
                   absl::Duration timeout) const {
-    PeerCallRef call = messenger->Call(to, {path, kPeerRpcBytesMax}, timeout);
+    PeerCallRef call = messenger->Call(to, {path, ReplyBytesMaxOf(path)}, timeout);
     call->WriteLast(request.SerializeAsString() + SendersStoreField(messenger->incarnation()));
     return call;
   }

@@ -7,8 +7,7 @@
 namespace holdfast::server {
 namespace {
 
-constexpr PeerRpc<raft::v1::RelayRequest, raft::v1::RelayedReply> kAskThroughRelay = {
-    "/holdfast.raft.v1.PeerRelay/Ask"};
+constexpr PeerRpc<raft::v1::RelayRequest, raft::v1::RelayedReply> kAskThroughRelay = {kRelayPath};
 constexpr std::array kRelayedPaths = {kAskMembers.path, kAskDigests.path,  kAskFence.path,
                                       kAskTime.path,    kAskOverview.path, kCensusPath,
                                       kCheckupPath,     kEndTokenPath,     kCertificateUsePath};
@@ -80,7 +79,7 @@ void Peers::Send(std::string_view path, NodeId to, const std::string& request,
                  std::function<void(const absl::Status&)> done) const {
   const auto pending = std::make_shared<PendingRequest>();
   const auto call_at = [&](std::string_view url) {
-    pending->calls.push_back(messenger_->Call({url, to}, {path, kPeerRpcBytesMax}, timeout));
+    pending->calls.push_back(messenger_->Call({url, to}, {path, ReplyBytesMaxOf(path)}, timeout));
     pending->calls.back()->WriteLast(request + SendersStoreField(messenger_->incarnation()));
   };
   const std::shared_ptr<const raft::Membership> membership = node_->status().membership;
@@ -126,7 +125,8 @@ void Peers::Relay(const PeerCallRef& call, const raft::v1::RelayRequest& request
 // fails.
 void Peers::Forward(const PeerCallRef& call, std::string_view path, NodeId to,
                     std::string request) const {
-  const PeerCallRef onward = messenger_->Call({"", to}, {path, kPeerRpcBytesMax}, call->timeout());
+  const PeerCallRef onward =
+      messenger_->Call({"", to}, {path, ReplyBytesMaxOf(path)}, call->timeout());
   onward->WriteLast(std::move(request));
   onward->Listen({.on_end = [call, onward](const absl::Status&) {
     absl::StatusOr<std::string> reply = ReplyOf(onward.get());

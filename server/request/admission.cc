@@ -160,6 +160,11 @@ void Admission::SetDeniedUsers(std::set<std::string> names) {
   ++denials_version_;
 }
 
+std::set<std::string> Admission::DeniedUsers() const {
+  const std::lock_guard lock(denied_mutex_);
+  return denied_users_;
+}
+
 void Admission::DenyIfListed(CallerPermissions* rights) const {
   if (rights->user() == nullptr || !denies_some_) return;
   const std::lock_guard lock(denied_mutex_);

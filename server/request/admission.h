@@ -107,6 +107,7 @@ class Admission {
   static absl::Status SettledForWrite(absl::Status verdict, const absl::Status& caught_up);
   // Auth O5.
   void SetDeniedUsers(std::set<std::string> names);
+  std::set<std::string> DeniedUsers() const;
   uint64_t denials_version() const { return denials_version_; }  // moves with each of those
 
   // Set only while no request is served. Null (tests): writes with attributes need no gate.

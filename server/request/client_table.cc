@@ -64,6 +64,14 @@ void CutLostRevocations(v1::PrefixReport* report) {
   lost.DeleteSubrange(kept, lost.size() - kept);
 }
 
+void CutSite(v1::ReportRequest::Site* site) {
+  while (site->silent_size() > ClientTable::kReportedEndpointsMax)
+    site->mutable_silent()->RemoveLast();
+  for (std::string& address : *site->mutable_silent())
+    CutText(&address, ClientTable::kTextBytesMax);
+  CutText(site->mutable_why(), ClientTable::kTextBytesMax);
+}
+
 size_t LinkIndex(std::string_view link) {
   const auto& links = ClientTable::kLinks;
   const auto found = std::find(links.begin(), links.end() - 1, link);
@@ -72,7 +80,8 @@ size_t LinkIndex(std::string_view link) {
 
 }  // namespace
 
-absl::Status ClientTable::Take(v1::ReportRequest report, std::string_view peer) {
+absl::Status ClientTable::Take(v1::ReportRequest report, std::string_view peer,
+                               std::shared_ptr<void> attachment) {
   const std::string id = report.client_id();
   if (id.empty() || id.size() > kIdBytesMax || !IsPrintable(id)) {
     return absl::InvalidArgumentError(
@@ -103,6 +112,7 @@ absl::Status ClientTable::Take(v1::ReportRequest report, std::string_view peer) 
   if (report.endpoints_size() > kReportedEndpointsMax) report.clear_endpoints();
   for (auto& endpoint : *report.mutable_endpoints())
     CutText(endpoint.mutable_address(), kTextBytesMax);
+  if (report.has_site()) CutSite(report.mutable_site());
   report.clear_former_prefixes();
   report.DiscardUnknownFields();
   std::bitset<kPrefixesMax> watched;
@@ -125,11 +135,13 @@ absl::Status ClientTable::Take(v1::ReportRequest report, std::string_view peer) 
   if (is_known) Remove(known->second);
   if (report.leaving()) return absl::OkStatus();
   const size_t bytes = report.ByteSizeLong() + peer.size() + kEntryBytes;
-  clients_.push_front(std::make_shared<Client>(
-      Client{std::move(report), std::string(peer), bytes, now, watched, first_heard}));
+  clients_.push_front(
+      std::make_shared<Client>(Client{std::move(report), std::string(peer), bytes, now, watched,
+                                      first_heard, std::move(attachment)}));
   lookup_[id] = clients_.begin();
   bytes_ += bytes;
   while (clients_.size() > options_.clients || bytes_ > options_.bytes) {
+    overflowed_at_ = now;
     Remove(std::prev(clients_.end()));
   }
   return absl::OkStatus();
@@ -283,6 +295,12 @@ uint64_t ClientTable::clients() {
   std::lock_guard lock(mutex_);
   Expire();
   return clients_.size();
+}
+
+bool ClientTable::HasOverflowed() const {
+  const std::lock_guard lock(mutex_);
+  return overflowed_at_.has_value() &&
+         base::Elapsed(*overflowed_at_, clock_->Sample()) <= options_.forget_after;
 }
 
 uint64_t ClientTable::refusals() const {

@@ -15,6 +15,7 @@
 #include <list>
 #include <memory>
 #include <mutex>
+#include <optional>
 #include <string>
 #include <string_view>
 #include <unordered_map>
@@ -48,8 +49,10 @@ class ClientTable {
   ClientTable(const base::Clock* clock, Options options)
       : clock_(clock), options_(std::move(options)) {}
 
-  // InvalidArgument: no id, or one that is not printable; too many prefixes.
-  absl::Status Take(v1::ReportRequest report, std::string_view peer);
+  // InvalidArgument: no id, or one that is not printable; too many prefixes. `attachment` is kept
+  // for as long as the report.
+  absl::Status Take(v1::ReportRequest report, std::string_view peer,
+                    std::shared_ptr<void> attachment = nullptr);
   // The longest-known last.
   void Fill(v1::ClientsResponse* response);
 
@@ -85,6 +88,8 @@ class ClientTable {
   // Prefixes of clients, by link, as kLinks.
   std::array<uint64_t, kLinks.size()> CountByLink();
   uint64_t clients();
+  // Returns true if a report that would still be current has been dropped for lack of room.
+  bool HasOverflowed() const;
   // How often a client came to refuse a revision that it had not refused before.
   uint64_t refusals() const;
 
@@ -96,6 +101,7 @@ class ClientTable {
     base::ClockSample heard = {};
     std::bitset<kPrefixesMax> watched = {};  // Not set for a mirror that an agent feeds.
     base::ClockSample first_heard = {};
+    std::shared_ptr<void> attachment = nullptr;
   };
   // The last heard first. Shared with those who visit.
   using Clients = std::list<std::shared_ptr<const Client>>;
@@ -115,8 +121,9 @@ class ClientTable {
   std::unordered_map<std::string, Clients::iterator> lookup_;  // under mutex_; by client id
   // Under mutex_; with only the id, the name and former_prefixes, and at most Options::clients.
   Clients former_;
-  size_t bytes_ = 0;       // under mutex_
-  uint64_t refusals_ = 0;  // under mutex_
+  size_t bytes_ = 0;                                // under mutex_
+  uint64_t refusals_ = 0;                           // under mutex_
+  std::optional<base::ClockSample> overflowed_at_;  // under mutex_
 };
 
 }  // namespace holdfast::server

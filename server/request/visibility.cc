@@ -32,6 +32,9 @@ v1::ReportRequest Visibility::PartOf(const v1::ReportRequest& report) const {
   part.set_name(report.name());
   part.set_version(report.version());
   *part.mutable_endpoints() = report.endpoints();
+  part.set_is_site_agent(report.is_site_agent());
+  if (report.has_callers()) part.set_callers(report.callers());
+  if (report.has_site()) *part.mutable_site() = report.site();
   for (const v1::PrefixReport& mirror : report.prefixes()) {
     if (MayRead(mirror.prefix())) *part.add_prefixes() = mirror;
   }
@@ -41,6 +44,9 @@ v1::ReportRequest Visibility::PartOf(const v1::ReportRequest& report) const {
   for (const std::string& prefix : report.former_prefixes()) {
     if (MayRead(prefix)) part.add_former_prefixes(prefix);
   }
+  // The reason may name any of the client's prefixes.
+  if (part.has_site() && part.prefixes_size() < report.prefixes_size())
+    part.mutable_site()->clear_why();
   return part;
 }
 
@@ -87,6 +93,7 @@ v1::Checkup Visibility::PartOf(const v1::Checkup& checkup) const {
   part.set_author(checkup.author());
   part.set_uptime_ms(checkup.uptime_ms());
   part.set_is_truncated(checkup.is_truncated());
+  part.set_omits_check_ins(checkup.omits_check_ins());
   part.set_names_prefixes(checkup.names_prefixes());
   for (const v1::Diagnosis::Problem& problem : checkup.problems()) {
     if (problem.has_prefix() && MayRead(problem.prefix())) *part.add_problems() = problem;

@@ -348,7 +348,11 @@ void CheckIns::Record(const StagedPrefix& staged, const std::string& service,
   Entries& entries = reports.entries;
   auto entry = entries.find(report.id());
   if (entry == entries.end()) {
-    if (!chosen && (entries.size() >= kMirrorsMax || entries_ >= kEntriesMax)) return;
+    if (!chosen &&
+        (entries.size() >= mirrors_max_ || entries_ >= kFullRolloutsMax * mirrors_max_)) {
+      reports.has_overflowed = true;
+      return;
+    }
     if (reports.service_names.size() < kServiceNamesMax)
       reports.service_names.try_emplace(report.kind(),
                                         base::EscapeForMessage(service, protocol::kLabelBytesMax));
@@ -425,6 +429,11 @@ v1::Census CheckIns::TakeCensus(int64_t rollout, absl::Duration now) const {
     report->clear_why();
   }
   return census;
+}
+
+bool CheckIns::HasOverflowed() const {
+  const std::lock_guard lock(mutex_);
+  return std::ranges::any_of(rollouts_, [](const auto& one) { return one.second.has_overflowed; });
 }
 
 void CheckIns::SyncWithState(const StagingState& state, absl::Duration now) {

@@ -7,6 +7,7 @@
 // Thread-safe.
 #pragma once
 
+#include <algorithm>
 #include <cstddef>
 #include <cstdint>
 #include <functional>
@@ -27,11 +28,13 @@ namespace holdfast::server {
 
 class CheckIns {
  public:
-  // The most mirrors of one rollout whose reports one member stores, so that a census fits into one
-  // message. Further mirrors do not take part, unless they are already chosen.
-  static constexpr size_t kMirrorsMax = 30'000;
-  // The limit on stored reports for all rollouts together, with the same effect.
-  static constexpr size_t kEntriesMax = 300'000;
+  // The default and the highest limit on the mirrors of one rollout whose reports one member
+  // stores. Further mirrors do not take part, unless they are already chosen. The highest lets a
+  // census fit into one message.
+  static constexpr size_t kMirrorsDefault = 30'000;
+  static constexpr size_t kMirrorsMax = 300'000;
+  // All rollouts together can have this many times the limit of one.
+  static constexpr size_t kFullRolloutsMax = 10;
   static constexpr int kMirrorsPerRequestMax = 1000;
   // The limit on the text in which a mirror explains why it failed or cannot try the change.
   // A longer text is truncated.
@@ -43,6 +46,9 @@ class CheckIns {
   // The rate limit for changes sent to mirrors. A mirror that checks in while it is exceeded gets
   // the changes at its next check-in.
   static constexpr double kOfferedBytesPerSecond = 64 << 20;
+
+  explicit CheckIns(size_t mirrors_max = kMirrorsDefault)
+      : mirrors_max_(std::min(mirrors_max, kMirrorsMax)) {}
 
   // The circumstances of one check-in call.
   struct CallInfo {
@@ -71,6 +77,8 @@ class CheckIns {
   // Records when a rollout is first seen as committed, and drops the reports of rollouts that are
   // no longer in progress. Call it periodically on every member.
   void SyncWithState(const StagingState& state, absl::Duration now);
+  // Returns true if a rollout in progress has left a mirror out because of the limits.
+  bool HasOverflowed() const;
 
  private:
   struct Entry {
@@ -84,6 +92,7 @@ class CheckIns {
     std::map<uint32_t, std::string> service_names;
     CredentialPrefixes credential_prefixes;
     absl::Duration committed_at = absl::InfiniteDuration();
+    bool has_overflowed = false;
   };
 
   void RecordCredentials(const v1::Rollout& rollout, const std::string& prefix,
@@ -97,6 +106,7 @@ class CheckIns {
   void Offer(const StagedPrefix& staged, const v1::MirrorCheckIn& mirror, absl::Duration now,
              v1::CheckInResponse* response);
 
+  const size_t mirrors_max_;
   mutable std::mutex mutex_;
   // The next three fields are guarded by mutex_.
   std::map<int64_t, RolloutReports> rollouts_;

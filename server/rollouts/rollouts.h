@@ -17,10 +17,12 @@ class Rollouts : public Component {
   // `site` is this member's site (data center), from --site. `find_credentials` returns the
   // prefixes that this member's clients mirror with a fail-closed policy or as user accounts, which
   // a rollout must not revert. `cache` holds the stored rules and rollouts, and must outlive this
-  // object.
+  // object. `mirrors_max` is as for CheckIns.
   Rollouts(const MemberContext& member, std::string site, size_t max_request_bytes,
-           CensusRounds::FindCredentialPrefixes find_credentials, RolloutCache* cache)
-      : censuses_(member, cache, &check_ins_, std::move(find_credentials)),
+           CensusRounds::FindCredentialPrefixes find_credentials, RolloutCache* cache,
+           size_t mirrors_max)
+      : check_ins_(mirrors_max),
+        censuses_(member, cache, &check_ins_, std::move(find_credentials)),
         writer_(member),
         parts_{member, cache, &check_ins_, &censuses_, &writer_, &credential_prefixes_},
         service_(parts_, std::move(site), max_request_bytes),
@@ -31,6 +33,8 @@ class Rollouts : public Component {
   CredentialPrefixes FindCredentials(const std::string& prefix) {
     return censuses_.FindCredentials(prefix, RolloutsService::kCensusTimeout);
   }
+
+  bool OmitsCheckIns() const { return check_ins_.HasOverflowed(); }
 
   std::vector<RpcService*> client_services() override { return {&service_}; }
   void Stop() override {

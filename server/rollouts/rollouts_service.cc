@@ -12,6 +12,7 @@
 #include "base/user_text.h"
 #include "holdfast/auth.pb.h"
 #include "server/apply/apply_staging.h"
+#include "server/request/site_caller.h"
 #include "server/request/write_metadata.h"
 #include "server/rollouts/limit_plans.h"
 #include "server/rollouts/limited_prefixes.h"
@@ -168,10 +169,11 @@ RolloutsService::Reactor* RolloutsService::CheckIn(CallContext* context,
   const bool is_current = state->version == parts_.machine->staging_version();
   response->set_revision(is_current ? revision : state->revision);
   const CallerPermissions permissions = PermissionsOf(*context);
+  const std::optional<v1::SiteCaller> caller = SiteCallerOf(*context, permissions);
   status = parts_.check_ins->HandleCheckIn(
       *state, *request,
       {.now = parts_.runtime->Now(),
-       .peer = context->peer(),
+       .peer = caller.has_value() ? caller->address() : context->peer(),
        .site = site_,
        .age = age,
        .incarnation = parts_.machine->incarnation(),

@@ -246,6 +246,9 @@ void AddAccessToCheckup(const MemberContext& member, ClientTable& clients, v1::C
 v1::ReportRequest CommonPartOf(const v1::ReportRequest& report) {
   v1::ReportRequest common;
   common.set_name(report.name());
+  common.set_is_site_agent(report.is_site_agent());
+  if (report.has_callers()) common.set_callers(0);
+  if (report.has_site()) *common.mutable_site() = report.site();
   *common.mutable_never_stale() = report.never_stale();
   *common.mutable_former_prefixes() = report.former_prefixes();
   // Each client shuffles its endpoints.
@@ -293,6 +296,7 @@ void AddClientsToCheckup(ClientTable& clients, absl::Duration now, v1::Checkup* 
     if (is_new) *checkup->add_reports() = std::move(common);
     *checkup->add_clients() = std::move(client);
   });
+  if (clients.HasOverflowed()) checkup->set_is_truncated(true);
   std::set<std::string> unreported;
   for (const auto& [prefix, peers] : AllMirrorWatches(clients)) {
     v1::Checkup::Unreported mirrors;
@@ -316,6 +320,7 @@ v1::Checkup TakeCheckup(const MemberContext& member, const MetricsRegistry& metr
   v1::Checkup checkup;
   checkup.set_author(member.ids.self.value);
   checkup.set_has_joined(setup.has_joined);
+  checkup.set_omits_check_ins(setup.omits_check_ins());
   const std::optional<MemberAttributes> self = member.machine->member(member.ids.self.value);
   const MemberExaminer examiner(
       metrics, self.has_value() ? self->name : fmt::format("{:x}", member.ids.self.value),

@@ -12,6 +12,7 @@
 #include "base/user_text.h"
 #include "server/ui/diagnosis.h"
 #include "server/ui/endpoint_coverage.h"
+#include "server/ui/site_coverage.h"
 
 namespace holdfast::server {
 namespace {
@@ -84,6 +85,7 @@ class ClientExaminer {
     const Who who = {name.empty() ? "unnamed" : name, client.newest->host()};
     if (client.heard_ago() <= kVanishedAfter) {
       known_names_.insert(name);
+      if (!client.IsGone()) sites_.AddClient(who.name, who.host, *client.report);
       for (const v1::PrefixReport& mirror : client.report->prefixes()) {
         if (!client.IsGone()) CheckMirror(who, mirror);
         Forecast(who.name, mirror, client.heard_ago());
@@ -191,6 +193,7 @@ class ClientExaminer {
       lines.resize(kOutlookLinesMax);
     }
     for (const auto& [key, group] : lines) Describe(key, group, diagnosis->add_outlook());
+    sites_.Finish(diagnosis);
   }
 
  private:
@@ -328,6 +331,7 @@ class ClientExaminer {
   std::set<std::string> known_names_;  // Those that have a mirror, or are locked out.
   std::map<std::tuple<std::string, std::string, std::string>, ProblemGroup> problems_;
   std::map<OutlookKey, OutlookGroup> outlook_;
+  SiteCoverage sites_;
 };
 
 }  // namespace
@@ -353,6 +357,8 @@ void DiagnoseClients(const std::vector<v1::Checkup>& checkups, absl::Duration ou
         fmt::format("connected mirrors that have not reported yet ({})", diagnosis->unreported()));
   if (std::ranges::any_of(checkups, &v1::Checkup::is_truncated))
     diagnosis->add_gaps("some clients, because a member has too many");
+  if (std::ranges::any_of(checkups, &v1::Checkup::omits_check_ins))
+    diagnosis->add_gaps("some mirrors of a rollout, because a member has too many");
 }
 
 }  // namespace holdfast::server

@@ -47,6 +47,7 @@ struct MemberSetup {
   bool has_joined = false;  // As in Checkup.
   // Whether its settings have force-new-cluster. It may block.
   std::function<bool()> forces_new_cluster = [] { return false; };
+  std::function<bool()> omits_check_ins = [] { return false; };  // As in Checkup.
 };
 
 // It takes the member's state from its metrics, so that the alerts see the same. It blocks.

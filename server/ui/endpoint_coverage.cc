@@ -29,7 +29,7 @@ std::string EndpointCoverage::Check(const v1::ReportRequest& report,
   };
   // A client with one endpoint sends no probes, and an agent reports its own endpoints.
   if (report.endpoints_size() < 2 || known_for < kSettleTime ||
-      std::ranges::any_of(report.prefixes(), is_behind_agent))
+      (!report.has_site() && std::ranges::any_of(report.prefixes(), is_behind_agent)))
     return "";
   std::map<uint64_t, std::string> missing = reachable_;
   std::set<std::string> lost;

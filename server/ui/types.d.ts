@@ -86,6 +86,7 @@ interface Overview extends Reply {
   diagnosis?: {
     summary?: {kind: string, text: string, advice: string, command?: string}[],
     outlook?: {survives: string, ended_by?: string, text: string}[], gaps?: string[],
+    new_machines?: {starts: string, text: string}[],
   },
   clients_cut?: boolean, clients_denied?: boolean, limited?: boolean,
 }

@@ -6,6 +6,7 @@
 
 #include <gmock/gmock.h>
 
+#include "agent/copy/prefix_summaries.h"
 #include "base/rng.h"
 #include "client/common/claim.h"
 #include "tests/agent/watch_world.h"
@@ -51,14 +52,20 @@ TEST_F(Hub, AnEventIsDeliveredOnlyAfterItsUpdateIsAccepted) {
   EXPECT_EQ(wakes_, 2);
 }
 
-TEST_F(Hub, AMirrorResumesIfItHasMissedADeletionAndItsDigestFits) {
+TEST_F(Hub, AMirrorResumesIfTheBufferReachesBackAndItsDigestFits) {
   FakePrefix a(&hub_);
   const auto digest_now = [&a] {
     return internal::StoreRecords{a.Candidate().records}.Digest().ToBytes();
   };
+  PrefixSummaries summaries(&hub_, a.topic());
   const auto resumes = [&](int64_t revision, const std::string& digest,
                            const char* prefix = "/a/") {
-    return hub_.CanReplayDeletions(a.topic(), KeySpan::OfPrefix(prefix), revision, digest);
+    const auto candidate = a.Candidate();
+    const Position now = a.position();
+    const RecordSummary summary = summaries.Of(prefix, {candidate.records}, now);
+    const auto earlier =
+        hub_.SummaryAt(a.topic(), KeySpan::OfPrefix(prefix), summary, now, revision);
+    return earlier.has_value() && earlier->digest.ToBytes() == digest;
   };
   a.Send({{"/a/in/x", "1"}, {"/a/in/y", "1"}});
   a.Accept();
@@ -66,7 +73,7 @@ TEST_F(Hub, AMirrorResumesIfItHasMissedADeletionAndItsDigestFits) {
   a.Send({{"/a/in/x", "2"}, {"/a/out", "1"}});
   a.Accept();
   const std::string at_12 = digest_now();
-  EXPECT_FALSE(resumes(11, at_11)) << "a full sync hides no deletion";
+  EXPECT_TRUE(resumes(11, at_11));
   a.Send("/a/in/y", "");
   a.Send("/a/in/x", "3");
   a.Accept();

@@ -32,6 +32,7 @@ class FakePrefix {
   WatchHub::Topic* topic() const { return topic_; }
   // Returns the store's newest revision, which the mirror may not have accepted yet.
   int64_t head() const { return head_; }
+  Position position() const { return {{0, info_.store.incarnation}, head_}; }
 
   // Reports to the hub a full sync at `revision`, in which the mirror loads the whole prefix.
   // `incarnation` identifies the cluster's history, and changes with a restore or a forced

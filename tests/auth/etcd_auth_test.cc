@@ -343,10 +343,11 @@ TEST_F(WithoutQuorum, TheDenyFileWorksWithAnyLineEndsAndWhitespace) {
   const auto watch = Open(ann_, "Watch.Watch", "create_request { key: 'a' }");
   EXPECT_EQ(watch->Read(), "OK created: true");
   const ScratchDir dir;
-  DenyFile file(dir.path());
+  protocol::DenyFile file(dir.path());
   const auto ann_after = [&](const std::string& bytes) {
     std::ofstream(dir / "deny-users") << bytes;
-    if (auto names = file.ReadIfChanged(*machine_->auth())) admission_.SetDeniedUsers(*names);
+    if (auto names = file.ReadIfChanged([](std::string_view) { return true; }))
+      admission_.SetDeniedUsers(*names);
     return Call(ann_, "KV.Range", kStaleGet);
   };
   for (const char* text : {"ann", "\uFEFFann\r\n", "bob\n\n ann\t\n", "bob\rann\r"}) {

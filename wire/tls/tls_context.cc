@@ -50,7 +50,14 @@ std::string PrintableX509Name(const X509_NAME* name) {
 struct Revocations {
   const RevocationLists& lists;
   std::shared_ptr<const base::CertificateSet> of_cluster;
+  std::vector<std::string> allowed_hostnames;
 
+  bool IsForOtherHost(X509* certificate) const {
+    const auto is_for = [certificate](const std::string& host) {
+      return base::CertificateIsFor(certificate, host);
+    };
+    return !allowed_hostnames.empty() && std::ranges::none_of(allowed_hostnames, is_for);
+  }
   // Returns whether a certificate of the chain is revoked (TLS T4). OpenSSL's own check is not
   // used, because it rejects every certificate whose CA has no list or an expired one.
   bool IsListed(const STACK_OF(X509) * chain) const {
@@ -181,11 +188,7 @@ std::string RejectionReason(X509_STORE_CTX* verification, const TlsOptions& opti
     X509_STORE_CTX_set_error(verification, X509_V_ERR_CERT_REVOKED);
     return "certificate revoked (in the whole cluster)";
   }
-  const std::vector<std::string>& hosts = options.allowed_hostnames;
-  const auto is_for = [presented](const std::string& host) {
-    return base::CertificateIsFor(presented, host);
-  };
-  if (!hosts.empty() && std::ranges::none_of(hosts, is_for)) {
+  if (revocations.IsForOtherHost(presented)) {
     return reject(X509_V_ERR_HOSTNAME_MISMATCH, TlsFlagNamesOf(options).hostnames);
   }
   const std::vector<std::string>& names = options.allowed_common_names;
@@ -529,7 +532,8 @@ int TlsContext::VerifyOtherEnd(x509_store_ctx_st* verification, void* context) {
       X509_STORE_CTX_get_ex_data(verification, SSL_get_ex_data_X509_STORE_CTX_idx()));
   const bool is_client = SSL_is_server(session) == 0;
   const std::string rejection = RejectionReason(
-      verification, self->options_, {*self->state()->revocations.all, self->revoked_by_cluster()},
+      verification, self->options_,
+      {*self->state()->revocations.all, self->revoked_by_cluster(), self->allowed_hostnames()},
       is_client ? TlsRole::kServer : TlsRole::kClient,
       is_client ? SSL_get_servername(session, TLSEXT_NAMETYPE_host_name) : nullptr);
   const X509* presented = X509_STORE_CTX_get0_cert(verification);
@@ -559,6 +563,16 @@ void TlsContext::SetRevokedByCluster(std::shared_ptr<const base::CertificateSet>
   ++revocations_version_;
 }
 
+void TlsContext::SetAllowedHostnames(const std::vector<std::string>& hostnames) {
+  const std::lock_guard lock(mutex_);
+  if (std::exchange(allowed_hostnames_, hostnames) != hostnames) ++revocations_version_;
+}
+
+std::vector<std::string> TlsContext::allowed_hostnames() const {
+  const std::lock_guard lock(mutex_);
+  return allowed_hostnames_;
+}
+
 std::shared_ptr<const base::CertificateSet> TlsContext::revoked_by_cluster() const {
   const std::lock_guard lock(mutex_);
   return revoked_by_cluster_;
@@ -585,9 +599,11 @@ base::CertificateSet TlsContext::OwnCertificates() const {
 
 bool TlsContext::IsRevoked(const ssl_st* session) const {
   const std::shared_ptr<const State> now = state();
-  const Revocations revocations = {*now->revocations.all, revoked_by_cluster()};
+  const Revocations revocations = {*now->revocations.all, revoked_by_cluster(),
+                                   allowed_hostnames()};
   const STACK_OF(X509)* const chain = SSL_get0_verified_chain(session);
-  return revocations.IsListed(chain) || revocations.IsRevokedByCluster(chain);
+  return revocations.IsListed(chain) || revocations.IsRevokedByCluster(chain) ||
+         (sk_X509_num(chain) > 0 && revocations.IsForOtherHost(sk_X509_value(chain, 0)));
 }
 
 std::optional<size_t> TlsContext::CountRevoked() const {
@@ -636,7 +652,8 @@ std::vector<std::string> TlsContext::Warnings() const {
   }
   if (options_.between_members && !options_.skip_verify) {
     WarnOfRejectionByMembers(now->identities, options_,
-                             {*now->revocations.all, revoked_by_cluster()}, &warnings);
+                             {*now->revocations.all, revoked_by_cluster(), allowed_hostnames()},
+                             &warnings);
   }
   if (!tls12_suites_.empty() && !HasTls12SuiteFor(port.context.get(), port.key.get())) {
     warnings.push_back(fmt::format(
@@ -663,7 +680,8 @@ bool TlsContext::AcceptsClientsOf(const TlsContext& other) const {
   const std::shared_ptr<const Certificates> theirs = other.state()->authorities.all;
   return std::ranges::any_of(*theirs, [&](const auto& authority) {
     return PredictRejection(authority.get(), *theirs, now->identities.front().context.get(),
-                            options_, {*now->revocations.all, revoked_by_cluster()})
+                            options_,
+                            {*now->revocations.all, revoked_by_cluster(), allowed_hostnames()})
         .empty();
   });
 }

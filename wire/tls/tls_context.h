@@ -86,6 +86,10 @@ class TlsContext {
 
   // Also rejects these certificates, in place of those of the last call (TLS T16).
   void SetRevokedByCluster(std::shared_ptr<const base::CertificateSet> revoked);
+  // Accepts only certificates that match one of these, or any if there are none. That replaces
+  // TlsOptions::allowed_hostnames, and an open connection that no longer matches counts as revoked.
+  void SetAllowedHostnames(const std::vector<std::string>& hostnames);
+  const TlsOptions& options() const { return options_; }
   // Returns the entries of the lists in the file. The pointer changes only with the file.
   std::shared_ptr<const base::CertificateSet> revoked_by_file() const;
   // Returns the certificates that this side presents, and the trusted CAs that have issued them.
@@ -119,6 +123,7 @@ class TlsContext {
   TlsContext(TlsOptions options, std::string tls12_suites);
   std::shared_ptr<const State> state() const;
   std::shared_ptr<const base::CertificateSet> revoked_by_cluster() const;
+  std::vector<std::string> allowed_hostnames() const;
   // Each of these leaves `state` unchanged if it fails.
   absl::Status LoadIdentity(size_t index, absl::Time now, State* state) const;
   absl::Status LoadAuthorities(absl::Time now, State* state) const;
@@ -131,9 +136,10 @@ class TlsContext {
   // Held while files are read. It is separate from mutex_, so that no handshake waits for a disk.
   std::mutex reload_mutex_;
   mutable std::mutex mutex_;
-  std::shared_ptr<const State> state_;  // Guarded by mutex_, like the next field.
+  std::shared_ptr<const State> state_;  // Guarded by mutex_, like the next two fields.
   std::shared_ptr<const base::CertificateSet> revoked_by_cluster_ =
       std::make_shared<base::CertificateSet>();
+  std::vector<std::string> allowed_hostnames_ = options_.allowed_hostnames;
   std::atomic<uint64_t> revocations_version_ = 0;
   base::LogLimit rejection_log_limit_;
   std::function<void(const Rejected&)> on_rejected_;

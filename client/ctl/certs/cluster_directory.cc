@@ -16,6 +16,7 @@
 
 #include "base/certificate_id.h"
 #include "base/check.h"
+#include "base/endpoint.h"
 #include "base/pem.h"
 #include "base/user_text.h"
 #include "client/ctl/exit_code.h"
@@ -371,8 +372,87 @@ absl::Status ClusterDirectory::Issue(const Ca& ca, base::CertificateRequest requ
 }
 
 absl::Status ClusterDirectory::IssueClientCertificate(const std::string& name) {
-  return Issue(client_ca_, {.common_name = name, .usage = "clientAuth"},
-               "clients/" + name + "/client");
+  const absl::StatusOr<std::vector<std::string>> urls = SiteUrlsOf(name);
+  if (!urls.ok()) return urls.status();
+  absl::Status status = Issue(client_ca_, {.common_name = name, .usage = "clientAuth"},
+                              "clients/" + name + "/client");
+  return status.ok() && !urls->empty() ? IssueSiteCertificate(name, *urls) : status;
+}
+
+absl::Status ClusterDirectory::IssueSiteCertificate(const std::string& name,
+                                                    const std::vector<std::string>& urls) {
+  std::vector<std::string> hosts;
+  for (const std::string& url : urls) {
+    const std::optional<base::EndpointParts> parts = base::SplitEndpoint(url);
+    const auto host = parts.has_value() ? base::ParseHost(parts->host) : std::nullopt;
+    if (!host.has_value()) {
+      return absl::InvalidArgumentError(
+          fmt::format("clients/{}/{} has a line that is no URL", name, internal::kSiteUrlsFile));
+    }
+    hosts.emplace_back(*host);
+  }
+  return Issue(client_ca_, {name, std::move(hosts), "serverAuth"}, "clients/" + name + "/server");
+}
+
+absl::StatusOr<std::vector<std::string>> ClusterDirectory::SiteUrlsOf(
+    const std::string& name) const {
+  return internal::ReadOptionalUrls(path_ + "/clients/" + name, internal::kSiteUrlsFile);
+}
+
+absl::Status ClusterDirectory::PutSiteAgent(const std::string& name,
+                                            const std::vector<std::string>& urls) {
+  // The certificate comes first, so that a repeated call issues it again after an interruption.
+  absl::Status status = IssueSiteCertificate(name, urls);
+  if (status.ok()) {
+    status = Write(fmt::format("clients/{}/{}", name, internal::kSiteUrlsFile),
+                   fmt::format("{}\n", fmt::join(urls, "\n")));
+  }
+  return status.ok() ? Distribute() : status;
+}
+
+absl::StatusOr<std::map<std::string, std::vector<std::string>>>
+ClusterDirectory::PrefixesWithoutSiteAgent() const {
+  const absl::StatusOr<std::vector<std::string>> clients = Subdirectories("clients");
+  if (!clients.ok()) return clients.status();
+  std::map<std::string, std::vector<std::string>> lacking;
+  std::vector<std::vector<PrefixOptions>> of_site_agents;
+  for (const std::string& name : *clients) {
+    const auto prefixes = internal::ServicePrefixes::Read(path_ + "/clients/" + name);
+    if (!prefixes.ok()) return prefixes.status();
+    if (Has(fmt::format("clients/{}/{}", name, internal::kSiteUrlsFile))) {
+      of_site_agents.push_back(prefixes->Mirrors());
+    } else {
+      for (const PrefixOptions& one : prefixes->Mirrors()) lacking[name].push_back(one.prefix);
+    }
+  }
+  const auto is_at_all_sites = [&of_site_agents](const std::string& prefix) {
+    const auto holds_it = [&prefix](const PrefixOptions& one) {
+      return prefix.starts_with(one.prefix);
+    };
+    return std::ranges::all_of(of_site_agents, [&](const auto& mirrors) {
+      return std::ranges::any_of(mirrors, holds_it);
+    });
+  };
+  for (auto& [name, prefixes] : lacking) std::erase_if(prefixes, is_at_all_sites);
+  std::erase_if(lacking, [](const auto& service) { return service.second.empty(); });
+  return lacking;
+}
+
+absl::Status ClusterDirectory::DistributeSiteAgents(const std::vector<std::string>& clients) const {
+  std::string lines;
+  std::vector<std::string> services;
+  for (const std::string& name : clients) {
+    const absl::StatusOr<std::vector<std::string>> urls = SiteUrlsOf(name);
+    if (!urls.ok()) return urls.status();
+    for (const std::string& url : *urls) lines += url + "\n";
+    if (urls->empty()) services.push_back(name);
+  }
+  absl::Status status;
+  for (const std::string& name : services) {
+    const std::string file = fmt::format("clients/{}/{}", name, internal::kSiteAgentsFile);
+    if (!lines.empty() || Has(file)) status.Update(Write(file, lines));
+  }
+  return status;
 }
 
 absl::Status ClusterDirectory::IssueMemberCertificates(const PlannedMember& member) {
@@ -411,6 +491,7 @@ absl::Status ClusterDirectory::Distribute() {
     }
   }
   status.Update(Write("hosts", hosts));
+  status.Update(DistributeSiteAgents(*clients));
   std::error_code error;
   const std::string root = std::filesystem::canonical(path_, error).string();
   if (error) return base::DiskError("resolve", path_, error.value());

@@ -6,7 +6,8 @@
 //   restore-unfinished       exists while the members may have different data after a restore
 //   client-ca/, member-ca/   ca.crt, ca.key, revoked.crl
 //   members/NAME/            everything that belongs in /etc/holdfast on that machine
-//   clients/NAME/            ca.crt, client.crt, client.key, endpoints, name, env, prefixes
+//   clients/NAME/            ca.crt, client.crt, client.key, endpoints, name, env, prefixes, and
+//                            site_agents, or for a site agent site_urls, server.crt, server.key
 //   issued/                  a copy of every certificate, so that a replaced one can be revoked
 //
 // The members are the directories under members/, and their hosts are read from their peer.crt.
@@ -85,6 +86,13 @@ class ClusterDirectory {
   absl::StatusOr<bool> IssueMember(PlannedMember member);
   // Issues or renews the certificate in clients/NAME/, which logs in as the user `name`.
   absl::Status IssueClient(const std::string& name);
+  // Returns the URLs at which the service `name` is a site agent, if it is one.
+  absl::StatusOr<std::vector<std::string>> SiteUrlsOf(const std::string& name) const;
+  // Makes the service a site agent at these URLs, and issues its server certificate for them.
+  absl::Status PutSiteAgent(const std::string& name, const std::vector<std::string>& urls);
+  // Returns the prefixes of each service that no site agent mirrors. Without site agents, it is
+  // empty.
+  absl::StatusOr<std::map<std::string, std::vector<std::string>>> PrefixesWithoutSiteAgent() const;
   // Replaces the record of what the service `name` mirrors.
   absl::Status RecordPrefixes(const std::string& name, const internal::ServicePrefixes& prefixes);
   // Returns the revocation lists that change if these certificates are added, or with `takes_back`
@@ -96,7 +104,7 @@ class ClusterDirectory {
   // Returns the paths of the certificates under members/ and clients/, without those of the CAs.
   absl::StatusOr<std::vector<std::string>> CurrentCertificates() const;
   // Copies the CAs and revocation lists to members and clients, and rewrites `hosts` and each
-  // client's endpoints. The methods above do this too.
+  // client's endpoints and site agents. The methods above do this too.
   absl::Status Distribute();
 
  private:
@@ -115,6 +123,8 @@ class ClusterDirectory {
   // `stem` is the path of the new files within the directory, without their extension.
   absl::Status Issue(const Ca& ca, base::CertificateRequest request, const std::string& stem);
   absl::Status IssueClientCertificate(const std::string& name);
+  absl::Status IssueSiteCertificate(const std::string& name, const std::vector<std::string>& urls);
+  absl::Status DistributeSiteAgents(const std::vector<std::string>& clients) const;
   absl::Status IssueMemberCertificates(const PlannedMember& member);
   absl::Status WriteSettings(const PlannedMember& member, const std::vector<PlannedMember>& all,
                              bool joins);

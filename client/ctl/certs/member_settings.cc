@@ -9,7 +9,9 @@
 #include <fmt/ranges.h>
 
 #include "absl/strings/ascii.h"
+#include "base/endpoint.h"
 #include "base/user_text.h"
+#include "protocol/site_agents.h"
 
 namespace holdfast::ctl {
 namespace {
@@ -83,6 +85,19 @@ absl::StatusOr<PlannedMember> ParsePlannedMember(std::string_view text) {
         fmt::format("member {} needs from 1 to {} hosts", member.name, kCertifiedHostsMax));
   }
   return member;
+}
+
+absl::StatusOr<std::string> SiteAgentUrlOf(std::string_view text) {
+  const bool is_bare_ipv6 = !text.starts_with('[') && std::ranges::count(text, ':') > 1;
+  const std::optional<base::EndpointParts> parts =
+      is_bare_ipv6 || text.ends_with(']') ? std::nullopt : base::SplitEndpoint(text);
+  const absl::StatusOr<std::string> host = CertifiedHost(parts.has_value() ? parts->host : text);
+  const int port =
+      parts.has_value() ? base::ParsePort(parts->port).value_or(0) : protocol::kSiteAgentPort;
+  if (host.ok() && port != 0 && !text.starts_with("http:")) return HttpsUrl({"", {*host}}, port);
+  return absl::InvalidArgumentError(
+      fmt::format("\"{}\" is not the address of a site agent: write HOST or HOST:PORT",
+                  base::EscapeForMessage(text)));
 }
 
 absl::Status CheckPlannedMembers(const std::vector<PlannedMember>& members) {

@@ -29,6 +29,9 @@ absl::Status CheckCertifiedName(std::string_view name);
 // Parses NAME or NAME=HOST[,HOST...].
 absl::StatusOr<PlannedMember> ParsePlannedMember(std::string_view text);
 
+// Parses HOST or HOST:PORT of a site agent, and returns its URL.
+absl::StatusOr<std::string> SiteAgentUrlOf(std::string_view text);
+
 // Checks that every member has a host, and that no two share a name or their first host.
 absl::Status CheckPlannedMembers(const std::vector<PlannedMember>& members);
 

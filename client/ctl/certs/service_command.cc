@@ -14,11 +14,13 @@
 #include "base/strings.h"
 #include "base/user_text.h"
 #include "client/accounts/names.h"
+#include "client/config/endpoint.h"
 #include "client/config/service_dir.h"
 #include "client/ctl/certs/cluster_directory.h"
 #include "client/ctl/remote/admin.h"
 #include "etcd/auth.grpc.pb.h"
 #include "holdfast/account_records.h"
+#include "protocol/site_agents.h"
 
 namespace holdfast::ctl {
 namespace {
@@ -56,12 +58,15 @@ class ServiceAccount {
     const ServicePrefixes mirrored = PrefixesToMirror(args, recorded);
     status_.Update(CheckAccountsAreApart(mirrored));
     AddUserAndRole(args, has_role);
-    for (const std::string& prefix : args.write) Grant(prefix, Permission::READWRITE);
+    for (const std::string& prefix : args.write)
+      Grant(prefix, base::PrefixEnd(prefix), Permission::READWRITE);
     for (const auto* const prefixes : {&args.read, &args.accounts}) {
       for (const std::string& prefix : *prefixes) {
-        if (std::ranges::count(args.write, prefix) == 0) Grant(prefix, Permission::READ);
+        if (std::ranges::count(args.write, prefix) == 0)
+          Grant(prefix, base::PrefixEnd(prefix), Permission::READ);
       }
     }
+    if (!args.site_agents.empty()) Grant(protocol::kReadersKey, "", Permission::READ);
     if (!status_.ok()) return status_;
     return mirrored;
   }
@@ -167,16 +172,15 @@ class ServiceAccount {
     has_changed = true;
   }
 
-  void Grant(const std::string& prefix, Permission::Type type) {
-    const std::string end = base::PrefixEnd(prefix);
+  void Grant(const std::string& key, const std::string& end, Permission::Type type) {
     for (const Permission& one : role_.perm()) {
-      if (one.key() != prefix || one.range_end() != end) continue;
+      if (one.key() != key || one.range_end() != end) continue;
       if (one.permtype() == type || one.permtype() == Permission::READWRITE) return;
       type = Permission::READWRITE;
     }
     Call(&Stub::RoleGrantPermission, [&](auto& request) {
       request.set_name(name_);
-      request.mutable_perm()->set_key(prefix);
+      request.mutable_perm()->set_key(key);
       request.mutable_perm()->set_range_end(end);
       request.mutable_perm()->set_permtype(type);
     });
@@ -191,7 +195,10 @@ class ServiceAccount {
 
 absl::Status CheckServiceArgs(const ServiceArgs& args) {
   if (args.name == "root") return absl::InvalidArgumentError("a service cannot be named root");
-  if (args.read.empty() && args.write.empty() && args.accounts.empty()) {
+  if (!args.site_agents.empty() && !args.write.empty())
+    return absl::InvalidArgumentError("a site agent writes nothing, so remove --write");
+  if (args.read.empty() && args.write.empty() && args.accounts.empty() &&
+      args.site_agents.empty()) {
     return absl::InvalidArgumentError(
         "name its keys with --read PREFIX, --write PREFIX or --accounts PREFIX");
   }
@@ -210,6 +217,49 @@ absl::Status CheckServiceArgs(const ServiceArgs& args) {
     if (!flaw.empty()) return absl::InvalidArgumentError(flaw);
   }
   return CheckCertifiedName(args.name);
+}
+
+// Returns the URLs at which the service is a site agent from now on, which include those in `urls`.
+absl::StatusOr<std::vector<std::string>> SiteUrlsAfter(const ClusterDirectory& directory,
+                                                       const ServiceArgs& args,
+                                                       std::vector<std::string> urls) {
+  if (args.site_agents.empty()) return urls;
+  std::error_code ignored;
+  if (urls.empty() && std::filesystem::exists(
+                          directory.path() + "/clients/" + args.name + "/client.crt", ignored)) {
+    return absl::InvalidArgumentError(fmt::format(
+        "{} is a service, whose machines must not be able to act as a site agent: choose another "
+        "name",
+        args.name));
+  }
+  if (urls.empty() && args.read.empty() && args.accounts.empty())
+    return absl::InvalidArgumentError("name its keys with --read PREFIX or --accounts PREFIX");
+  const auto port_of = [](const std::string& url) { return url.substr(url.rfind(':')); };
+  for (const std::string& host : args.site_agents) {
+    const absl::StatusOr<std::string> url = SiteAgentUrlOf(host);
+    if (!url.ok()) return url.status();
+    if (!urls.empty() && port_of(*url) != port_of(urls.front())) {
+      return absl::InvalidArgumentError(
+          "the site agents of one name share their settings, so give them the same port");
+    }
+    if (!std::ranges::contains(urls, *url)) urls.push_back(*url);
+  }
+  if (urls.size() <= internal::kEndpointsMax) return urls;
+  return absl::InvalidArgumentError(
+      fmt::format("a client can list at most {} site agents", internal::kEndpointsMax));
+}
+
+void WarnOfPrefixesWithoutSiteAgent(const ClusterDirectory& directory, Io io) {
+  const auto lacking = directory.PrefixesWithoutSiteAgent();
+  if (!lacking.ok()) return;  // Each service's own command reports a damaged file.
+  for (const auto& [service, prefixes] : *lacking) {
+    io.err << fmt::format(
+        "holdfastctl: a new machine of {} cannot start in an outage until the site agents mirror "
+        "{}: "
+        "add that to them with `service add`\n",
+        base::EscapeForMessage(service),
+        base::EscapeForMessage(fmt::format("{}", fmt::join(prefixes, " and "))));
+  }
 }
 
 // The certificates go first, because they can be revoked without a quorum. The directory goes last.
@@ -287,6 +337,13 @@ void DeclareService(CLI::App& app, ServiceArgs& args) {
                         "It may read the accounts under this prefix, and mirrors them fail-closed "
                         "for 24 hours; can be repeated")})
     option->type_name("PREFIX")->check(check)->allow_extra_args(false);
+  add->add_option(
+         "--site-agent", args.site_agents,
+         "It is a site agent on this machine, and feeds the mirrors of all other services; "
+         "can be repeated")
+      ->type_name("HOST[:PORT]")
+      ->check(check)
+      ->allow_extra_args(false);
   AddDaysOption(*add, args.certs);
 }
 
@@ -320,20 +377,31 @@ ExitCode AddService(const Common& common, const ServiceArgs& args, Io io) {
   if (!status.ok()) return Complain(status, io.err);
   const absl::StatusOr<ServicePrefixes> recorded = ServicePrefixes::Read(path);
   if (!recorded.ok()) return Complain(recorded.status(), io.err);
+  const auto old_urls = directory->SiteUrlsOf(args.name);
+  const auto urls = old_urls.ok() ? SiteUrlsAfter(*directory, args, *old_urls) : old_urls;
+  if (!urls.ok()) return Complain(urls.status(), io.err);
+  const bool has_new_hosts = *urls != *old_urls;
   const absl::StatusOr<ServicePrefixes> mirrored = account.Create(args, *recorded);
   if (!mirrored.ok()) return Complain(mirrored.status(), io.err);
   const bool has_new_prefixes = *mirrored != *recorded;
   status = directory->RecordPrefixes(args.name, *mirrored);
   std::error_code ignored;
   const bool is_new = !std::filesystem::exists(path + "/client.crt", ignored);
+  if (status.ok() && has_new_hosts) status = directory->PutSiteAgent(args.name, *urls);
   if (status.ok() && is_new) status = directory->IssueClient(args.name);
   if (!status.ok()) return Complain(status, io.err);
+  WarnOfPrefixesWithoutSiteAgent(*directory, io);
   if (common.json) {
     // A service whose directory had no record names its prefixes itself, and needs no new copy.
     const bool mirrors_others = has_new_prefixes && *recorded != ServicePrefixes();
-    const nlohmann::json result = {{"service_dir", path},
-                                   {"changed", is_new || account.has_changed || mirrors_others}};
+    const nlohmann::json result = {
+        {"service_dir", path},
+        {"changed", is_new || account.has_changed || mirrors_others || has_new_hosts}};
     io.out << result.dump(-1, ' ', false, nlohmann::json::error_handler_t::replace) << "\n";
+  } else if (has_new_hosts) {
+    io.out << path
+           << ": copy this directory to each site agent, and set service_dir to it. Then copy the "
+              "directory of each other service again, and restart that\n";
   } else if (is_new) {
     io.out << path << ": copy this directory to the service, and set service_dir to it\n";
   } else if (has_new_prefixes) {

@@ -16,6 +16,7 @@ struct ServiceArgs {
   std::vector<std::string> read = {};
   std::vector<std::string> write = {};
   std::vector<std::string> accounts = {};
+  std::vector<std::string> site_agents = {};  // Its hosts, if the service is a site agent.
 };
 
 // Takes the certificates from the directory of a client, and its endpoints unless there are some.

@@ -108,7 +108,10 @@ v1::Diagnosis DiagnosisWithoutMembers() {
 
 std::string DiagnosisJson(const v1::Diagnosis& diagnosis, bool is_limited = false) {
   using nlohmann::json;
-  json all = {{"problems", json::array()}, {"outlook", json::array()}, {"gaps", json::array()}};
+  json all = {{"problems", json::array()},
+              {"outlook", json::array()},
+              {"new_machines", json::array()},
+              {"gaps", json::array()}};
   for (const auto& one : diagnosis.problems()) {
     all["problems"].push_back({{"kind", one.kind()},
                                {"subject", one.subject()},
@@ -125,6 +128,10 @@ std::string DiagnosisJson(const v1::Diagnosis& diagnosis, bool is_limited = fals
                               {"text", one.text()}});
     if (one.survives() == "limited") all["outlook"].back()["seconds"] = one.seconds();
   }
+  for (const auto& one : diagnosis.new_machines()) {
+    all["new_machines"].push_back(
+        {{"service", one.service()}, {"starts", one.starts()}, {"text", one.text()}});
+  }
   for (const std::string& gap : diagnosis.gaps()) all["gaps"].push_back(gap);
   if (is_limited) all["limited"] = true;
   return all.dump(-1, ' ', false, json::error_handler_t::replace) + "\n";
@@ -140,6 +147,7 @@ std::string DiagnosisText(const v1::Diagnosis& diagnosis, bool is_limited) {
   }
   text += "\nIf all members failed now:\n";
   for (const auto& one : diagnosis.outlook()) text += fmt::format("  {}.\n", one.text());
+  for (const auto& one : diagnosis.new_machines()) text += fmt::format("  {}.\n", one.text());
   text += "  Writes, and clients without a mirror, would fail at once.\n";
   for (const std::string& gap : diagnosis.gaps()) text += fmt::format("Not examined: {}.\n", gap);
   return text;

@@ -145,8 +145,14 @@ struct ClientOptions {
   // most 32; names and values consist of letters, digits and -_./
   std::map<std::string, std::string> labels = {};
 
-  // Sets `tls` from a directory that `holdfastctl service add` has made, and `endpoints` unless
-  // some are set. InvalidArgument if `tls` is already given, or the endpoints cannot be read.
+  // The site agents that feed the mirrors in place of the members, so that a new machine can start
+  // while every member is down (docs/run/site-agents.md). At most 32, written like `endpoints`. A
+  // client with `credentials` ignores them.
+  std::vector<std::string> site_agents = {};
+
+  // Sets `tls` from a directory that `holdfastctl service add` has made. Unless `endpoints` are
+  // set, it also sets those, and `site_agents` if there are none. InvalidArgument if `tls` is
+  // already given, or the endpoints cannot be read.
   absl::Status UseServiceDir(const std::string& dir);
 
   absl::Status Validate() const;

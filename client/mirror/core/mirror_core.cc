@@ -182,7 +182,7 @@ bool MirrorCore::MustWait() const {
 std::optional<RejectionCause> MirrorCore::CheckHead(bool is_approved) const {
   if (absl::Status status = CheckSize(policy(), head().records); !status.ok())
     return RejectionCause{RejectionCause::Reason::kSize, std::move(status)};
-  if (is_approved || !has_records()) return std::nullopt;
+  if (is_approved || !has_records() || is_neutral()) return std::nullopt;
   if (auto cause = quarantine_.Check(head(), served(), env_.now)) return cause;
   absl::Status status = guards_.Check(env_.now);
   if (status.ok()) return std::nullopt;

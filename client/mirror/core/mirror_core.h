@@ -83,6 +83,7 @@ class MirrorCore {
     bool repeats_validation = false;
     // True if the data is kept as files, and ReportHealth has the results of their reloads.
     bool keeps_files = false;
+    bool is_neutral = false;  // True if it has no guard even against a replaced store.
   };
 
   // The clocks and other inputs from outside the core. The shell sets them before each event.
@@ -318,6 +319,7 @@ class MirrorCore {
   // Returns true if the mirror must never go back, because older records could restore a revoked
   // permission.
   bool KeepsRevocations() const { return FailsClosed() || guards_.is_adopted(); }
+  bool is_neutral() const { return options_.is_neutral; }
   // Fills in this mirror's part of a check-in: its revision, its trial and any rejection.
   void FillCheckIn(v1::MirrorCheckIn* out) const;
 

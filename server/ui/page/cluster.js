@@ -89,7 +89,7 @@ function limitsCard(limited) {
 /** @param {Source<Overview>} doctor */
 function doctorCards(doctor) {
   if (!doctor.data?.diagnosis) return null;
-  const {summary, outlook, gaps} = doctor.data.diagnosis;
+  const {summary, outlook, new_machines: newMachines, gaps} = doctor.data.diagnosis;
   const {limited} = doctor.data;
   return [
     card('problems', h('h2.grow', 'Problems'), doctor.statusLine(),
@@ -102,6 +102,7 @@ function doctorCards(doctor) {
     card('outlook', h('h2.grow', 'If all members failed now'),
       outlook?.map(one =>
         h(one.survives === 'no' ? 'p.bad' : one.ended_by ? 'p.warn' : 'p', text(one.text), '.')),
+      newMachines?.map(one => h(one.starts === 'yes' ? 'p' : 'p.warn', text(one.text), '.')),
       h('p.dim',
         'Writes, and clients without a mirror, would fail at once.')),
   ];

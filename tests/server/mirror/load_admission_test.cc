@@ -1,5 +1,5 @@
 // Who gets a whole copy when: all of it in virtual time.
-#include "server/mirror/load_admission.h"
+#include "wire/load_admission.h"
 
 #include <algorithm>
 #include <array>

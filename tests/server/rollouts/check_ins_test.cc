@@ -11,6 +11,7 @@
 
 #include <fmt/format.h>
 
+#include "server/peers/peer_calls.h"
 #include "server/rollouts/census_rounds.h"
 #include "tests/server/kv/kv_test_util.h"
 
@@ -123,14 +124,24 @@ TEST_F(RolloutCheckIns, AFullTableFitsOneMessageAndStillAdmitsChosenMirrors) {
   for (int i = 0; i < CheckIns::kMirrorsPerRequestMax; ++i) {
     request.add_mirrors()->set_unable(std::string(1000, 'u'));
   }
-  for (uint64_t id = 2; id < CheckIns::kMirrorsMax + 2000;) {
+  for (uint64_t id = 2; id < CheckIns::kMirrorsDefault + 2000;) {
     for (v1::MirrorCheckIn& mirror : *request.mutable_mirrors()) mirror.set_id(id++);
     v1::CheckInResponse response;
     ASSERT_TRUE(table_.HandleCheckIn(state_, request, call_, &response).ok());
   }
   CheckIn("id: 1 prefix: '/a/'");
-  EXPECT_EQ(Census().mirrors_size(), CheckIns::kMirrorsMax + 1);
-  EXPECT_LT(Census().ByteSizeLong(), size_t{1} << 20);
+  EXPECT_EQ(Census().mirrors_size(), CheckIns::kMirrorsDefault + 1);
+  EXPECT_TRUE(table_.HasOverflowed());
+  v1::Census::Mirror full;
+  for (const auto set : {&v1::Census::Mirror::set_kind, &v1::Census::Mirror::set_client,
+                         &v1::Census::Mirror::set_connection, &v1::Census::Mirror::set_machine,
+                         &v1::Census::Mirror::set_cache, &v1::Census::Mirror::set_up_ms,
+                         &v1::Census::Mirror::set_served_ms, &v1::Census::Mirror::set_used_ms}) {
+    (full.*set)(UINT32_MAX);
+  }
+  const size_t bytes_per_mirror =
+      Census().ByteSizeLong() / CheckIns::kMirrorsDefault + full.ByteSizeLong();
+  EXPECT_LT(bytes_per_mirror * CheckIns::kMirrorsMax, ReplyBytesMaxOf(kCensusPath));
 
   request.add_mirrors();
   v1::CheckInResponse response;

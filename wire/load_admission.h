@@ -1,5 +1,5 @@
-// Which loads of clients' copies (Mirror.Load) a member takes on now, and when the others are to
-// come again.
+// Which loads of clients' copies (Mirror.Load) a member or a site agent takes on now, and when the
+// others are to come again.
 //
 // After an outage everybody comes back at once. What keeps that from becoming the next outage:
 //   - what costs little goes first: going on behind a revision (RESUME) is nearly always admitted;
@@ -33,7 +33,8 @@ namespace holdfast::server {
 enum class LoadClass { kAuth = 0, kConfig = 1, kBulk = 2 };
 inline constexpr size_t kLoadClasses = 3;
 
-// Metadata `holdfast-class`; unknown or none: kConfig.
+// The request metadata of Load that names its class. An unknown class, or none, is kConfig.
+inline constexpr char kLoadClassKey[] = "holdfast-class";
 LoadClass ParseLoadClass(std::string_view text);
 std::string_view LoadClassName(LoadClass load_class);
 

@@ -1,4 +1,4 @@
-#include "server/auth/operator_files.h"
+#include "protocol/operator_file.h"
 
 #include <fmt/format.h>
 
@@ -6,17 +6,11 @@
 #include <filesystem>
 #include <fstream>
 
-#include "base/password.h"
-#include "base/secret_text.h"
-#include "base/strings.h"
-#include "base/user_text.h"
-#include "server/auth/auth_handler.h"
-
-namespace holdfast::server {
+namespace holdfast::protocol {
 namespace {
 
 absl::Status Unreadable(std::error_code error) {
-  return absl::FailedPreconditionError("the user that runs holdfastd cannot read it: " +
+  return absl::FailedPreconditionError("the user of this process cannot read it: " +
                                        error.message());
 }
 
@@ -42,16 +36,4 @@ absl::StatusOr<std::string> ReadOperatorsFile(const std::string& path, size_t by
   return bytes;
 }
 
-absl::StatusOr<std::string> HashRootPasswordFile(const std::string& path, int cost,
-                                                 size_t min_length) {
-  absl::StatusOr<std::string> bytes = ReadOperatorsFile(path, base::kSecretFileBytesMax);
-  const auto password =
-      bytes.ok() ? base::ParseSecretFile(&*bytes, /*is_token=*/false) : bytes.status();
-  const absl::Status status =
-      password.ok() ? CheckPassword(*password, min_length) : password.status();
-  if (status.ok()) return base::HashPassword(*password, cost);
-  return absl::InvalidArgumentError(fmt::format(
-      "--root-password-file={}: {}", base::EscapeForMessage(path), base::Message(status)));
-}
-
-}  // namespace holdfast::server
+}  // namespace holdfast::protocol

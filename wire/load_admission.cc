@@ -1,4 +1,4 @@
-#include "server/mirror/load_admission.h"
+#include "wire/load_admission.h"
 
 #include <algorithm>
 #include <cmath>

@@ -1,4 +1,4 @@
-#include "server/auth/deny_file.h"
+#include "protocol/deny_file.h"
 
 #include <fmt/format.h>
 #include <fmt/ranges.h>
@@ -10,9 +10,9 @@
 #include "base/log.h"
 #include "base/strings.h"
 #include "base/user_text.h"
-#include "server/auth/operator_files.h"
+#include "protocol/operator_file.h"
 
-namespace holdfast::server {
+namespace holdfast::protocol {
 
 absl::StatusOr<std::string> DenyFile::Read() const {
   const absl::StatusOr<std::string> bytes = ReadOperatorsFile(path_, kBytesMax);
@@ -20,7 +20,8 @@ absl::StatusOr<std::string> DenyFile::Read() const {
   return bytes.ok() ? base::DecodeText(*bytes) : bytes;
 }
 
-std::optional<std::set<std::string>> DenyFile::ReadIfChanged(const AuthTables& tables) {
+std::optional<std::set<std::string>> DenyFile::ReadIfChanged(
+    absl::FunctionRef<bool(std::string_view)> may_be_user) {
   constexpr size_t kLinesLoggedMax = 20;
   absl::StatusOr<std::string> text = Read();
   if (text == text_) return std::nullopt;
@@ -41,10 +42,10 @@ std::optional<std::set<std::string>> DenyFile::ReadIfChanged(const AuthTables& t
     if (name.empty()) continue;
     ++count;
     names.insert({name, line});  // A user name can begin or end with white space.
-    const bool known = tables.FindUser(name) != nullptr || tables.FindUser(line) != nullptr;
-    if (!known && tables.enabled() && unknown.size() < kLinesLoggedMax) unknown.push_back(number);
+    if (!may_be_user(name) && !may_be_user(line) && unknown.size() < kLinesLoggedMax)
+      unknown.push_back(number);
   }
-  LOG_WARN("{}: number of users denied on this member while auth is on: {}", path_, count);
+  LOG_WARN("{}: number of users denied here while auth is on: {}", path_, count);
   if (!unknown.empty()) {
     LOG_WARN(
         "{}: no user has the name in line {}: write one name per line, in UTF-8; names are "
@@ -54,4 +55,4 @@ std::optional<std::set<std::string>> DenyFile::ReadIfChanged(const AuthTables& t
   return names;
 }
 
-}  // namespace holdfast::server
+}  // namespace holdfast::protocol
