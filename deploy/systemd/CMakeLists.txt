@@ -13,6 +13,7 @@ install(FILES holdfast-agent.sysusers RENAME holdfast-agent.conf
 install(SCRIPT install_unit.cmake
         CODE "holdfast_install_unit(holdfast-agent.service agent.json)"
         CODE "holdfast_install_unit(holdfast-agent@.service agent.json)"
+        CODE "holdfast_install_unit(holdfast-site-agent.service agent.json)"
         CODE "holdfast_install_unit(holdfast-agent.socket agent.json)" COMPONENT holdfast_agent)
 
 install(FILES holdfast-backup@.service holdfast-backup@.timer

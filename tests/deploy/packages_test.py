@@ -311,7 +311,7 @@ class Packages(unittest.TestCase):
         self.assertEqual((calls, glob.glob(machine.path("/etc/systemd/system/*/holdfast-agent.*"))), ([], []), "installing starts it")
         self.assertFalse(os.path.exists(machine.path("/usr/bin/holdfastd")))
         self.assertEqual(machine.run("systemd-analyze", "verify", "holdfast-agent.service", "holdfast-agent.socket",
-                                     "holdfast-agent@web.service"), "")
+                                     "holdfast-agent@web.service", "holdfast-site-agent.service"), "")
         self.assertEqual(machine.run("stat", "-c", "%U:%G %a", AGENT_FILE, CACHES),
                          "root:holdfast-agent 640\nholdfast-agent:holdfast-agent 700\n")
 
@@ -344,7 +344,8 @@ class Packages(unittest.TestCase):
         shutil.copy(package, machine.path("/root/new.deb"))
         upgrade = ("apt-get", "install", "-y", "--reinstall", "/root/new.deb")
         self.assertEqual(self.systemctl_calls(*upgrade, active=False)[0], [])
-        self.assertEqual(self.systemctl_calls(*upgrade, active=True)[0], ["reload holdfast-agent.service"])
+        self.assertEqual(self.systemctl_calls(*upgrade, active=True)[0],
+                         ["reload holdfast-agent.service", "reload holdfast-site-agent.service"])
         old = agent.main
         self.assertTrue(os.readlink(f"/proc/{old}/exe").endswith(" (deleted)"))
         new = agent.reload_unit()
@@ -354,7 +355,7 @@ class Packages(unittest.TestCase):
         self.assertEqual(agent.stop(), 0)
 
         calls, output = self.systemctl_calls("apt-get", "remove", "-y", "holdfast-agent", active=True)
-        self.assertEqual(calls, ["stop holdfast-agent.socket holdfast-agent.service holdfast-agent@*.service"])
+        self.assertEqual(calls, ["stop holdfast-agent.socket holdfast-agent.service holdfast-agent@*.service holdfast-site-agent.service"])
         self.assertIn(f"the disk caches stay in {CACHES}", output)
         self.assertTrue(os.listdir(machine.path(f"{CACHES}/copies")))
         machine.run("mkdir", "-p", f"{CACHES}-web/copies")
