@@ -8,7 +8,8 @@
 # Do not list hosts here. Ansible caches the pattern [GROUP, HOST] under the same key as the batch
 # HOST of GROUP, and would then run that batch of a serial play on the whole group.
 - name: Unpack the archive on each machine
-  hosts: holdfast_members{{ ',holdfast_agents' if 'holdfast_agents' in groups else '' }}
+  hosts: holdfast_members{{ ',holdfast_agents' if 'holdfast_agents' in groups else ''
+    }}{{ ',holdfast_site_agents' if 'holdfast_site_agents' in groups else '' }}
   gather_facts: false
   become: true
   roles: [{role: holdfast, hf_step: unpack}]
@@ -19,11 +20,19 @@
   roles: [{role: holdfast, hf_step: prepare}]
 
 - name: Distribute certificates
-  hosts: holdfast_members{{ ',holdfast_agents' if 'holdfast_agents' in groups else '' }}
+  hosts: holdfast_members{{ ',holdfast_agents' if 'holdfast_agents' in groups else ''
+    }}{{ ',holdfast_site_agents' if 'holdfast_site_agents' in groups else '' }}
   gather_facts: false
   become: true
   roles:
-    - {role: holdfast, hf_step: agent_certificate, when: "'holdfast_agents' in group_names"}
+    - role: holdfast
+      hf_step: agent_certificate
+      hf_kind: site-agent
+      when: "'holdfast_site_agents' in group_names"
+    - role: holdfast
+      hf_step: agent_certificate
+      hf_kind: agent
+      when: "'holdfast_agents' in group_names"
     - {role: holdfast, hf_step: certificates, when: "'holdfast_members' in group_names"}
 
 - name: Start the members that do not run
@@ -59,8 +68,9 @@
   hosts: localhost
   gather_facts: false
   roles:
-    - {role: holdfast, hf_step: services}
-    - {role: holdfast, hf_step: backup, when: holdfast_backup | bool}
+    - {role: holdfast, hf_step: outage}
+    - {role: holdfast, hf_step: services, when: not hf_plan.outage}
+    - {role: holdfast, hf_step: backup, when: holdfast_backup | bool and not hf_plan.outage}
 
 - name: Distribute the revocations of withdrawn services
   hosts: holdfast_members
@@ -68,17 +78,27 @@
   become: true
   roles: [{role: holdfast, hf_step: certificates}]
 
+# In an outage, they have data that nothing could give them again, so they are left alone.
+- name: Set up the site agents, beginning with one
+  hosts: "{{ 'holdfast_site_agents' if 'holdfast_site_agents' in groups else '!all' }}"
+  gather_facts: false
+  become: true
+  serial: [1, 100%]
+  roles: [{role: holdfast, hf_step: agent, hf_kind: site-agent, when: not hf_outage | bool}]
+
 - name: Set up the agents, beginning with one
   hosts: "{{ 'holdfast_agents' if 'holdfast_agents' in groups else '!all' }}"
   gather_facts: false
   become: true
   serial: [1, 100%]
-  roles: [{role: holdfast, hf_step: agent}]
+  roles: [{role: holdfast, hf_step: agent, hf_kind: agent}]
 
 # A limit that depends on the size of the disks needs every member, so it comes after the agents.
 - name: Set the limits, and check the cluster
   hosts: localhost
   gather_facts: false
   roles:
-    - {role: holdfast, hf_step: limits}
-    - {role: holdfast, hf_step: doctor}
+    - {role: holdfast, hf_step: limits, when: not hf_plan.outage}
+    - {role: holdfast, hf_step: doctor, when: not hf_plan.outage}
+    # The first showing has scrolled away by now.
+    - {role: holdfast, hf_step: warn}

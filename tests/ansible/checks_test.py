@@ -89,6 +89,8 @@ class Warnings(unittest.TestCase):
         for groups, with_service, words in (
                 ({"holdfast_agent": ["a"]}, ["a"], "group holdfast_agent,"), ({"Holdfast-Agents": ["d"], "holdfast_agents": ["a"]}, [], "d is not in"),
                 ({"agents": ["d"]}, ["d"], "d has holdfast_service"), ({"holdfast_member": ["d"]}, [], "not in holdfast_members"),
+                ({"holdfast_site_agent": ["d"], "holdfast_agents": ["d"]}, ["d"], "not in holdfast_site_agents"),
+                ({"holdfast_agents": ["d"], "holdfast_east_agents": ["d"], "holdfast_site_agents": ["e"]}, ["d"], None),
                 ({"holdfast_agents": ["d"], "holdfast_agents_eu": ["d"], "holdfast_admins": ["e"], "holdfast": ["a", "d"]}, ["a", "d"], None)):
             warnings = misspelled_groups({"holdfast_members": ["a"]} | groups, with_service)
             self.assertEqual([words in one for one in warnings], [True] if words else [], warnings)
@@ -121,6 +123,50 @@ class Agents(unittest.TestCase):
         service = {"read": ["/config/", "/accounts/"], "write": ["/jobs/"], "accounts": ["/accounts/"]}
         self.assertEqual(agent_settings("a", {"holdfast_service": "job"}, {"job": service})["prefixes"],
                          [{"prefix": "/config/"}, {"prefix": "/accounts/", "policy": "fail-closed", "max_age": "24h"}])
+
+
+class SiteAgents(unittest.TestCase):
+    def plan(self, site_agents, agents=None, services=None):
+        """Takes the variables of each host, without their prefix."""
+        agents = {host: {"service": "edge"} | more for host, more in (agents or {}).items()}
+        common = {"dir": "/prod", "services": {"edge": {"read": ["/config/"]}} if services is None else services, "backup": False,
+                  "renew": False, "renew_days": 1, "certificate_days": 2, "wait_seconds": 1}
+        return make_plan({
+            "members": list("abc"), "agents": list(agents), "site_agents": list(site_agents),
+            "hosts": {host: {f"holdfast_{name}": value for name, value in variables.items()}
+                      for host, variables in (dict.fromkeys("abc", {}) | agents | site_agents).items()},
+            "common": {f"holdfast_{name}": value for name, value in common.items()}})
+
+    def test_they_mirror_what_the_services_and_the_agents_mirror(self):
+        services = {"edge": {"read": ["/config/edge/"], "write": ["/jobs/", "/locks/", "/queue/"]}, "web": {"read": ["/config/"]},
+                    "login": {"accounts": ["/users/", "/staff/"], "write": ["/users-signing/"]}}
+        own = [{"prefix": "/jobs/daily/"}, {"prefix": "/queue/7"}, {"prefix": "/locks/", "policy": "never-stale"}]
+        plan = self.plan({"e": {}, "f": {}}, {"d": {"agent_settings": {"prefixes": own}}}, services)
+        wanted = ["/config/", "/jobs/daily/", "/queue/", "/staff/", "/users-signing/", "/users/"]
+        self.assertEqual(plan["services"]["site-agent-e"], {"read": wanted, "site-agent": ["e"]})
+        self.assertEqual(plan["site_agents"]["f"]["settings"]["prefixes"], [{"prefix": prefix} for prefix in wanted])
+        self.assertEqual(plan["warnings"], [])
+
+    def test_a_site_pairs_agents_with_its_own(self):
+        health = {"address": "0.0.0.0:2481", "serves": "health"}
+        plan = self.plan({"e": {"site": "eu"}, "f": {"site": "eu", "address": "FD00:0::6", "site_agent_settings": {"listen": [health]}},
+                          "a": {"site": "us"}}, {"d": {"site": "eu"}, "h": {}})
+        self.assertEqual([one.get("site_agents") for one in plan["agents"].values()], [["https://e:2382", "https://[fd00::6]:2382"], None])
+        self.assertEqual(plan["site_agents"]["f"]["settings"]["listen"], [{"address": "https://[::]:2382", "serves": "site"}, health])
+        self.assertEqual([" ".join(one.split()[:5]) for one in plan["warnings"]], ["a is the only site", "a is both a member"])
+
+    def test_bad_variables(self):
+        for words, *arguments in (
+                ("has the holdfast_site 'us'", {"e": {"site": "eu"}}, {"d": {"site": "us"}}), ("same address", {"e": {}, "f": {"address": "E"}}),
+                ("without a port", {"e": {"address": "e:2382"}}), ("cannot be named", {"e" * 54: {}}),
+                ("nothing to mirror", {"e": {}}, {}, {"edge": {"write": ["/jobs/"]}}),
+                ("needs the service's name", {"e": {}}, {}, {"site-agent-e": {"read": ["/a/"]}}),
+                ("must name one of", {"e": {}}, {"d": {"service": "site-agent-e"}}),
+                ("cannot set `prefixes`", {"e": {"site_agent_settings": {"prefixes": []}}}),
+                ("list of dicts", {"e": {}}, {"d": {"agent_settings": {"prefixes": ["/a/"]}}}),
+                ("at most 32", {f"e{number}": {} for number in range(33)}, {"d": {}})):
+            with self.subTest(words):
+                self.assertRaisesRegex(Problem, words, self.plan, *arguments)
 
 
 class Preparation(unittest.TestCase):

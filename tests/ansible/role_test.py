@@ -34,7 +34,8 @@ def blocks(page, languages):
     return [textwrap.dedent(text) for text in re.findall(rf"(?s)```(?:{languages})\n(.*?) *```", page)]
 
 
-INVENTORY, COMMANDS = blocks((SOURCE / "docs/run/ansible.md").read_text(), "yaml|sh")[:2]
+MANUAL = (SOURCE / "docs/run/ansible.md").read_text()
+INVENTORY, COMMANDS = blocks(MANUAL, "yaml|sh")[:2]
 RELEASE = ARCHIVE.name.split("-")[1]
 # It replaces the release in the programs, so it must have the same length.
 MAJOR, MINOR, PATCH = map(int, RELEASE.split("."))
@@ -61,6 +62,7 @@ class Operator(unittest.TestCase):
     def setUpClass(cls):
         cls.admin, *cls.members = cls.boot("admin", "a", "b", "c")
         cls.inventory = yaml.safe_load(INVENTORY)
+        del cls.inventory["holdfast_site_agents"]  # Their machines would slow down every run.
 
     def play(self, options="", fails_with=None, inventory=None, archive=None, site=None):
         """Returns the number of tasks that have changed something."""
@@ -151,7 +153,7 @@ class Life(Operator):
     @classmethod
     def setUpClass(cls):
         super().setUpClass()
-        (cls.admin.home / "inventory.yml").write_text(INVENTORY)
+        (cls.admin.home / "inventory.yml").write_text(yaml.safe_dump(cls.inventory))
         begin = time.monotonic()
         cls.admin.run(COMMANDS)
         cls.await_agent(cls.members[0], "200")
@@ -320,6 +322,77 @@ class Life(Operator):
         self.assertNotIn("issued certificates", self.output)
         self.assertEqual(machines[0].run(f"{put} /jobs/1 done"), "OK")
         self.assertIn("permission denied", machines[0].attempt(f"{put} /config/limits 0").stdout)
+        self.assertEqual(self.play(), 0)
+
+
+class SiteAgents(Operator):
+    """The cases share the cluster of the manual's whole inventory, and each leaves it sound."""
+
+    @classmethod
+    def setUpClass(cls):
+        super().setUpClass()
+        cls.site_agents, cls.inventory = cls.boot("e", "f"), yaml.safe_load(INVENTORY)
+        (cls.admin.home / "inventory.yml").write_text(INVENTORY)
+        cls.admin.run(COMMANDS)
+        cls.await_agent(cls.members[0], "200")
+
+    def await_verdict(self):
+        eventually(lambda: [one["starts"] for one in json.loads(self.ctl("doctor -w json || true"))["new_machines"]
+                            if one["service"] == "edge"] == ["yes"], "a site agent to feed every agent", interval=1)
+
+    def test_1_a_new_machine_starts_while_every_member_is_down(self):
+        self.await_verdict()
+        host, command = blocks(MANUAL.partition("## Add a machine during an outage")[2], "yaml|sh")[:2]
+        self.inventory["holdfast_agents"]["hosts"] |= yaml.safe_load(host)
+        d, = self.boot("d")
+        for member in self.members:
+            member.run("sudo systemctl stop holdfastd")
+        try:
+            self.play(command.strip().removeprefix(PLAYBOOK))
+            self.assertIn("WARNING: The cluster is down", self.output)
+            self.assertEqual(d.run("sudo holdfastctl --endpoints unix:///run/holdfast-agent/agent.sock get /config/limits "
+                                   "--consistency stale --print-value-only"), "200")
+            unknown = copy.deepcopy(self.inventory)
+            unknown["all"]["vars"]["holdfast_services"]["new"] = {"read": ["/config/"]}
+            unknown["holdfast_agents"]["hosts"]["d"]["holdfast_service"] = "new"
+            self.play("--limit localhost,d", inventory=unknown, fails_with="cannot be added while the cluster is down")
+            self.assertEqual([one.run("systemctl show -P ActiveState holdfastd") for one in self.members], ["inactive"] * 3)
+        finally:
+            for member in self.members:
+                member.run("sudo systemctl start --no-block holdfastd")
+        self.ctl("--timeout 60s put /config/limits 300")
+        self.await_agent(d, "300")
+
+    def test_2_they_follow_the_certificates_and_the_services_without_a_restart(self):
+        e = self.site_agents[0]
+        before, services = self.starts(*self.site_agents, unit="holdfast-site-agent"), self.inventory["all"]["vars"]["holdfast_services"]
+        services["job"] = {"read": ["/jobs/"]}
+        self.play("-e holdfast_certificate_days=1000 -e holdfast_renew_days=800")
+        for machine in self.site_agents:
+            eventually(lambda: self.admin.run(
+                f"openssl s_client -connect {machine.address}:2382 | openssl x509 -noout -checkend {900 * 86400}"),
+                "the new certificate", tolerate=AssertionError)
+        self.assertIn("/jobs/", e.run("sudo cat /etc/holdfast/site-agent.json"))
+        connect = f"cd copy-of-job; curl -fsS --cacert ca.crt --cert client.crt --key client.key https://{e.address}:2382/readyz"
+        self.admin.run(f"cp -r prod/clients/job copy-of-job; {connect}")
+        del services["job"]
+        self.play()
+        self.assertNotEqual(self.admin.attempt(connect).returncode, 0)
+        self.assertNotIn("/jobs/", e.run("sudo cat /etc/holdfast/site-agent.json") + self.ctl("role get site-agent-e"))
+        self.assertEqual(self.starts(*self.site_agents, unit="holdfast-site-agent"), before)
+
+    def test_3_a_machine_with_an_agent_replaces_one_and_a_second_run_changes_nothing(self):
+        a, hosts = self.members[0], self.inventory["holdfast_site_agents"]["hosts"]
+        g, = self.boot("g")
+        self.site_agents.pop().run("sudo systemctl disable --now holdfast-site-agent")
+        del hosts["f"]
+        hosts["e"]["holdfast_site"] = "eu"
+        hosts["g"] = {"ansible_host": g.address, "holdfast_site": "eu"}
+        self.inventory["holdfast_agents"]["hosts"]["g"] = {"holdfast_service": "edge"}
+        self.play()
+        self.assertEqual(self.ctl("user list").split(), ["edge", "root", "site-agent-e", "site-agent-g"])
+        self.assertEqual(a.run("sudo cat /etc/holdfast/agent/site_agents").split(), ["https://10.0.0.5:2382", "https://10.0.0.7:2382"])
+        self.await_verdict()
         self.assertEqual(self.play(), 0)
 
 

@@ -103,6 +103,26 @@ class Services(unittest.TestCase):
         self.apply()
         self.assertEqual(self.permissions("admins"), [("readwrite", "/")])
 
+    def test_a_site_agent_follows_its_prefixes_and_its_address(self):
+        def apply(address, *prefixes):
+            return self.apply(edge={"read": ["/a/"]}, site={"read": prefixes, "site-agent": [address]})
+
+        listed = self.dir / "clients/edge/site_agents"
+        apply("::1", "/a/", "/b/")
+        self.assertNotIn("removed", apply("::1", "/a/"))
+        self.assertEqual(self.permissions("site"), [("read", "/a/"), ("read", "holdfast/readers")])
+        self.assertEqual((apply("::1", "/a/"), listed.read_text()), ("", "https://[::1]:2382\n"))
+        self.assertIn("removed the service site", apply("localhost", "/a/"))
+        self.assertEqual((apply("localhost", "/a/"), listed.read_text()), ("", "https://localhost:2382\n"))
+        self.assertIn("no such key", self.attempt("get", "/a/", user="site").stderr)
+        self.apply(edge={"read": ["/a/"]})
+        self.assertEqual((self.names("user"), listed.read_text().split()), ({"edge"}, []))
+
+    def test_a_site_agent_made_by_hand_does_not_become_a_service(self):
+        self.ctl("service", "add", self.dir, "site", "--read=/a/", "--site-agent=localhost")
+        self.apply("added by hand", site={"read": ["/b/"]})
+        self.assertEqual(self.permissions("site"), [("read", "/a/"), ("read", "holdfast/readers")])
+
     def test_an_interrupted_withdrawal_is_completed(self):
         self.apply(edge={"read": ["/a/"]})
         self.ctl("user", "delete", "edge")

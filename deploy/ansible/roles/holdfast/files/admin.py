@@ -18,6 +18,7 @@ from releases import check_releases
 from services import Services
 
 TLS_RELOAD_SECONDS_MAX = 15
+ELECTION_SECONDS_MAX = 10
 
 
 def doctor(plan: Json) -> str:
@@ -38,6 +39,17 @@ def doctor(plan: Json) -> str:
         if plan["backup"] or kinds() - {"backup"}:
             raise
         return str(report)
+
+
+def describe_outage(plan: Json) -> str:
+    """Returns a warning if the cluster has no quorum, and otherwise an empty text."""
+    try:
+        cluster.wait_for(Cluster(Path(plan["dir"])).members, ELECTION_SECONDS_MAX)
+    except Problem as problem:
+        return ("The cluster is down, so this run has only set up agents. It has not changed any "
+                "permission, limit or site agent, and has withdrawn no service. Run the playbook "
+                f"again when the cluster is back. The error was: {problem}")
+    return ""
 
 
 def set_limits(plan: Json) -> None:
@@ -77,6 +89,8 @@ def main(command: str, name: str = "") -> None:
         Cluster(Path(given["dir"])).await_ready(name, given["wait_seconds"])
     elif command == "spare":
         Cluster(Path(given["dir"])).await_spare(name)
+    elif command == "outage":
+        print(end=describe_outage(given))
     elif command == "services":
         Services(given).apply()
     elif command == "limits":

@@ -4,7 +4,7 @@ import difflib
 import re
 from pathlib import Path
 
-GROUPS = ("holdfast_members", "holdfast_agents")
+GROUPS = ("holdfast_members", "holdfast_agents", "holdfast_site_agents")
 VARIABLE = re.compile(rb"""(?m)(^|[{,]) *["']?holdfast_\w+["']? *:""")
 
 
@@ -12,11 +12,12 @@ def misspelled_groups(groups: dict[str, list[str]], with_service: list[str]) -> 
     """`with_service` lists the hosts that have the variable holdfast_service."""
     warnings = []
     for name, hosts in groups.items():
-        for meant in difflib.get_close_matches(name.lower(), GROUPS, 1, cutoff=0.85):
-            # A group that only divides one of the role's is no mistake.
-            if left_out := sorted(set(hosts) - set(groups.get(meant, []))):
-                warnings.append(f"The role ignores the group {name}, so {', '.join(left_out)} is "
-                                f"not in {meant}. Check its spelling.")
+        meant = difflib.get_close_matches(name.lower(), GROUPS, len(GROUPS), cutoff=0.85)
+        left_out = [sorted(set(hosts) - set(groups.get(one, []))) for one in meant]
+        # A group that only divides one of the role's is no mistake.
+        if meant and all(left_out):
+            warnings.append(f"The role ignores the group {name}, so {', '.join(left_out[0])} is "
+                            f"not in {meant[0]}. Check its spelling.")
     if with_service and not groups.get("holdfast_agents") and not warnings:
         warnings.append(f"{', '.join(with_service)} has holdfast_service, but gets no agent, "
                         "because the group holdfast_agents is missing. Check its spelling.")

@@ -3,15 +3,18 @@
 import os
 import re
 from pathlib import Path
+from typing import Any
 
 from backups import backup_plan
 from overlooked import misspelled_groups, playbooks_of, unread_variables
 from problem import Json, Problem, require
+from site_agents import add_site_agents, normalized, service_of, weak_site_agents
 
 NAME = re.compile(r"[A-Za-z0-9][A-Za-z0-9._@-]{0,63}")
 HOST = re.compile(r"[A-Za-z0-9:][A-Za-z0-9.:_-]*")
 OF_A_HOST = {"address": str, "names": list, "settings": dict, "replaces": str, "archive": str,
-             "service": str, "agent_settings": dict, "agent_writes": bool}
+             "service": str, "agent_settings": dict, "agent_writes": bool, "site": str,
+             "site_agent_settings": dict}
 LIMIT = re.compile(r"max-(bytes|keys|value-bytes|rate|byte-rate|delete|growth)")
 ACCOUNTS_POLICY = {"policy": "fail-closed", "max_age": "24h"}  # As from `service add --accounts`.
 NOT_SETTABLE = re.compile(r"name|initial-(cluster|advertise).*|force-new-cluster")
@@ -74,10 +77,23 @@ def check_variables(host: str, variables: Json, common: Json) -> None:
                     f"{host}: {name} must be a {OF_A_HOST[short].__name__}.")
 
 
+def address_of(name: str, variables: Json) -> Any:
+    return variables.get("holdfast_address", variables.get("ansible_host", name))
+
+
+def site_agent_address(name: str, variables: Json) -> str:
+    require(NAME.fullmatch(service_of(name)) and name != "localhost",
+            f"A site agent cannot be named {name!r}. Give it a name of at most 53 characters.")
+    address = address_of(name, variables)
+    require(isinstance(address, str) and HOST.fullmatch(address)
+            and (":" not in address or address.count(":") > 1),
+            f"{name}: {address} must be an IP address or a DNS name, without a port.")
+    return normalized(address)
+
+
 def member_plan(name: str, variables: Json) -> Json:
     require(NAME.fullmatch(name) and name != "localhost", f"A member cannot be named {name!r}.")
-    hosts = [variables.get("holdfast_address", variables.get("ansible_host", name)),
-             *variables.get("holdfast_names", [])]
+    hosts = [address_of(name, variables), *variables.get("holdfast_names", [])]
     require(are_texts(hosts) and all(map(HOST.fullmatch, hosts)),
             f"{name}: each of {hosts} must be an IP address or a DNS name.")
     settings = variables.get("holdfast_settings", {})
@@ -123,6 +139,8 @@ def checked_plan(inventory: Json) -> Json:
             "Two members have the same address.")
     plan["agents"] = {host: agent_settings(host, hosts[host], plan["services"])
                       for host in inventory["agents"]}
+    add_site_agents(plan, {host: site_agent_address(host, hosts[host])
+                           for host in inventory.get("site_agents", [])}, hosts)
     if plan["backup"]:
         plan["backup_job"] = backup_plan(Path(plan["dir"]))
     return plan
@@ -139,4 +157,5 @@ def make_plan(inventory: Json) -> Json:
         plan = checked_plan(inventory)
     except Problem as problem:
         raise Problem(" ".join([str(problem), *warnings])) from None
-    return {**plan, "warnings": warnings}
+    warnings += weak_site_agents(plan, inventory["hosts"])
+    return {**plan, "warnings": warnings, "outage": False}

@@ -11,11 +11,13 @@ from collections.abc import Callable
 from functools import partial
 from pathlib import Path
 
-from cluster import Cluster, holdfastctl
+from cluster import Cluster, holdfastctl, url
 from problem import Json, Problem, require
+from site_agents import OPTION, PORT
 
 MARK = "ansible-service-"
 NO_BOUND = b"\0"  # As the first key of a range, and as its end.
+READERS_KEY = b"holdfast/readers"  # `service add` lets a site agent read it.
 
 Range = tuple[bytes, bytes]
 
@@ -48,7 +50,22 @@ class Services:
         """The mark goes last, so that the next run completes an interrupted one."""
         holdfastctl("service", "remove", self._plan["dir"], name)
         self._cluster.run("role", "delete", MARK + name)
+        self._users.discard(name)
+        self._roles -= {name, MARK + name}
         print(f"removed the service {name}")
+
+    def _withdraw_if_moved(self, name: str) -> None:
+        """`service add` only adds addresses, and the machine at an old one must lose its keys."""
+        directory = Path(self._plan["dir"], "clients", name)
+        file = directory / "site_urls"
+        recorded = file.read_text("utf-8").split() if file.exists() else []
+        wanted = [url(address, PORT) for address in self._plan["services"][name].get(OPTION, [])]
+        if recorded == wanted or not (directory / "client.crt").exists():
+            return
+        require(MARK + name in self._roles,
+                f"it was added by hand, with {'other' if recorded else 'no'} addresses of site "
+                "agents. Choose another name, or remove it with `holdfastctl service remove`.")
+        self._withdraw(name)
 
     def _has_own_role(self, name: str) -> bool:
         """`service add` refuses a role of that name which was made for somebody else."""
@@ -63,6 +80,8 @@ class Services:
                   for kind in ("read", "accounts", "write") for prefix in service.get(kind, [])}
         held = {(base64.b64decode(one["key"]), base64.b64decode(one["range_end"])): one["type"]
                 for one in self._ask("role", "get", name)["perm"]}
+        if OPTION in service and held.get((READERS_KEY, b"")) == "read":
+            del held[READERS_KEY, b""]
         for prefix, kind in wanted.items():
             if held.pop(range_of(prefix), None) != kind:
                 self._cluster.run("role", "grant-permission", "--prefix", "--", name, kind, prefix)
@@ -72,7 +91,8 @@ class Services:
             print(f"revoked the permission of {name} for {keys[0].decode(errors='replace')!r}")
 
     def _set(self, name: str) -> None:
-        # This comes first, because `service add` derives the service's mirrors from its role.
+        self._withdraw_if_moved(name)
+        # This comes before `service add`, which derives the service's mirrors from its role.
         if self._has_own_role(name):
             self._set_permissions(name)
         options = [f"--{kind}={prefix}" for kind, prefixes in self._plan["services"][name].items()

@@ -10,7 +10,8 @@
       {%- set hosts, common = {}, {} -%}
       {%- set members = groups.holdfast_members | default([]) -%}
       {%- set agents = groups.holdfast_agents | default([]) -%}
-      {%- for host in members + agents -%}
+      {%- set site_agents = groups.holdfast_site_agents | default([]) -%}
+      {%- for host in members + agents + site_agents -%}
       {%-   set _ = hosts.update({host: {}}) -%}
       {%-   for name in hostvars[host] | select('match', 'holdfast_|ansible_host$') -%}
       {%-     set _ = hosts[host].update({name: hostvars[host][name]}) -%}
@@ -23,8 +24,8 @@
       {%- for host in groups.all if 'holdfast_service' in hostvars[host] -%}
       {%-   set _ = with_service.append(host) -%}
       {%- endfor -%}
-      {{ {'members': members, 'agents': agents, 'hosts': hosts, 'common': common,
-          'groups': groups, 'with_service': with_service, 'pid': hf_parent | int,
+      {{ {'members': members, 'agents': agents, 'site_agents': site_agents, 'hosts': hosts,
+          'common': common, 'groups': groups, 'with_service': with_service, 'pid': hf_parent | int,
           'sources': ansible_inventory_sources + [playbook_dir]} | to_json }}
   vars:
     ansible_become: false

@@ -8,6 +8,3 @@
 
 - name: Show its report
   ansible.builtin.debug: {var: hf_doctor.stdout_lines}
-
-# The first showing has scrolled away by now.
-- ansible.builtin.import_tasks: warn.yml

@@ -13,7 +13,7 @@
     stdin: >-
       {%- set archives, installed, running = {'localhost': hf_version}, {}, [] -%}
       {%- for host in groups.holdfast_members + groups.holdfast_agents | default([])
-          if hostvars[host].hf_version is defined -%}
+          + groups.holdfast_site_agents | default([]) if hostvars[host].hf_version is defined -%}
       {%-   set _ = archives.update({host: hostvars[host].hf_version}) -%}
       {%-   set _ = installed.update({host: hostvars[host].hf_machine.releases}) -%}
       {%-   set _ = running.extend([host] if hostvars[host].hf_machine.running else []) -%}
