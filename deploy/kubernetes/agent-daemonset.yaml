@@ -13,6 +13,8 @@ data:
     {
       // Set these to the client addresses of your members.
       "endpoints": ["10.0.0.1:2379", "10.0.0.2:2379", "10.0.0.3:2379"],
+      // With site agents, a new node starts while every member is down.
+      //"site_agents": ["10.0.0.5:2382", "10.0.0.6:2382"],
       "listen": [
         // For pods that mount the directory and are in group 2479.
         {"address": "unix:/run/holdfast-agent/agent.sock", "mode": "0660"},

@@ -1,6 +1,6 @@
 # An example of a service with an agent in each of its pods, for Kubernetes 1.29 or later.
-# The disk caches are deleted with the pod, so a pod that is created during an outage cannot start.
-# Prefer agent-daemonset.yaml where a hostPath is allowed. See docs/run/agent.md.
+# The disk caches are deleted with the pod, so a pod that is created during an outage starts only
+# from a site agent (docs/run/site-agents.md). Without those, prefer agent-daemonset.yaml.
 apiVersion: v1
 kind: ConfigMap
 metadata:
@@ -11,6 +11,8 @@ data:
     {
       // Set these to the client addresses of your members.
       "endpoints": ["10.0.0.1:2379", "10.0.0.2:2379", "10.0.0.3:2379"],
+      // With site agents, a new pod starts while every member is down.
+      //"site_agents": ["10.0.0.5:2382", "10.0.0.6:2382"],
       "listen": [
         // The pod is a single service, so it uses the agent's permissions and needs no login.
         {"address": "127.0.0.1:2379", "identity": "agent", "readers": "anybody"},

@@ -30,6 +30,7 @@ from last_release.release import COMMIT as LAST_RELEASE
 
 SOURCE = HERE.parents[1]
 MEMBERS = ["holdfast-0", "holdfast-1", "holdfast-2"]
+SITE_AGENTS = ["holdfast-site-agent-0", "holdfast-site-agent-1"]
 SERVICE = "holdfast.default.svc"
 NEVER_RENEWED = {"holdfast-ca-client", "holdfast-ca-member", "holdfast-root-password"}
 CHART = "deploy/helm/holdfast"
@@ -72,7 +73,7 @@ class Values(unittest.TestCase):
         objects = self.objects(values, "--set=agent.daemonSetNamespace=agents").values()
         pods = {one["metadata"]["labels"]["app.kubernetes.io/name"].removeprefix("holdfast-chart-"): one["spec"]["template"]
                 for one in objects if "template" in one.get("spec", {})}
-        self.assertEqual(pods.keys(), {"access", "agent", "backup", "check", "member", "setup"})
+        self.assertEqual(pods.keys(), {"access", "agent", "backup", "check", "member", "setup", "site-agent"})
         return pods
 
     def test_a_wrong_value_is_named(self) -> None:
@@ -85,6 +86,8 @@ class Values(unittest.TestCase):
                              ("limits./a/.max-delete=30", "max-delete"), ("limits./a/.max-rate=9/s", "max-rate"),
                              ("fullnameOverride=a.b", "fullnameOverride"), ("enabled=false", "condition"),
                              (r"podLabels.app\.kubernetes\.io/name=x", "app.kubernetes.io/name"),
+                             ("siteAgents.count=33", "count"), ("siteAgents.count=two", "count"),
+                             ("clients.site-agent.read={/}", "rename that client"),
                              ("members.settings.client-cert-auth=false", "client-cert-auth"),
                              ("members.settings.force-new-cluster=true", "force-new-cluster")):
             with self.subTest(value):
@@ -156,9 +159,38 @@ class Values(unittest.TestCase):
                           for more in ({}, {"priorityClassName": "high"}, {"priorityQuota": False})], [True, False, False])
 
     def test_the_sidecar_names_its_readers_and_no_default(self) -> None:
-        settings = json.loads(self.objects({})["ConfigMap", "kv-sidecar"]["data"]["agent.json"])
-        self.assertEqual(set(settings), {"endpoints", "tls", "listen", "disk_dir", "prefixes"})
+        settings = json.loads(self.objects({})["ConfigMap", "kv-sidecar"]["data"]["sidecar.json"])
+        self.assertEqual(set(settings), {"endpoints", "site_agents", "tls", "listen", "disk_dir", "prefixes"})
         self.assertEqual((settings["listen"][0]["readers"], settings["prefixes"]), ("anybody", [{"prefix": "/config/"}]))
+
+    def test_the_agents_list_exactly_the_site_agents_that_run(self) -> None:
+        for values, count in (({}, 2), ({"siteAgents": None}, 2), ({"members": {"count": 1}}, 1), ({"siteAgents": {"count": 0}}, 0),
+                              ({"tls": {"generate": False}}, 0), ({"tls": {"generate": False}, "siteAgents": {"count": 3}}, 3),
+                              ({"agent": {"prefixes": [{"prefix": "/locks/", "policy": "never-stale"}]}}, 0)):
+            with self.subTest(values):
+                objects = self.objects(values, "--set=agent.daemonSetNamespace=agents")
+                urls = [f"https://kv-site-agent-{number}.kv-site-agent.default.svc:2382" for number in range(count)]
+                # The last is for sidecars that still have the image of 1.0.0.
+                self.assertEqual([json.loads(objects["ConfigMap", name]["data"][file]).get("site_agents", []) for name, file in (
+                    ("kv-sidecar", "sidecar.json"), ("kv-agent", "agent.json"), ("kv-sidecar", "agent.json"))], [urls, urls, []])
+                if count:
+                    self.assertEqual(objects["StatefulSet", "kv-site-agent"]["spec"]["replicas"], count)
+                else:
+                    self.assertNotIn("site-agent", json.dumps(list(objects.values())))
+
+    def test_the_site_agents_follow_the_other_values(self) -> None:
+        prefixes = [{"prefix": ODD_PREFIX, "policy": "fail-closed", "max_age": "1h"}, {"prefix": "/locks/", "policy": "never-stale"}]
+        allowed = {"podSelector": {"matchLabels": {"team": "1"}}}
+        objects = self.objects({"agent": {"prefixes": prefixes, "resources": {"limits": {"memory": "8Gi"}}, "daemonSetNamespace": "agents"},
+                                "members": {"storage": {"class": "fast"}}, "networkPolicy": {"clients": [allowed]}, "serviceMonitor": {"enabled": True}})
+        self.assertEqual(json.loads(objects["ConfigMap", "kv-site-agent"]["data"]["agent.json"])["prefixes"], [{"prefix": ODD_PREFIX}])
+        spec = objects["StatefulSet", "kv-site-agent"]["spec"]
+        self.assertEqual((spec["template"]["spec"]["containers"][0]["resources"]["limits"], spec["volumeClaimTemplates"][0]["spec"]["storageClassName"]),
+                         ({"memory": "8Gi"}, "fast"))
+        self.assertIn({"podSelector": spec["selector"]}, objects["NetworkPolicy", "kv"]["spec"]["ingress"][1]["from"])
+        self.assertEqual([one["podSelector"] for one in objects["NetworkPolicy", "kv-site-agent"]["spec"]["ingress"][0]["from"]],
+                         [allowed["podSelector"], objects["DaemonSet", "kv-agent"]["spec"]["selector"]])
+        self.assertEqual(objects["PodMonitor", "kv-site-agent"]["spec"]["selector"], spec["selector"])
 
     def test_two_subcharts_share_no_name_and_no_label(self) -> None:
         parent, aliases = scratch_folder(self), ("one", "two", "six")
@@ -325,6 +357,26 @@ class Manual(WithNodes):
         self.take(self.install, self.work_from_outside, self.add_clients, self.add_agents, self.renew, self.roll_back,
                   self.lose_the_quorum, self.force, self.restore, self.reinstall, self.lose_everything)
 
+    def test_a_new_sidecar_starts_while_every_member_is_down(self) -> None:
+        self.take(self.install, self.add_agents, self.start_in_an_outage)
+
+    def start_in_an_outage(self) -> None:
+        first, second = map(self.nodes.pod, SITE_AGENTS)
+        self.assertNotEqual(first.spec["nodeName"], second.spec["nodeName"])
+        for name in MEMBERS:
+            self.nodes.pod(name).is_down = True
+        self.await_endpoints()
+        # The sidecar's only source is then a new pod, which has its data and its readers from its volume.
+        first.is_down = True
+        eventually(lambda: self.sh("kubectl get pdb holdfast-site-agent -o jsonpath={.status.currentHealthy}") == "1", interval=1)
+        with self.assertRaisesRegex(ApiError, "disruption budget"):
+            self.evict(second)
+        self.sh(f"kubectl delete pod {second.name}; ready {second.name}")
+        old = self.nodes.pod("example")
+        self.sh(f"kubectl delete pod {old.name}; kubectl rollout status deployment example")
+        self.await_agents("200")
+        self.assertNotEqual(self.nodes.pod("example"), old)
+
     def install(self) -> None:
         install, functions, check = blocks("Install")
         self.sh(install)
@@ -409,7 +461,10 @@ class Manual(WithNodes):
     def assert_no_eviction(self, pod, healthy: int) -> None:
         eventually(lambda: self.sh("kubectl get pdb holdfast -o jsonpath={.status.currentHealthy}") == str(healthy), interval=1)
         with self.assertRaisesRegex(ApiError, "disruption budget"):
-            pod.call("POST", f"pods/{pod.name}/eviction", {"apiVersion": "policy/v1", "kind": "Eviction", "metadata": {"name": pod.name}})
+            self.evict(pod)
+
+    def evict(self, pod) -> None:
+        pod.call("POST", f"pods/{pod.name}/eviction", {"apiVersion": "policy/v1", "kind": "Eviction", "metadata": {"name": pod.name}})
 
     def end_the_pause(self, value: str) -> None:
         self.follow("End the pause", "Restart the members")
@@ -483,7 +538,7 @@ class Rendered(WithNodes):
         self.functions += self.sh(blocks("Install")[1] + "declare -f")
         self.sh("kubectl rollout status deployment/holdfast-backup; ctl put /config/limits 200")
         before = self.secrets()
-        self.assertEqual(len(before), 7)
+        self.assertEqual(len(before), 9)
         self.apply()
         self.sh(RESTART_SETUP + "kubectl rollout status deployment/holdfast-setup")
         self.assertEqual((self.secrets(), self.recorded_state(), self.value()), (before, "existing", "200"))
@@ -561,7 +616,9 @@ class Versions(WithNodes):
 
     def upgrade(self) -> None:
         def state() -> list:
-            return [self.sh("ctl auth status"), self.members(), self.secrets()]
+            """Leaves out what the upgrade adds for the site agents."""
+            return [[role for role in self.sh("ctl role list").split() if "site-agent" not in role], self.members(),
+                    {name: data for name, data in self.secrets().items() if "site-agent" not in name}]
 
         before = state()
         self.sh(blocks("Apply rendered objects")[0] + "kubectl rollout status deployment/holdfast-backup" if self.is_rendered
@@ -571,6 +628,7 @@ class Versions(WithNodes):
         probes = member.syncs + 4
         eventually(lambda: member.syncs >= probes)
         self.await_endpoints(*MEMBERS)
+        self.sh("kubectl rollout status statefulset/holdfast-site-agent")
         self.assertEqual((state(), self.recorded_state()), (before, "existing"))
         self.assertEqual([self.may_read("edge", "/config/a"), self.may_read("job", "/secrets/a")], [True, True])
 

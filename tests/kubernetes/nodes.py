@@ -222,7 +222,7 @@ class Nodes(threading.Thread):
             api.call("POST", "/api/v1/nodes", {"metadata": {"name": name, "labels": labels},
                                                "status": {"capacity": {"cpu": "16", "memory": "64Gi", "pods": "50"}}})
             api.call("PATCH", f"/api/v1/nodes/{name}", {"spec": {"taints": None}})
-        for number in range(12):
+        for number in range(24):
             api.call("POST", "/api/v1/persistentvolumes", {"metadata": {"name": f"volume-{number}"}, "spec": {
                 "capacity": {"storage": "1Ti"}, "accessModes": ["ReadWriteOnce"],
                 "hostPath": {"path": f"{folder}/volume-{number}"}}})

@@ -19,18 +19,18 @@ image:
 # Part of the names in the server certificate.
 clusterDomain: cluster.local
 
-# These apply to every pod of the chart. `members`, `backup` and `agent` take the same eight
-# settings for their own pods. Those add to the tolerations, and to or replace the keys of a map.
+# These apply to every pod of the chart. `members`, `backup`, `agent` and `siteAgents` take the same
+# eight settings for their own pods. Those add to the tolerations, and to or replace a map's keys.
 podLabels: {}
 podAnnotations: {}
 nodeSelector: {}
 tolerations: []
-# Members also keep their rule of one for each node.
+# Members and site agents also keep their rule of one for each node.
 affinity: {}
 priorityClassName: ""
 # These add to what the restricted Pod Security Standard asks for. The user and group are 2379, and
-# 2479 for agents. Choose others before there is data. The value "" removes a key, as OpenShift
-# needs for runAsUser, runAsGroup and fsGroup.
+# 2479 for sidecars and the DaemonSet. Choose others before there is data. The value "" removes a
+# key, as OpenShift needs for runAsUser, runAsGroup and fsGroup.
 podSecurityContext: {}
 securityContext: {}
 
@@ -94,7 +94,19 @@ agent:
   # it has system-node-critical. This adds the ResourceQuota that GKE requires for such a class.
   priorityQuota: true
 
-# For the Prometheus Operator: a ServiceMonitor for the members, and a PodMonitor for the DaemonSet.
+# They mirror agent.prefixes, and feed the sidecars and the DaemonSet, so that a new pod or node
+# starts while every member is down.
+siteAgents:
+  # Each runs on a node of its own, and 0 turns them off. By default there are two, or one for a
+  # single member. With tls.generate=false they need your Secrets, so the default is 0.
+  count: ""
+  # To change these later, see docs/run/helm.md. An empty class means that of the members.
+  storage: {size: 4Gi, class: ""}
+  # By default, those of `agent`.
+  resources: {}
+
+# For the Prometheus Operator: a ServiceMonitor for the members, and PodMonitors for the site agents
+# and the DaemonSet.
 serviceMonitor:
   enabled: false
   # The labels by which your Prometheus selects them.
@@ -105,7 +117,7 @@ serviceMonitor:
 networkPolicy:
   # Admits only members to the peer port.
   enabled: true
-  # Who may reach the client port and the metrics port, as the `from` of a NetworkPolicy. An empty
-  # list admits everyone. The chart's own pods are always admitted.
+  # Who may reach the client ports and the metrics ports of members and site agents, as the `from`
+  # of a NetworkPolicy. An empty list admits everyone. The chart's own pods are always admitted.
   clients: []
   metrics: []

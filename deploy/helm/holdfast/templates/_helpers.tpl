@@ -38,6 +38,38 @@ namespace: {{ quote (first .).Release.Namespace }}
 {{- end }}
 {{- end }}
 
+{{/* The prefixes of the site agents, as a list in JSON. Their readers apply the policies. */}}
+{{- define "holdfast.sitePrefixes" -}}
+{{ $prefixes := list -}}
+{{ range .Values.agent.prefixes -}}
+{{ if ne (toString .policy) "never-stale" }}{{ $prefixes = append $prefixes .prefix }}{{ end -}}
+{{ end -}}
+{{ toJson $prefixes }}
+{{- end }}
+
+{{/* The number of site agents, or an empty text if there are none. Each needs a node of its own,
+     and a cluster of one member may have only one node. */}}
+{{- define "holdfast.siteAgentCount" -}}
+{{ $count := (.Values.siteAgents | default dict).count -}}
+{{ if has (toJson $count) (list "null" "\"\"") -}}
+{{ $count = ternary 0 (min 2 .Values.members.count) (not .Values.tls.generate) -}}
+{{ end -}}
+{{ if and (int $count) (ne (include "holdfast.sitePrefixes" .) "[]") }}{{ int $count }}{{ end }}
+{{- end }}
+
+{{/* The domain of the site agents' names. */}}
+{{- define "holdfast.siteDomain" -}}
+{{ include "holdfast.name" . }}-site-agent.{{ .Release.Namespace }}.svc
+{{- end }}
+
+{{/* Their URLs, separated by commas. */}}
+{{- define "holdfast.siteAgents" -}}
+{{ $name := print (include "holdfast.name" .) "-site-agent" -}}
+{{ range $n := until (include "holdfast.siteAgentCount" . | int) -}}
+{{ if $n }},{{ end }}https://{{ $name }}-{{ $n }}.{{ include "holdfast.siteDomain" $ }}:2382
+{{- end }}
+{{- end }}
+
 {{- define "holdfast.claim" -}}
 accessModes: [ReadWriteOnce]
 resources: {requests: {storage: {{ quote .size }}}}

@@ -21,8 +21,8 @@
 {{/* The settings of the whole chart, combined with the component's own, in JSON. */}}
 {{- define "holdfast.podValues" -}}
 {{ $common := (first .).Values -}}
-{{ $own := get (dict "member" $common.members "backup" $common.backup "agent" $common.agent)
-               (last .) | default dict -}}
+{{ $own := get (dict "member" $common.members "backup" $common.backup "agent" $common.agent
+                     "site-agent" $common.siteAgents) (last .) | default dict -}}
 {{ $all := dict "tolerations" (concat (default list $common.tolerations)
                                       (default list $own.tolerations))
                 "priorityClassName" ($own.priorityClassName | default $common.priorityClassName) -}}
@@ -60,13 +60,22 @@ imagePullSecrets:
 
 {{- define "holdfast.pod" -}}
 {{ $given := include "holdfast.podValues" . | fromJson -}}
-{{ if eq (last .) "member" -}}
+{{ if has (last .) (list "member" "site-agent") -}}
 {{ $field := "requiredDuringSchedulingIgnoredDuringExecution" -}}
 {{ $apart := $given.affinity.podAntiAffinity | default dict -}}
 {{ $term := dict "topologyKey" "kubernetes.io/hostname"
                  "labelSelector" (dict "matchLabels" (include "holdfast.labels" . | fromJson)) -}}
 {{ $_ := append (get $apart $field | default list) $term | set $apart $field
          | set $given.affinity "podAntiAffinity" -}}
+{{ end -}}
+{{ if eq (last .) "site-agent" -}}
+{{ $field := "preferredDuringSchedulingIgnoredDuringExecution" -}}
+{{ $apart := $given.affinity.podAntiAffinity -}}
+{{ $members := include "holdfast.labels" (list (first .) "member") | fromJson -}}
+{{ $term := dict "topologyKey" "kubernetes.io/hostname"
+                 "labelSelector" (dict "matchLabels" $members) -}}
+{{ $_ := append (get $apart $field | default list) (dict "weight" 100 "podAffinityTerm" $term)
+         | set $apart $field -}}
 {{ end -}}
 {{ $volumes := dict "fsGroup" 2379 "fsGroupChangePolicy" "OnRootMismatch" -}}
 # holdfastd would reject the variables of a Service whose name begins with holdfast.

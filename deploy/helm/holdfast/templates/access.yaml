@@ -7,8 +7,17 @@
 {{- range .Values.agent.prefixes }}
 {{- $mirrored = append $mirrored .prefix }}
 {{- end }}
+{{- $users := set (deepCopy $clients) "agent" (dict "read" $mirrored) }}
+{{- if include "holdfast.siteAgentCount" . }}
+{{- if hasKey $clients "site-agent" }}
+{{- fail "the site agents use the name site-agent: rename that client, or set siteAgents.count=0" }}
+{{- end }}
+{{- /* The last one lets them ask the members what each user may read. */}}
+{{- $read := append (include "holdfast.sitePrefixes" . | fromJsonArray) "holdfast/readers" }}
+{{- $_ := set $users "site-agent" (dict "read" $read) }}
+{{- end }}
 {{- $words := list }}
-{{- range $user, $permissions := set (deepCopy $clients) "agent" (dict "read" $mirrored) }}
+{{- range $user, $permissions := $users }}
 {{- /* Every chart has named the roles like this, so each removes those of the others. */}}
 {{- $role := printf "helm-%s-%s" $user (toJson $permissions | sha256sum | trunc 16) }}
 {{- $words = concat $words (list "client" $user "role" $role) }}

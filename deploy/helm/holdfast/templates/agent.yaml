@@ -1,19 +1,22 @@
 {{- /* Takes the root and the listener for services. The default of disk_dir would need a user that
        owns the volume or has a home directory. */}}
 {{- define "holdfast.agentSettings" -}}
+{{ $siteAgents := include "holdfast.siteAgents" (first .) -}}
 {{ dict "endpoints" (include "holdfast.endpoints" (first .) | splitList ",")
         "tls" (dict "ca_file" "/etc/holdfast/tls/ca.crt" "cert_file" "/etc/holdfast/tls/tls.crt"
                     "key_file" "/etc/holdfast/tls/tls.key")
         "listen" (list (last .) (dict "address" "0.0.0.0:2481" "serves" "health"))
         "disk_dir" "/var/lib/holdfast-agent/copies"
         "prefixes" (first .).Values.agent.prefixes
+   | merge (empty $siteAgents | ternary dict (dict "site_agents" (splitList "," $siteAgents)))
    | toPrettyJson }}
 {{- end }}
 
+{{- /* Takes the root and the name of the settings file. */}}
 {{- define "holdfast.agent" -}}
-{{ include "holdfast.container" (list . "agent") }}
-command: [holdfast-agent, --config, /etc/holdfast/settings/agent.json]
-resources: {{ toJson .Values.agent.resources }}
+{{ include "holdfast.container" (list (first .) "agent") }}
+command: [holdfast-agent, --config, /etc/holdfast/settings/{{ last . }}]
+resources: {{ toJson (first .).Values.agent.resources }}
 ports:
   - {name: agent-health, containerPort: 2481}
 livenessProbe:
@@ -27,14 +30,16 @@ volumeMounts:
 {{- end }}
 
 {{- $name := include "holdfast.name" . }}
+{{- $sidecar := list . (dict "address" "127.0.0.1:2379" "identity" "agent" "readers" "anybody")
+                | include "holdfast.agentSettings" }}
 apiVersion: v1
 kind: ConfigMap
 metadata:
   {{- include "holdfast.metadata" (list . "-sidecar") | nindent 2 }}
 data:
-  agent.json: |
-    {{- list . (dict "address" "127.0.0.1:2379" "identity" "agent" "readers" "anybody")
-        | include "holdfast.agentSettings" | nindent 4 }}
+  sidecar.json: | {{- nindent 4 $sidecar }}
+  # A workload keeps the image of its patch. That of 1.0.0 reads this file, and rejects site_agents.
+  agent.json: | {{- omit (fromJson $sidecar) "site_agents" | toPrettyJson | nindent 4 }}
   # Adds an agent to the pods of a workload, with `kubectl patch` or kustomize.
   patch: |
     spec:
@@ -44,7 +49,7 @@ data:
           initContainers:
             - name: holdfast-agent
               restartPolicy: Always
-              {{- include "holdfast.agent" . | nindent 14 }}
+              {{- include "holdfast.agent" (list . "sidecar.json") | nindent 14 }}
               startupProbe:
                 httpGet: {path: /readyz, port: agent-health}
                 periodSeconds: 1
@@ -118,7 +123,7 @@ spec:
             - {name: socket, mountPath: /run/holdfast-agent}
       containers:
         - name: holdfast-agent
-          {{- include "holdfast.agent" . | nindent 10 }}
+          {{- include "holdfast.agent" (list . "agent.json") | nindent 10 }}
             - {name: socket, mountPath: /run/holdfast-agent}
           startupProbe:
             httpGet: {path: /livez, port: agent-health}

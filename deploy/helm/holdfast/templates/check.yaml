@@ -6,6 +6,9 @@
               | include "holdfast.agentSettings" | fromJson }}
 {{- /* The agent would open its certificates, which do not exist before the first install. */}}
 {{- $agent = set (omit $agent "tls") "endpoints" (list "127.0.0.1:1") }}
+{{- if $agent.site_agents }}
+{{- $agent = set $agent "site_agents" (list "127.0.0.1:2") }}
+{{- end }}
 backoffLimit: 0
 ttlSecondsAfterFinished: 86400
 template:

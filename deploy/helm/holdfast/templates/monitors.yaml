@@ -18,6 +18,24 @@ spec:
       relabelings:
         - {action: replace, targetLabel: job, replacement: holdfast/{{ $cluster }}}
         - {action: replace, targetLabel: instance, sourceLabels: [__meta_kubernetes_pod_name]}
+{{- if include "holdfast.siteAgentCount" . }}
+---
+apiVersion: monitoring.coreos.com/v1
+kind: PodMonitor
+metadata:
+  {{- include "holdfast.metadata" (list . "-site-agent") | nindent 2 }}
+  labels: {{ $settings.labels | default dict | toJson }}
+spec:
+  selector: {matchLabels: {{ include "holdfast.labels" (list . "site-agent") }}}
+  podMetricsEndpoints:
+    - port: agent-health
+      {{- with $settings.interval }}
+      interval: {{ quote . }}
+      {{- end }}
+      relabelings:
+        - {action: replace, targetLabel: job, replacement: holdfast-agent/{{ $cluster }}/site}
+        - {action: replace, targetLabel: instance, sourceLabels: [__meta_kubernetes_pod_name]}
+{{- end }}
 {{- with .Values.agent.daemonSetNamespace }}
 ---
 apiVersion: monitoring.coreos.com/v1

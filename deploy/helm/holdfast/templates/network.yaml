@@ -43,6 +43,7 @@ spec:
         {{- toYaml . | nindent 8 }}
         - podSelector: {matchLabels: {{ include "holdfast.labels" (list $ "backup") }}}
         - podSelector: {matchLabels: {{ include "holdfast.labels" (list $ "access") }}}
+        - podSelector: {matchLabels: {{ include "holdfast.labels" (list $ "site-agent") }}}
         {{- with $.Values.agent.daemonSetNamespace }}
         - podSelector: {matchLabels: {{ include "holdfast.labels" (list $ "agent") }}}
           namespaceSelector: {matchLabels: {kubernetes.io/metadata.name: {{ quote . }}}}

@@ -28,7 +28,15 @@
 {{- range list "root-password" "ca-client" "ca-member" "server" "peer" }}
 {{- $secrets = printf "%s-%s" $name . | append $secrets }}
 {{- end }}
-{{- range concat (list "root" "agent") $clients }}
+{{- $users := concat (list "root" "agent") $clients }}
+{{- if include "holdfast.siteAgentCount" . }}
+{{- $pods := print "*." (include "holdfast.siteDomain" .) }}
+{{- $words = list $pods (print $pods $domain) | toJson
+             | list "site-agent-server" "client" "holdfast site agent" | concat $words }}
+{{- $secrets = print $name "-site-agent-server" | append $secrets }}
+{{- $users = append $users "site-agent" }}
+{{- end }}
+{{- range $users }}
 {{- $words = concat $words (list (print "client-" .) "client" . "[]") }}
 {{- $secrets = printf "%s-client-%s" $name . | append $secrets }}
 {{- end }}
