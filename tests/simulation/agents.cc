@@ -21,22 +21,26 @@ std::string AgentFile(const World& world) {
       fmt::format(R"("credentials": {{"user": "root", "password": "{}"}},)", kPassword);
   const std::string by_token =
       fmt::format(R"(, {{"address": "127.0.0.1:{}", "readers": "by-token"}})", kAgentTokenPort);
+  const std::string sites =
+      fmt::format(R"("site_agents": ["{}"],)", fmt::join(world.SiteAddresses(), R"(", ")"));
   const char* const guards =
       world.agent.guards_off ? "" : R"(, "hold_if_deletes": 0.3, "hold_if_grows": 2)";
   return fmt::format(
-      R"({{"endpoints": ["{}"], "disk_dir": "{}/cache", "name": "agent", {}
+      R"({{"endpoints": ["{}"], "disk_dir": "{}/cache", "name": "agent", {} {}
           "listen": [{{"address": "127.0.0.1:{}", "readers": "anybody"}}{}],
           "prefixes": [{{"prefix": "{}", "hold_if_deletes": 1, "hold_if_grows": 1e9}},
                        {{"prefix": "{}"{}}}, {{"prefix": "/kv/"{}}},
                        {{"prefix": "{}", "workers_kv": true{}}}, {{"prefix": "{}"}}]}})",
       fmt::join(world.cluster.Endpoints(), R"(", ")"), world.agent.host->name,
-      world.settings.auth ? login : "", kAgentPort, world.settings.auth ? by_token : "", kData,
-      kConfig, guards, guards, kSessions, guards, kFollowed);
+      world.settings.auth ? login : "", world.sites.empty() ? "" : sites, kAgentPort,
+      world.settings.auth ? by_token : "", kData, kConfig, guards, guards, kSessions, guards,
+      kFollowed);
 }
 
-// Does what holdfast-agent's main() does, without signals and reloads.
-int RunAgent(World& world) {
-  absl::StatusOr<agent::Config> config = agent::ParseConfig(AgentFile(world), "agent.json");
+}  // namespace
+
+int RunAgent(const std::string& settings, const bool& asked_to_stop) {
+  absl::StatusOr<agent::Config> config = agent::ParseConfig(settings, "agent.json");
   if (!config.ok()) LOG_ERROR("{}", base::Message(config.status()));
   CHECK(config.ok());
   auto directory = agent::Directory::Acquire(config->client.disk_dir, base::OwnedFd());
@@ -46,12 +50,10 @@ int RunAgent(World& world) {
   auto* const running = new agent::Agent(base::Runtime::System(), *std::move(config),
                                          *std::move(directory), *std::move(sockets));
   CHECK(running->Serve(agent::Predecessor(base::OwnedFd())).ok());
-  while (!world.agent.asked_to_stop) Sleep(kAgentPoll);
+  while (!asked_to_stop) Sleep(kAgentPoll);
   running->Stop();
   return 0;
 }
-
-}  // namespace
 
 void StartAgent(World& world, Dice dice) {
   AgentMachine& machine = world.agent;
@@ -65,7 +67,8 @@ void StartAgent(World& world, Dice dice) {
       if (!machine.host->up || (machine.process != nullptr && machine.process->alive())) continue;
       machine.started_at = Now();
       machine.asked_to_stop = false;
-      machine.process = StartProcess(machine.host, "agent", [&world] { return RunAgent(world); });
+      machine.process = StartProcess(
+          machine.host, "agent", [&] { return RunAgent(AgentFile(world), machine.asked_to_stop); });
     }
   });
 }

@@ -11,11 +11,6 @@
 namespace holdfast::simulation {
 namespace {
 
-constexpr char kAccounts[] = "/accounts/";
-constexpr absl::Duration kLoginAgeMax = absl::Hours(4);
-// An age is an upper bound, so logins may end this much before kLoginAgeMax.
-constexpr absl::Duration kLoginAgeMargin = absl::Minutes(2);
-
 const State kLoginAfterHours("a user logs in after an hour without the cluster");
 const State kLoginFromDisk("a user logs in to a service that has started from its disk");
 
@@ -27,7 +22,7 @@ class LoginService {
   void RunProcess() {
     world_.logins.process = ThisProcess();
     ClientOptions options = world_.LibraryOptions();
-    options.prefixes = {{kAccounts, Policy::FailClosedAfter(kLoginAgeMax)}, {"/accounts-signing/"}};
+    options.prefixes = {{kAccounts, Policy::FailClosedAfter(kLoginAgeMax)}, {kSigningKeys}};
     const auto client = Client::Open(options);
     if (!client.ok()) return CheckAdmitted(client.status());
     const auto accounts = Accounts::Open(client->get(), kAccounts);

@@ -38,6 +38,8 @@ class Planner {
         AddMixture();
     }
     if (std::ranges::count(steps_, "StartAgent", &Step::name) > 0 && dice_.OneIn(2)) AddFollowers();
+    if (!settings_.auth && settings_.theme != Theme::kIdentity && Wants(Theme::kOutage, 3))
+      AddSiteAgents();
     return Finish();
   }
 
@@ -312,6 +314,21 @@ class Planner {
     }
   }
 
+  void AddSiteAgents() {
+    settings_.site_agents = true;
+    const bool has_outage = settings_.theme == Theme::kOutage;
+    const auto moment = [&] {
+      return dice_.Seconds(5, has_outage ? 100 : absl::ToDoubleSeconds(settings_.length));
+    };
+    for (int count = Count(0, 3); count > 0; --count) {
+      AddAt(moment(), "DisturbSiteAgents",
+            {{"how", dice_.Pick({"kill", "reboot", "wipe", "pause", "cut-off"})},
+             {"which", dice_.Pick({"one", "one", "both"})},
+             {"length", dice_.Pick({"1s", "8s", "30s"})}});
+    }
+    for (int count = Count(1, 3); count > 0; --count) AddAt(moment(), "StartNewMachine");
+  }
+
   void AddSpace() {
     Add("RewriteLargeValue");
     if (dice_.OneIn(2)) Add(dice_.Pick({"AddAndRemoveMember", "LoseDisk"}), 2);
@@ -343,6 +360,7 @@ const std::map<std::string_view, bool Settings::*>& SettingFlags() {
       {"has_spare_host", &Settings::has_spare_host},
       {"large_prefixes", &Settings::large_prefixes},
       {"limits_guest", &Settings::limits_guest},
+      {"site_agents", &Settings::site_agents},
       {"small_limits", &Settings::small_limits},
       {"small_log", &Settings::small_log},
       {"small_quota", &Settings::small_quota},

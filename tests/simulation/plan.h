@@ -56,6 +56,9 @@ struct Settings {
   bool auth = false;
   bool accounts = false;  // Whether the store has the accounts that login services check.
   bool fleet = false;     // Whether the store has the configuration of the fleet (fleet.h).
+  // Whether two site agents feed the mirrors. They need certificates if `auth` is on, and the
+  // simulation has none.
+  bool site_agents = false;
   // Whether the configuration and the credentials are so large that disk caches append changes.
   bool large_prefixes = false;
   // Whether the members' threads may also switch before they take a free lock.

@@ -121,6 +121,15 @@ void ChangeCredential(World& world, Dice dice);
 // agents.cc: the agent and its service manager.
 void StartAgent(World& world, Dice dice);
 void RestartAgent(World& world, Dice dice);
+// Does what holdfast-agent's main() does with these settings, without signals and reloads.
+int RunAgent(const std::string& settings, const bool& asked_to_stop);
+
+// site_agents.cc: two site agents, and the machines that start from them.
+void SetUpSiteAgents(World& world, Dice dice);
+// This is no fault of the cluster, so all deadlines apply meanwhile.
+void DisturbSiteAgents(World& world, Dice dice, const StepOptions& options);
+// Starts a service on a machine with an empty disk, and checks its configuration and its logins.
+void StartNewMachine(World& world, Dice dice);
 
 // followers.cc: clients of an agent that apply the events of one watch.
 void StartFollower(World& world, Dice dice, const StepOptions& options);

@@ -68,6 +68,7 @@ int Operate(uint64_t seed, const Plan& plan) {
   SetUpConfiguration(world);
   SetUpAccounts(world);
   SetUpFleet(world);
+  SetUpSiteAgents(world, Dice(seed));
   const Moment start = Now();
   int running = 0;
   for (const Step& step : plan.steps) {
@@ -175,9 +176,18 @@ void World::StartClient(std::string_view stem, Dice dice, const std::function<vo
   });
 }
 
+std::vector<std::string> World::SiteAddresses() const {
+  std::vector<std::string> addresses;
+  addresses.reserve(sites.size());
+  for (const SiteAgent& site : sites)
+    addresses.push_back(AddressFor(ThisProcess(), site.host, kSiteAgentPort));
+  return addresses;
+}
+
 ClientOptions World::LibraryOptions() const {
   ClientOptions options;
   options.endpoints = cluster.Endpoints();
+  options.site_agents = SiteAddresses();
   options.disk_dir = ThisProcess()->host->name + "/cache";
   options.handle_termination = false;
   if (settings.auth) options.credentials = Credentials::Password("root", kPassword);

@@ -42,10 +42,17 @@ inline constexpr char kCredentials[] = "/auth/";
 inline constexpr char kSessions[] = "/sessions/";  // For the agent's Workers KV API.
 // The agent mirrors this prefix too, and may have an override for it.
 inline constexpr char kFollowed[] = "/followed/";
+inline constexpr char kAccounts[] = "/accounts/";
+inline constexpr char kSigningKeys[] = "/accounts-signing/";
 // The number of credentials under kCredentials, which are named k0, k1 and so on.
 inline constexpr uint64_t kCredentialKeys = 3;
 // The one key that the guest may write, but not read.
 inline constexpr char kDropBox[] = "/drop-box";
+inline constexpr int kSiteAgentPort = 2382;
+// Logins work for this long without the cluster. An age is an upper bound, so they may end up to
+// kLoginAgeMargin earlier.
+inline constexpr absl::Duration kLoginAgeMax = absl::Hours(4);
+inline constexpr absl::Duration kLoginAgeMargin = absl::Minutes(2);
 // The guest's mirror deletes its data when it has been denied access for this long.
 inline constexpr absl::Duration kForgetTime = absl::Seconds(10);
 
@@ -117,6 +124,17 @@ struct AgentMachine {
     Moment agreed_at = -kNever;  // When its events last had led to what a read returned.
   };
   std::deque<Follower> followers;
+};
+
+// A site agent's machine and process.
+struct SiteAgent {
+  Host* host = nullptr;
+  Process* process = nullptr;
+  Moment started_at;  // When its latest process began.
+  Periods down;       // It is stopped, paused or without power.
+  Periods cut_off;    // It cannot reach the members.
+  // Its disk has every change that was acknowledged before this time.
+  Moment current_at = -kNever;
 };
 
 // The service that checks accounts, and what the operator has done to them.
@@ -193,6 +211,7 @@ struct World {
 
   std::deque<Service> services;
   AgentMachine agent;
+  std::deque<SiteAgent> sites;
   Logins logins;
   Fleet fleet;
   std::vector<Host*> client_hosts;
@@ -230,6 +249,8 @@ struct World {
   // Starts a process on a new machine, and calls `body` in it. Both are named `stem` plus a number.
   // Returns at once.
   void StartClient(std::string_view stem, Dice dice, const std::function<void(Dice)>& body);
+  // Returns the addresses of the site agents, for use by the calling process.
+  std::vector<std::string> SiteAddresses() const;
   // Returns the client library's options for the calling process.
   ClientOptions LibraryOptions() const;
 
