@@ -80,8 +80,8 @@ target_include_directories(holdfast_bench_lib PRIVATE ${CMAKE_CURRENT_BINARY_DIR
 add_library(holdfast_drills_core STATIC
   drills/auth_store.cc drills/drill_oracle.cc drills/drill_run.cc drills/drills.cc
   drills/etcd_reader.cc drills/june_12.cc drills/june_12_agent.cc drills/june_12_etcd.cc
-  drills/june_12_logins.cc drills/june_12_people.cc drills/june_12_report.cc
-  drills/june_12_worker.cc drills/load.cc drills/login_process.cc
+  drills/june_12_logins.cc drills/june_12_new_machine.cc drills/june_12_people.cc
+  drills/june_12_report.cc drills/june_12_worker.cc drills/load.cc drills/login_process.cc
   drills/login_service_pair.cc drills/request_rate.cc drills/standard.cc drills/store.cc drills/timeline.cc
   ${CMAKE_CURRENT_BINARY_DIR}/service_scripts.cc)
 add_dependencies(holdfast_drills_core holdfast_bench_scripts)

@@ -138,6 +138,11 @@ absl::Status June12Replay::StartAgent() {
   auto town = AgentReaders::Start(run_, *store_, histories_.at(Need::kConfig));
   if (!town.ok()) return town.status();
   agent_ = *std::move(town);
+  if (people_ != nullptr) {
+    auto machine = NewMachine::Prepare(run_, *store_, people_->service());
+    if (!machine.ok()) return machine.status();
+    new_machine_ = *std::move(machine);
+  }
   auto worker = WorkerService::Start(run_, *store_);
   if (worker.ok()) worker_ = *std::move(worker);
   if (!absl::IsNotFound(worker.status())) return worker.status();
@@ -216,6 +221,7 @@ absl::Status June12Replay::Outage() {
   if (worker_ != nullptr) {
     if (absl::Status status = worker_->RestartAgent(); !status.ok()) return status;
   }
+  if (new_machine_ != nullptr) new_machine_->Boot();
   const absl::Duration gone_for = absl::Nanoseconds(Timeline::Now() - gone_ns_);
   if (absl::Status status = run_.Sleep(outage_ * 2 / 3 - gone_for); !status.ok()) return status;
   timeline.Begin("back");

@@ -35,6 +35,7 @@ class PeopleLogins {
   // called.
   void Report(int64_t fault_ns, int64_t back_ns);
 
+  const LoginServicePair& service() const { return *service_; }
   // Returns the results over time of the logins at the service on Holdfast.
   const Track& track() const { return *track_; }
   // Returns the results of the service on etcd, which reads serializably or linearizably. REQUIRES:

@@ -13,6 +13,7 @@
 #include "bench/drills/june_12_agent.h"
 #include "bench/drills/june_12_etcd.h"
 #include "bench/drills/june_12_logins.h"
+#include "bench/drills/june_12_new_machine.h"
 #include "bench/drills/june_12_people.h"
 #include "bench/drills/june_12_worker.h"
 #include "bench/drills/request_rate.h"
@@ -67,6 +68,8 @@ class June12Replay {
   std::unique_ptr<PeopleLogins> people_;   // null without the example service
   std::unique_ptr<AgentReaders> agent_;    // null without holdfast-agent
   std::unique_ptr<WorkerService> worker_;  // null without that or workerd
+  // Null without the example service or holdfast-agent.
+  std::unique_ptr<NewMachine> new_machine_;
   std::unique_ptr<RequestRate> rate_;
   std::unique_ptr<Client> writers_client_;
   std::vector<std::unique_ptr<Client>> clients_;

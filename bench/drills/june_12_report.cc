@@ -126,6 +126,7 @@ void June12Replay::Report() {
   ReportReturn();
   run_.Judge();
   if (people_ != nullptr) people_->Report(fault_ns_, back_ns_);
+  if (new_machine_ != nullptr) new_machine_->Report();
   if (agent_ != nullptr) agent_->Report(fault_ns_, back_ns_);
   if (worker_ != nullptr) worker_->Report(fault_ns_, back_ns_);
   AddTable();

@@ -38,15 +38,11 @@ absl::StatusOr<std::unique_ptr<LoginServicePair>> LoginServicePair::Start(DrillR
                                                                           const Config& config) {
   const auto people = MakePeople(config.people + 1, config.people + 1, config.cost);
   if (!people.ok()) return people.status();
-  std::unique_ptr<LoginServicePair> pair(new LoginServicePair(run));
+  std::unique_ptr<LoginServicePair> pair(new LoginServicePair(run, config));
   pair->people_.assign(people->begin(), people->end() - 1);
   absl::Status status = StorePeople(store.admin(), *people, people->size());
   for (size_t i = 0; status.ok() && i < kProcessCount; ++i) {
-    const std::string cache = CacheOfLogins(store, i);
-    pair->processes_[i] = std::make_unique<LoginProcess>(
-        std::vector{absl::StrJoin(store.direct(), ","), cache, absl::FormatDuration(config.max_age),
-                    absl::FormatDuration(config.fresh_age)},
-        cache + ".log");
+    pair->processes_[i] = pair->NewProcess(store.direct(), CacheOfLogins(store, i));
     status = pair->processes_[i]->Start();
   }
   if (status.ok()) status = pair->LogInAndDisable(store, people->back());
@@ -58,6 +54,14 @@ absl::StatusOr<std::unique_ptr<LoginServicePair>> LoginServicePair::Start(DrillR
       config.bad_logins_per_second, run.timeline().AddTrack("intruders"),
       [self = pair.get(), n = size_t{0}](int64_t) mutable { return self->TryBadLogin(n++); });
   return pair;
+}
+
+std::unique_ptr<LoginProcess> LoginServicePair::NewProcess(
+    const std::vector<std::string>& endpoints, const std::string& cache_dir) const {
+  return std::make_unique<LoginProcess>(
+      std::vector{absl::StrJoin(endpoints, ","), cache_dir, absl::FormatDuration(config_.max_age),
+                  absl::FormatDuration(config_.fresh_age)},
+      cache_dir + ".log");
 }
 
 absl::Status LoginServicePair::LogInAndDisable(DrillStore& store, const Person& person) {

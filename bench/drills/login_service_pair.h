@@ -46,6 +46,11 @@ class LoginServicePair {
                                                                  const Config& config);
 
   const std::vector<Person>& people() const { return people_; }
+  // Returns requests that must be rejected.
+  const std::vector<std::string>& bad_logins() const { return bad_logins_; }
+  // Returns one more process of this service, which has not been started.
+  std::unique_ptr<LoginProcess> NewProcess(const std::vector<std::string>& endpoints,
+                                           const std::string& cache_dir) const;
   // Sends `request`, a login of `person`, to the two processes in round-robin order. Succeeds only
   // if the other process accepts the resulting login session as this person's. The result has
   // `admin` set if either process grants it.
@@ -67,14 +72,15 @@ class LoginServicePair {
   void ExpectNoBadLoginAccepted();
 
  private:
-  explicit LoginServicePair(DrillRun& run) : run_(run) {}
+  LoginServicePair(DrillRun& run, const Config& config) : run_(run), config_(config) {}
   absl::Status LogInAndDisable(DrillStore& store, const Person& person);
   absl::StatusOr<LoginGrant> LogInLocked(const Person& person, const std::string& request);
   absl::Status TryBadLogin(size_t number);
 
   DrillRun& run_;
+  const Config config_;
   std::vector<Person> people_;
-  std::vector<std::string> bad_logins_;  // Requests that must be rejected.
+  std::vector<std::string> bad_logins_;
   double first_response_s_ = 0;
   std::mutex mutex_;
   std::array<std::unique_ptr<LoginProcess>, kProcessCount> processes_;  // Guarded by mutex_.

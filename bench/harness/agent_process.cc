@@ -11,6 +11,7 @@
 #include <fstream>
 #include <nlohmann/json.hpp>
 
+#include "bench/cluster/connect.h"
 #include "bench/cluster/monotonic.h"
 #include "bench/cluster/server_process.h"
 #include "bench/harness/metrics_page.h"
@@ -21,6 +22,20 @@ namespace {
 constexpr int64_t kAgentReadyLimitNs = 60'000'000'000;
 constexpr absl::Duration kAgentProbeTimeout = absl::Seconds(1);
 constexpr absl::Duration kAgentProbePause = absl::Milliseconds(10);
+
+void AddTlsToAgentConfig(const TlsOptions& tls, bool is_site_agent, nlohmann::json& config) {
+  config["tls"] = {
+      {"ca_file", tls.ca_file}, {"cert_file", tls.cert_file}, {"key_file", tls.key_file}};
+  nlohmann::json& listener = config["listen"][0];
+  if (!is_site_agent) {
+    listener["readers"] = "anybody";
+    return;
+  }
+  // A LocalCluster keeps its members' certificate, which is valid for loopback, next to its CA's.
+  std::filesystem::path file = tls.ca_file;
+  listener["cert_file"] = file.replace_filename("server.crt").string();
+  listener["key_file"] = file.replace_filename("server.key").string();
+}
 
 }  // namespace
 
@@ -42,9 +57,15 @@ absl::StatusOr<std::unique_ptr<AgentProcess>> AgentProcess::Start(
   std::unique_ptr<AgentProcess> agent(new AgentProcess);
   agent->port_ = *port;
   agent->log_file_ = files + ".log";
+  const TlsOptions tls = TlsOf(settings.endpoints.front());
+  agent->has_tls_ = settings.is_site_agent && tls.given();
+  if (absl::Status usable = SetTlsOf(agent->endpoint(), tls); !usable.ok()) return usable;
 
   nlohmann::json config = {{"endpoints", settings.endpoints}, {"disk_dir", files}};
   config["listen"][0]["address"] = agent->endpoint();
+  if (settings.is_site_agent) config["listen"][0]["serves"] = "site";
+  if (!settings.site_agents.empty()) config["site_agents"] = settings.site_agents;
+  if (tls.given()) AddTlsToAgentConfig(tls, settings.is_site_agent, config);
   config["prefixes"][0]["prefix"] = settings.prefix;
   if (!settings.files.empty())
     config["prefixes"][0]["files"] = nlohmann::json::parse(settings.files);
@@ -76,7 +97,9 @@ absl::Status AgentProcess::Restart(const std::atomic<bool>& cancelled) {
   return AwaitReady(cancelled);
 }
 
-std::string AgentProcess::endpoint() const { return fmt::format("127.0.0.1:{}", port_); }
+std::string AgentProcess::endpoint() const {
+  return fmt::format("{}127.0.0.1:{}", has_tls_ ? kHttps : "", port_);
+}
 
 std::string AgentProcess::LastLogLine() const { return LastLineOf(log_file_); }
 

@@ -23,13 +23,16 @@ class AgentProcess {
   struct Config {
     // The path of holdfast-agent.
     std::string program;
-    std::vector<std::string> endpoints;  // The agent connects to no other member.
+    // The agent connects to no other member. It uses the TLS files that are registered for them.
+    std::vector<std::string> endpoints;
     // The prefixes to mirror. The second is omitted if it is empty.
     std::string prefix;
     std::string second_prefix = {};
     // The "files" field of the first prefix in the agent's configuration, as JSON. It makes the
     // agent write the keys to files. If it is empty, the field is omitted.
     std::string files = {};
+    std::vector<std::string> site_agents = {};  // Those that feed its mirrors.
+    bool is_site_agent = false;                 // If so, it listens with TLS if the members do.
   };
   // Starts the agent and waits until it has loaded its mirror. It uses a port and the directory of
   // `cluster`, which must outlive it. Returns Unavailable with the last line of its log if it exits
@@ -47,7 +50,7 @@ class AgentProcess {
 
   pid_t pid() const { return pid_; }
   int port() const { return port_; }
-  std::string endpoint() const;  // "127.0.0.1:port"
+  std::string endpoint() const;  // "127.0.0.1:port", after "https://" if it listens with TLS.
   std::string LastLogLine() const;
 
  private:
@@ -59,6 +62,7 @@ class AgentProcess {
   std::string config_file_;
   std::string log_file_;
   int port_ = 0;
+  bool has_tls_ = false;
   pid_t pid_ = 0;
 };
 

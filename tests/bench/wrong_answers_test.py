@@ -85,6 +85,20 @@ class June12(BenchTest):
                           "Node through the agent: ages missing or shorter than the outage"])
         self.assertIn("the row of Go is skipped", str(drill["notes"]))
 
+    def test_a_new_machine_without_site_agents_fails(self):
+        agent = self.folder / "agent"
+        agent.write_text(f"""#!/bin/sh
+grep -q site_agents "$2" || exec '{BIN}/holdfast-agent' "$@"
+sed -i 's/,"site_agents":[^]]*]//' "$2"
+exec timeout -s KILL 3 '{BIN}/holdfast-agent' "$@"
+""")
+        agent.chmod(0o700)
+        done = bench(f"drill june-12 --duration 8s --without-etcd --agent {agent}", self.folder)
+        self.assertEqual(done.returncode, 1, done.stderr)
+        drill, = json.loads(done.stdout)["drills"]
+        self.assertEqual([goal["met"] for goal in drill["goals"] if "new machine" in goal["what"]],
+                         [False, False])
+
 
 class Commands(BenchTest):
     def test_an_apply_that_changes_nothing_is_not_timed(self):
