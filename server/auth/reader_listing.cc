@@ -41,6 +41,19 @@ v1::Readable ReadablePartOf(const CallerPermissions& user, const v1::ReadersRequ
   return readable;
 }
 
+// A caller learns who may read only those prefixes that it may read itself.
+v1::ReadersRequest PermittedPartOf(const v1::ReadersRequest& request,
+                                   const CallerPermissions& caller) {
+  v1::ReadersRequest permitted;
+  for (const std::string& prefix : request.prefixes()) {
+    const std::string end = base::PrefixEnd(prefix);
+    const std::string_view first = prefix.empty() ? storage::KeySpan::kZero : prefix;
+    if (caller.CheckKeys(AccessMode::kRead, storage::KeySpan::Of(first, end)).ok())
+      permitted.add_prefixes(prefix);
+  }
+  return permitted;
+}
+
 }  // namespace
 
 absl::Status ReaderListing::Fill(const CallerPermissions& caller, const v1::ReadersRequest& request,
@@ -57,8 +70,10 @@ absl::Status ReaderListing::Fill(const CallerPermissions& caller, const v1::Read
   response->set_has_leader(static_cast<bool>(host_.node->status().leader));
   response->set_members(HashOfMembers());
   UpdateRevocations(*tables);
+  const v1::ReadersRequest permitted = PermittedPartOf(request, caller);
   const std::string version =
-      fmt::format("{} {} {}", tables->state.revision(), tables->enabled(), common_hash_);
+      fmt::format("{} {} {} {}", tables->state.revision(), tables->enabled(), common_hash_,
+                  permitted.prefixes_size());
   const uint64_t id = protocol::DigestOfContent("", version).low | 1;
   if (id == request.known_id()) return absl::OkStatus();
   v1::ReaderTable& table = *response->mutable_table() = common_;
@@ -66,7 +81,7 @@ absl::Status ReaderListing::Fill(const CallerPermissions& caller, const v1::Read
   table.set_valid_from(tables->valid_from.value);
   table.set_auth_enabled(tables->enabled());
   const bool identifies_users = tls_ != nullptr && tls_->options().client_cert_auth;
-  return tables->enabled() && identifies_users ? AddReaders(tables, request, &table)
+  return tables->enabled() && identifies_users ? AddReaders(tables, permitted, &table)
                                                : absl::OkStatus();
 }
 
