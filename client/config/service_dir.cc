@@ -1,6 +1,7 @@
 #include "client/config/service_dir.h"
 
 #include <algorithm>
+#include <filesystem>
 #include <utility>
 
 #include <fmt/format.h>
@@ -52,6 +53,10 @@ absl::StatusOr<std::vector<std::string>> ParseUrls(const std::string& dir, std::
 
 absl::StatusOr<std::vector<std::string>> ReadOptionalUrls(const std::string& dir,
                                                           std::string_view file) {
+  // The list is empty after its last site agent was removed.
+  if (std::error_code ignored;
+      std::filesystem::file_size(fmt::format("{}/{}", dir, file), ignored) == 0)
+    return std::vector<std::string>();
   const absl::StatusOr<std::string> text = ReadServiceFile(dir, file);
   return ParseUrls(dir, file, absl::IsNotFound(text.status()) ? "" : text);
 }

@@ -19,6 +19,7 @@
 #include "base/endpoint.h"
 #include "base/pem.h"
 #include "base/user_text.h"
+#include "client/config/endpoint.h"
 #include "client/ctl/exit_code.h"
 #include "client/ctl/shell_line.h"
 
@@ -440,11 +441,15 @@ ClusterDirectory::PrefixesWithoutSiteAgent() const {
 
 absl::Status ClusterDirectory::DistributeSiteAgents(const std::vector<std::string>& clients) const {
   std::string lines;
+  size_t count = 0;
   std::vector<std::string> services;
   for (const std::string& name : clients) {
     const absl::StatusOr<std::vector<std::string>> urls = SiteUrlsOf(name);
     if (!urls.ok()) return urls.status();
-    for (const std::string& url : *urls) lines += url + "\n";
+    // A longer list would stop each service from starting. `service add` warns of this.
+    for (const std::string& url : *urls) {
+      if (++count <= internal::kEndpointsMax) lines += url + "\n";
+    }
     if (urls->empty()) services.push_back(name);
   }
   absl::Status status;

@@ -195,8 +195,6 @@ class ServiceAccount {
 
 absl::Status CheckServiceArgs(const ServiceArgs& args) {
   if (args.name == "root") return absl::InvalidArgumentError("a service cannot be named root");
-  if (!args.site_agents.empty() && !args.write.empty())
-    return absl::InvalidArgumentError("a site agent writes nothing, so remove --write");
   if (args.read.empty() && args.write.empty() && args.accounts.empty() &&
       args.site_agents.empty()) {
     return absl::InvalidArgumentError(
@@ -223,6 +221,8 @@ absl::Status CheckServiceArgs(const ServiceArgs& args) {
 absl::StatusOr<std::vector<std::string>> SiteUrlsAfter(const ClusterDirectory& directory,
                                                        const ServiceArgs& args,
                                                        std::vector<std::string> urls) {
+  if (!args.write.empty() && !(urls.empty() && args.site_agents.empty()))
+    return absl::InvalidArgumentError("a site agent writes nothing, so remove --write");
   if (args.site_agents.empty()) return urls;
   std::error_code ignored;
   if (urls.empty() && std::filesystem::exists(
@@ -249,14 +249,27 @@ absl::StatusOr<std::vector<std::string>> SiteUrlsAfter(const ClusterDirectory& d
       fmt::format("a client can list at most {} site agents", internal::kEndpointsMax));
 }
 
-void WarnOfPrefixesWithoutSiteAgent(const ClusterDirectory& directory, Io io) {
+void WarnOfUnlistedSiteAgents(const ClusterDirectory& directory, const std::string& name,
+                              const std::vector<std::string>& urls, Io io) {
+  const auto listed =
+      internal::ReadOptionalUrls(directory.path() + "/clients/root", internal::kSiteAgentsFile);
+  if (!listed.ok() || listed->size() < internal::kEndpointsMax || urls.empty()) return;
+  io.err << fmt::format(
+      "holdfastctl: a service's directory lists at most {} site agents, and may lack those of {}: "
+      "give each machine those of its own site in the setting site_agents\n",
+      internal::kEndpointsMax, name);
+}
+
+// Warns about the service `name`, or about all services if `name` is that of a site agent.
+void WarnOfPrefixesWithoutSiteAgent(const ClusterDirectory& directory, const std::string& name,
+                                    bool is_site_agent, Io io) {
   const auto lacking = directory.PrefixesWithoutSiteAgent();
   if (!lacking.ok()) return;  // Each service's own command reports a damaged file.
   for (const auto& [service, prefixes] : *lacking) {
+    if (!is_site_agent && service != name) continue;
     io.err << fmt::format(
         "holdfastctl: a new machine of {} cannot start in an outage until the site agents mirror "
-        "{}: "
-        "add that to them with `service add`\n",
+        "{}: add that to them with `service add`\n",
         base::EscapeForMessage(service),
         base::EscapeForMessage(fmt::format("{}", fmt::join(prefixes, " and "))));
   }
@@ -390,7 +403,8 @@ ExitCode AddService(const Common& common, const ServiceArgs& args, Io io) {
   if (status.ok() && has_new_hosts) status = directory->PutSiteAgent(args.name, *urls);
   if (status.ok() && is_new) status = directory->IssueClient(args.name);
   if (!status.ok()) return Complain(status, io.err);
-  WarnOfPrefixesWithoutSiteAgent(*directory, io);
+  WarnOfPrefixesWithoutSiteAgent(*directory, args.name, !urls->empty(), io);
+  WarnOfUnlistedSiteAgents(*directory, args.name, *urls, io);
   if (common.json) {
     // A service whose directory had no record names its prefixes itself, and needs no new copy.
     const bool mirrors_others = has_new_prefixes && *recorded != ServicePrefixes();
@@ -405,8 +419,9 @@ ExitCode AddService(const Common& common, const ServiceArgs& args, Io io) {
   } else if (is_new) {
     io.out << path << ": copy this directory to the service, and set service_dir to it\n";
   } else if (has_new_prefixes) {
-    io.out << path
-           << ": mirrors other prefixes now; copy it to the service again, and restart that\n";
+    io.out << path << ": mirrors other prefixes now; "
+           << (urls->empty() ? "copy it to the service again, and restart that\n"
+                             : "copy it to each site agent again, and reload that\n");
   } else {
     io.out << path << (account.has_changed ? ": has new permissions" : ": is unchanged")
            << "; if its certificate is old or revoked, use `certs client`\n";
