@@ -28,7 +28,7 @@ absl::StatusOr<SiteSettings> FindSiteSettings(const nlohmann::json& root) {
     return absl::InvalidArgumentError(fmt::format(
         "the file `{}` of service_dir: {}", internal::kSiteUrlsFile, base::Message(url.status())));
   }
-  return SiteSettings{true, dir->get<std::string>(), url->port};
+  return SiteSettings{true, dir->get<std::string>(), url->port, url->host.contains(':')};
 }
 
 void MakeNeutral(internal::ConfigFields& fields, PrefixOptions& prefix) {
@@ -66,7 +66,7 @@ absl::Status CompleteSiteAgent(const SiteSettings& site, Config& config) {
   std::vector<ListenerConfig>& listeners = config.listeners;
   if (std::ranges::none_of(listeners, &ListenerConfig::is_site)) {
     ListenerConfig& listener = listeners.emplace_back();
-    listener.url = {.host = "0.0.0.0", .port = site.port, .tls = true};
+    listener.url = {.host = site.is_ipv6 ? "::" : "0.0.0.0", .port = site.port, .tls = true};
     listener.is_site = listener.health_only = true;
     AddSiteCertificates(site, config.client, listener);
   }

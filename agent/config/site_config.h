@@ -19,6 +19,7 @@ struct SiteSettings {
   // These two are set if the service directory is that of a site agent.
   std::string service_dir = {};
   uint16_t port = 0;
+  bool is_ipv6 = false;
 };
 // Finds out whether the file describes a site agent. It leaves all other mistakes to the parser.
 absl::StatusOr<SiteSettings> FindSiteSettings(const nlohmann::json& root);

@@ -117,8 +117,13 @@ absl::Status SiteReaders::Check(const SiteReader& reader, const AgentMirror& mir
 }
 
 std::string SiteReaders::Problem() const {
-  if (AreAllInStep()) return "";
-  const std::string error = state()->poll_error;
+  const std::shared_ptr<const State> now = state();
+  const ReaderTable* const table = now->proven.table.get();
+  // The table would otherwise have at least the site agent's own user.
+  if (table != nullptr && table->message().auth_enabled() && table->message().readers().empty())
+    return "it can admit nobody: the members need --client-cert-auth, and its user the prefixes";
+  if (AreAllInStep(now->proven)) return "";
+  const std::string& error = now->poll_error;
   return "no current table of readers: " + (error.empty() ? "no member has responded" : error);
 }
 
@@ -134,9 +139,10 @@ void SiteReaders::Tick() {
     out_of_step_since_ns_ = absl::ToInt64Nanoseconds(now);
     const std::lock_guard lock(file_mutex_);
     if (is_saving_) file_.Remove();
-  } else if (now - absl::Nanoseconds(out_of_step_since_ns_.load()) >= kTableWaitMax &&
-             warnings_.Allow()) {
-    LOG_WARN("serving nobody: {}", Problem());
+  }
+  if (is_in_step || now - absl::Nanoseconds(out_of_step_since_ns_.load()) >= kTableWaitMax) {
+    if (const std::string problem = Problem(); !problem.empty() && warnings_.Allow())
+      LOG_WARN("serving nobody: {}", problem);
   }
   // A secret is often changed right after a revocation, so new data triggers a poll at once.
   const bool has_news = !is_in_step || options_.mirrors->updates() != updates_polled_;
