@@ -141,9 +141,11 @@ absl::Status MirrorSet::AwaitFirstData() {
       why = told_why_;
     }
     const MirrorStatus status = feed.mirror->status();
+    const bool lacks_site_agents =
+        options_.site_monitor == nullptr && status.refused_revision == 0 && status.denied.ok();
     return absl::DataLossError(base::ToAbsl(
         fmt::format("\"{}\": nothing to serve: {}; there is no usable disk cache ({}), and the "
-                    "policy has no defaults",
+                    "policy has no defaults{}",
                     base::Printable(feed.mirror->prefix()),
                     status.refused_revision != 0
                         ? fmt::format("revision {} was rejected: {}", status.refused_revision,
@@ -155,7 +157,8 @@ absl::Status MirrorSet::AwaitFirstData() {
                                       why.ok() ? "no error" : std::string(base::Message(why))),
                     feed.mirror->files() == nullptr ? "none is configured"
                     : feed.cache_problem.empty()    ? "none was found"
-                                                    : feed.cache_problem)));
+                                                    : feed.cache_problem,
+                    lacks_site_agents ? "; the client uses no site agents" : "")));
   }
   AwaitCluster();
   const auto opened = std::make_shared<absl::Notification>();

@@ -202,6 +202,11 @@ void MirrorSet::Disconnect(const absl::Status& why) {
   {
     std::lock_guard lock(told_mutex_);
     told_why_ = why;
+    // A start that fails must also say why no site agent has helped.
+    if (!site_.why.empty() && !base::Message(why).contains(site_.why)) {
+      told_why_ =
+          absl::Status(why.code(), fmt::format("{}; site agent {}", base::Message(why), site_.why));
+    }
     feeder_.channel = nullptr;
   }
   pass_untried_ = logging_in_ = false;

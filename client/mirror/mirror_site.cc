@@ -75,6 +75,11 @@ void MirrorSet::OnRefusedBySiteAgent(Feed& feed, const absl::Status& why) {
   const auto is_refused = [](const Feed& one) { return !one.site_refusal.ok(); };
   if (!uplink_->answered() || std::ranges::all_of(feeds_, is_refused))
     return Break(absl::UnavailableError(why.message()));
+  {
+    const std::lock_guard lock(told_mutex_);
+    told_why_ = absl::Status(
+        why.code(), fmt::format("site agent {}: {}", connected_to_.name, base::Message(why)));
+  }
   feed.load_after = scheduler_->Now() + options_.timing.load_retry_max;
   LoadNext();
   ReviewSiteAgent();

@@ -39,7 +39,7 @@ Diagnosed DiagnoseAt(const std::string& text, const Common& common) {
         AskEndpoint(common, *endpoint, common.timeout, [&](const auto& channel, auto* context) {
           return v1::Overview::NewStub(channel)->Get(context, request, &overview);
         });
-    if (absl::IsUnimplemented(status))
+    if (absl::IsUnimplemented(status) && !base::Message(status).starts_with("holdfast: "))
       return absl::UnimplementedError("it is etcd, and doctor needs a member of Holdfast");
     if (!status.ok()) return status;
     if (overview.clients_denied()) return NoDiagnosisError();
