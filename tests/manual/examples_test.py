@@ -13,6 +13,7 @@ import lab
 from page import ROOT, PageError, Step, scenes
 
 SKIPPED = 77
+GUNICORN = Path("/usr/lib/python3/dist-packages/gunicorn")
 MEMBER = """cat > /etc/holdfast/holdfastd.toml <<END
 data-dir = "/var/lib/holdfast/data"
 name = "{name}"
@@ -27,6 +28,8 @@ READY = "eventually curl -fs http://127.0.0.1:2379/readyz"
 # Sets up a checkout in which everything is already built.
 CHECKOUT = """cp -r $SOURCE/dev $SOURCE/deps .; mkdir build; ln -s $BUILD/bin build/bin
 echo 'build holdfastd holdfastctl holdfast-agent: phony' > build/build.ninja"""
+# For each state that runs the production recipe, the heading at which it stops.
+RECIPE_ENDS = {"production": "Add a service", "site-agents": "Change a setting"}
 
 
 def preparation(given: str) -> list[Step]:
@@ -44,9 +47,9 @@ def preparation(given: str) -> list[Step]:
                 *(Step(0, READY, name) for name in "abc"),
                 Step(0, "published() { [ $(holdfastctl member list | grep -c :2379) = 3 ]; }; "
                         "eventually published")]
-    if given == "production":
+    if given in RECIPE_ENDS:
         recipe = (ROOT / "docs/run/production.md").read_text("utf-8")
-        return scenes(recipe.partition("\n## Add a service\n")[0])[0].steps
+        return scenes(recipe.partition(f"\n## {RECIPE_ENDS[given]}\n")[0])[0].steps
     raise PageError(f"'given: {given}' is unknown")
 
 
@@ -86,6 +89,9 @@ def main() -> int:
         return SKIPPED
     if "/usr/sbin/nginx" in page.read_text("utf-8") and not Path("/usr/sbin/nginx").exists():
         print("skipped: it needs nginx")
+        return SKIPPED
+    if "python3 -m gunicorn" in page.read_text("utf-8") and not GUNICORN.exists():
+        print("skipped: it needs python3-gunicorn")
         return SKIPPED
     for number in range(len(states)):
         with tempfile.TemporaryDirectory() as directory:

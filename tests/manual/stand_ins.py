@@ -94,6 +94,11 @@ def supervise(name, settings, report):
     service = service_manager.Service(str(notify), str(journal(name)))
     sockets = list(sockets_of(name))
     variables = [word for line in settings.get("Environment", []) for word in shlex.split(line)]
+    for state in settings.get("StateDirectory", []):
+        if not os.path.exists(f"/var/lib/{state}"):
+            os.mkdir(f"/var/lib/{state}", 0o700)
+            shutil.chown(f"/var/lib/{state}", user, user)
+        variables.append(f"STATE_DIRECTORY=/var/lib/{state}")
     os.umask(int(settings.get("UMask", ["022"])[-1], 8))
     stopping = threading.Event()
 
