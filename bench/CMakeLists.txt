@@ -54,6 +54,7 @@ add_library(holdfast_bench_lib STATIC
   suites/agent_files.cc suites/changes_apply.cc suites/mirror_cache.cc suites/mirror_python.cc
   harness/existing_cluster.cc harness/fleet.cc harness/fleet_client.cc harness/light_connection.cc
   harness/options_parse.cc harness/own_keys.cc suites/mirror_fleet.cc suites/scale_recovery.cc
+  suites/mirror_site_agents.cc
   scaling/exchange_load.cc scaling/fan_out_model.cc scaling/model_command.cc scaling/scale_model.cc
   scaling/scale_parameters.cc scaling/scale_simulation.cc scaling/stage_cost.cc)
 target_link_libraries(holdfast_bench_lib

@@ -6,6 +6,7 @@
 #include <fmt/format.h>
 
 #include "base/prefix_end.h"
+#include "base/version.h"
 #include "bench/cluster/monotonic.h"
 #include "bench/harness/auth_calls.h"
 #include "bench/load/operation.h"
@@ -28,15 +29,30 @@ FleetClient::FleetClient(FleetContext& context, uint32_t number)
       schedule_(context.endpoints.size(), kLibraryTiming.turns, &context.rng),
       endpoint_(number % context.endpoints.size()),
       now_(absl::Nanoseconds(MonotonicNs())),
-      connect_at_(now_ + Jittered(kLibraryTiming.turns.interval)) {}
+      connect_at_(now_ + Jittered(context.starts_in_outage ? absl::Milliseconds(1)
+                                                           : kLibraryTiming.turns.interval)) {}
 
 absl::Duration FleetClient::Jittered(absl::Duration most) {
   return absl::Microseconds(context_.rng.Below(absl::ToInt64Microseconds(most)));
 }
 
+// With the library's pauses alone, a fleet that has connected together would send no report for
+// 15 s after its first ones. So the first pause is the remainder of a pause at a random moment,
+// which gives the fleet the steady rate of one that has been running for long.
+absl::Duration FleetClient::NextReportPause() {
+  const absl::Duration mean = kLibraryTiming.report_every;
+  const auto draw = [&] { return mean / 2 + Jittered(mean); };
+  if (std::exchange(link_->has_reported, true)) return draw();
+  while (true) {
+    const absl::Duration remainder = Jittered(mean * 3 / 2);
+    if (remainder < draw()) return remainder;
+  }
+}
+
 bool FleetClient::IsFresh(int64_t revision, absl::Duration now) const {
-  return link_.has_value() && link_->is_live && position_.revision >= revision &&
-         (context_.is_etcd || now - proven_at_ <= kLibraryTiming.jeopardy_after);
+  if (!link_.has_value() || !link_->is_live || position_.revision < revision) return false;
+  if (context_.starts_in_outage) return proven_at_ != -kNotDue;
+  return context_.is_etcd || now - proven_at_ <= kLibraryTiming.jeopardy_after;
 }
 
 absl::Duration FleetClient::Step(uint32_t events) {
@@ -69,6 +85,11 @@ void FleetClient::RunTimers() {
 
 void FleetClient::Disconnect() {
   using EndReason = internal::ReconnectSchedule::EndReason;
+  if (link_->tries_other_agent) {
+    endpoint_ = (endpoint_ + 1) % context_.endpoints.size();
+    connect_at_ = now_;
+    return link_.reset();
+  }
   const absl::Status& status = context_.last_error = link_->status;
   if (absl::IsPermissionDenied(status) || absl::IsUnauthenticated(status) ||
       absl::IsDataLoss(status))
@@ -219,14 +240,25 @@ void FleetClient::OnWatch(const etcdserverpb::WatchResponse& response) {
     proven_at_ = absl::Nanoseconds(bookmark.nonce()) - absl::Microseconds(bookmark.age_us());
   if (std::exchange(link_->rollouts, bookmark.rollouts()) != bookmark.rollouts())
     link_->check_in_at = now_;
+  if (context_.starts_in_outage && !std::exchange(has_tried_other_agent_, true)) {
+    link_->tries_other_agent = true;
+    link_->status.Update(absl::CancelledError("the other site agent may have newer data"));
+  }
 }
 
 void FleetClient::Report() {
-  link_->report_at = now_ + kLibraryTiming.report_every / 2 + Jittered(kLibraryTiming.report_every);
+  link_->report_at = now_ + NextReportPause();
   v1::ReportRequest request;
   request.set_client_id(fmt::format("{:016x}", id_));
   request.set_name(kFleetName);
+  request.set_version(base::Version());
   request.set_leaving(is_leaving_);
+  if (!context_.members.empty()) request.mutable_site()->set_is_fed(true);
+  for (const auto& [address, id] : context_.members) {
+    v1::ReportRequest::Endpoint& endpoint = *request.add_endpoints();
+    endpoint.set_address(address);
+    endpoint.set_member_id(id);
+  }
   v1::PrefixReport& mirror = *request.add_prefixes();
   mirror.set_prefix(context_.prefix);
   mirror.set_link("live");
@@ -243,7 +275,8 @@ void FleetClient::Report() {
 
 void FleetClient::Leave() {
   is_leaving_ = true;
-  if (context_.is_etcd || !link_.has_value() || !link_->is_live) return link_.reset();
+  if (context_.is_etcd || context_.starts_in_outage || !link_.has_value() || !link_->is_live)
+    return link_.reset();
   Report();
 }
 

@@ -1,12 +1,13 @@
-// One light client of a fleet. It sends a member what the client library sends for one mirror, with
-// the library's timing, but keeps no data. To etcd, it is a client that lists a prefix and watches
-// it.
+// One light client of a fleet. It sends a member or a site agent what the client library sends for
+// one mirror, with the library's timing, but keeps no data. To etcd, it is a client that lists a
+// prefix and watches it.
 #pragma once
 
 #include <cstdint>
 #include <map>
 #include <optional>
 #include <string>
+#include <utility>
 #include <vector>
 
 #include "base/rng.h"
@@ -29,6 +30,11 @@ struct FleetContext {
   std::string prefix;
   uint64_t keys = 0;  // A full sync must bring this many.
   bool is_etcd = false;
+  // If `endpoints` are site agents, this has the members' endpoints and ids, which reports list.
+  std::vector<std::pair<std::string, uint64_t>> members;
+  // If set, all clients start at once, and each tries two site agents, as a library does while no
+  // member has a leader (Site S9). Data of any proven age then counts as fresh.
+  bool starts_in_outage = false;
   base::OwnedFd poller;
   base::Rng rng{base::RandomSeed()};  // It draws ids, which must differ between two runs.
 
@@ -73,6 +79,8 @@ class FleetClient {
     absl::Status status;
     int32_t watch = 0;
     bool is_live = false;
+    bool tries_other_agent = false;  // Why it ends.
+    bool has_reported = false;
     int load_failures = 0;
     int64_t rollouts = 0;
     absl::Duration watching_since;
@@ -92,6 +100,7 @@ class FleetClient {
   void Report();
   void CheckIn();
   absl::Duration Jittered(absl::Duration most);
+  absl::Duration NextReportPause();
 
   FleetContext& context_;
   const uint32_t number_;
@@ -103,6 +112,7 @@ class FleetClient {
   absl::Duration connect_at_;
   std::optional<Link> link_;
   bool is_leaving_ = false;
+  bool has_tried_other_agent_ = false;
 
   struct Position {
     int64_t revision = 0;

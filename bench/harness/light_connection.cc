@@ -102,11 +102,17 @@ ssize_t ReceiveWithTime(int fd, std::span<uint8_t> bytes, int64_t* waited_ns) {
 
 }  // namespace
 
+size_t ConnectionsAllowed() {
+  rlimit limit = {};
+  getrlimit(RLIMIT_NOFILE, &limit);
+  return std::max<size_t>(limit.rlim_max, kSpareDescriptors) - kSpareDescriptors;
+}
+
 absl::Status AllowConnections(size_t count, std::string_view option) {
   rlimit limit = {};
   getrlimit(RLIMIT_NOFILE, &limit);
   limit.rlim_cur = limit.rlim_max;
-  if (limit.rlim_max >= count + kSpareDescriptors && setrlimit(RLIMIT_NOFILE, &limit) == 0)
+  if (count <= ConnectionsAllowed() && setrlimit(RLIMIT_NOFILE, &limit) == 0)
     return absl::OkStatus();
   return absl::FailedPreconditionError(
       fmt::format("the clients need {} file descriptors: raise `ulimit -Hn`, or lower {}",

@@ -20,6 +20,8 @@
 
 namespace holdfast::bench {
 
+// Returns how many connections the hard limit of descriptors allows this process.
+size_t ConnectionsAllowed();
 // Raises this process's limit of descriptors. The error advises to lower `option`.
 absl::Status AllowConnections(size_t count, std::string_view option);
 

@@ -443,6 +443,13 @@ void AddLease(CLI::App& app, Options& o) {
                       "instead of leases, measure this many keys that expire by themselves");
 }
 
+void AddAgentProgram(CLI::App* command, Options& o) {
+  command
+      ->add_option("--agent", o.agent.program,
+                   "the holdfast-agent binary (default: next to holdfast-bench)")
+      ->type_name("PROGRAM");
+}
+
 void AddMirror(CLI::App& app, Options& o) {
   CLI::App* command =
       AddSuite(app, o, "mirror", "Measure how quickly mirrors see puts, and what they cost");
@@ -478,6 +485,12 @@ void AddMirror(CLI::App& app, Options& o) {
       ->delimiter(',')
       ->type_name("N,...")
       ->excludes("--python", "--large", "--disk-bytes", "--idle-rate", "--rate");
+  command
+      ->add_option("--site-agents", o.mirror.site_agents,
+                   "compare that fleet with one behind this many site agents")
+      ->check(CLI::Range(1U, kMaxFleetSiteAgents).description(""))
+      ->needs("--fleet");
+  AddAgentProgram(command, o);
   command
       ->add_option("--open", o.mirror.open_keys,
                    "instead, measure the starts and the memory of one mirror of this many keys")
@@ -638,13 +651,6 @@ void AddAccounts(CLI::App& app, Options& o) {
   command->add_option("--seed", o.seed, "seed for the writing client (default: random, printed)");
   AddWriteOut(command, o);
   AddClusterFlags(command, o);
-}
-
-void AddAgentProgram(CLI::App* command, Options& o) {
-  command
-      ->add_option("--agent", o.agent.program,
-                   "the holdfast-agent binary (default: next to holdfast-bench)")
-      ->type_name("PROGRAM");
 }
 
 void AddAgent(CLI::App& app, Options& o) {

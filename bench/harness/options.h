@@ -101,6 +101,7 @@ inline constexpr uint64_t kMaxRevisions = 1'000'000'000;
 inline constexpr uint64_t kMaxLeases = 50'000'000;
 inline constexpr uint32_t kMaxMirrors = 10'000;  // a client with a thread each
 inline constexpr uint32_t kMaxFleet = 1'000'000;
+inline constexpr uint32_t kMaxFleetSiteAgents = 100;
 inline constexpr uint64_t kMaxMirrorKeys = 100'000'000;
 inline constexpr uint32_t kMaxCacheWorkers = 200;
 inline constexpr uint64_t kMaxOpenKeys = 5'000'000;  // A start may take at most 25 s.
@@ -140,6 +141,7 @@ struct LeaseOptions {
 struct MirrorOptions {
   uint64_t keys = 10'000;       // of the mirrors whose propagation is measured
   std::vector<uint32_t> fleet;  // Numbers of light clients. If not empty, only fleets are measured.
+  uint32_t site_agents = 0;     // If not 0, the fleet is also measured behind so many site agents.
   // Sizes of one mirror, in keys. If not empty, only its starts and its memory are measured.
   std::vector<uint64_t> open_keys;
   uint32_t mirrors = 200;

@@ -344,6 +344,10 @@ absl::Status ValidateMirror(const Options& o) {
     if (size < 1 || size > kMaxFleet || std::ranges::count(m.fleet, size) > 1)
       return OutOfRange("--fleet", fmt::format("distinct numbers from 1 to {}", kMaxFleet));
   }
+  if (m.site_agents > 0 && (m.fleet.size() != 1 || SidesOf(o) != std::vector{Side::kHoldfast})) {
+    return absl::InvalidArgumentError(
+        "--site-agents needs one size in --fleet, and --local without other servers");
+  }
   for (const uint64_t keys : m.open_keys) {
     if (keys < 1 || keys > kMaxOpenKeys || std::ranges::count(m.open_keys, keys) > 1)
       return OutOfRange("--open", fmt::format("distinct numbers from 1 to {}", kMaxOpenKeys));

@@ -27,6 +27,10 @@ absl::StatusOr<BenchReport> MirrorBench(const Options& options, const std::atomi
 absl::StatusOr<BenchReport> MirrorFleetBench(const Options& options,
                                              const std::atomic<bool>& cancelled);
 
+// With --site-agents. MirrorFleetBench() calls it.
+absl::StatusOr<BenchReport> MirrorSiteAgentsBench(const Options& options,
+                                                  const std::atomic<bool>& cancelled);
+
 // With --cache-writes.
 absl::StatusOr<BenchReport> MirrorCacheBench(const Options& options,
                                              const std::atomic<bool>& cancelled);

@@ -1,21 +1,30 @@
 // Implements `holdfast-bench mirror --fleet`. docs/internals/bench.md describes the phases.
+#include "bench/suites/mirror_fleet.h"
+
 #include <sys/resource.h>
 
 #include <algorithm>
 #include <deque>
+#include <filesystem>
+#include <future>
 #include <mutex>
 
 #include <fmt/format.h>
 
+#include "absl/strings/str_join.h"
+#include "absl/strings/str_split.h"
 #include "absl/time/clock.h"
 #include "base/strings.h"
 #include "bench/cluster/connect.h"
+#include "bench/cluster/endpoint.h"
 #include "bench/harness/auth_calls.h"
 #include "bench/harness/fleet.h"
 #include "bench/harness/metrics_page.h"
 #include "bench/harness/phase.h"
 #include "bench/harness/put_load.h"
+#include "bench/harness/run_program.h"
 #include "bench/harness/session.h"
+#include "bench/harness/site_agents.h"
 #include "bench/suites/mirror.h"
 #include "etcd/rpc.pb.h"
 #include "holdfast/client.h"
@@ -27,15 +36,21 @@ namespace {
 
 constexpr absl::Duration kFleetPhaseLimit = absl::Minutes(2);
 constexpr int kManyPrefixes = 32;
+// A mirror whose data is older than this is in jeopardy.
+constexpr absl::Duration kFleetAgeMax = absl::Seconds(3);
 
-std::string FleetTitle(uint32_t size) { return fmt::format("fleet of {}", size); }
+struct FleetCpu : CpuSample {
+  double site_agents = 0;  // In seconds.
+};
 
 absl::StatusOr<std::unique_ptr<Client>> OpenLibrary(const Servers& servers,
-                                                    const std::vector<std::string>& prefixes) {
+                                                    const std::vector<std::string>& prefixes,
+                                                    std::vector<std::string> site_agents = {}) {
   ClientOptions options = {.endpoints = servers.endpoints,
                            .name = kFleetName,
                            .tls = TlsOf(servers.endpoints[0]),
                            .credentials = LoginOf(servers.endpoints[0]).credentials};
+  options.site_agents = std::move(site_agents);
   for (const std::string& prefix : prefixes)
     options.prefixes.push_back({prefix, Policy::FailStatic().MemoryOnly()});
   return Client::Open(options);
@@ -43,22 +58,36 @@ absl::StatusOr<std::unique_ptr<Client>> OpenLibrary(const Servers& servers,
 
 class FleetBench {
  public:
-  FleetBench(const Options& options, Side side, const Servers& servers, uint32_t size,
+  FleetBench(const Options& options, Side side, const Servers& servers, const FleetPlan& plan,
              const std::atomic<bool>& cancelled)
-      : options_(options), side_(side), servers_(servers), size_(size), cancelled_(cancelled) {
+      : options_(options), side_(side), servers_(servers), plan_(plan), cancelled_(cancelled) {
     shape_.WriteKey(0, &key_);
   }
 
   absl::Status Run() {
+    using Phases = FleetPlan::Phases;
     absl::Status status = Prepare();
+    if (status.ok() && plan_.phases == Phases::kStartInOutage) return StartInOutage();
     if (status.ok()) status = Idle();
     if (status.ok()) status = Changes();
-    if (status.ok() && servers_.cluster != nullptr) status = Outage();
-    if (status.ok() && servers_.cluster != nullptr && !context_.is_etcd) status = Rollout();
+    if (!status.ok() || plan_.phases == Phases::kChanges || servers_.cluster == nullptr)
+      return status;
+    status = plan_.phases == Phases::kOutageAndRollout ? Outage() : List();
+    if (status.ok() && !context_.is_etcd) status = Rollout();
     return status;
   }
 
   const Table& table() const { return table_; }
+  // Returns FleetResult::overload, after Run() has returned `status`.
+  std::string Overload(const absl::Status& status) const {
+    const FleetContext::Counts& counts = context_.counts;
+    if (!context_.failure.ok()) return "";  // A wrong response is a fault at any load.
+    if (counts.broken > 0) return "connections were lost";
+    if (absl::IsDeadlineExceeded(status)) return std::string(base::Message(status));
+    // Before the idle phase, the ages include the time that the clients took to connect.
+    if (idle_.first.taken_ns == 0 || counts.oldest <= kFleetAgeMax) return "";
+    return fmt::format("an age reached {:.1f} s", absl::ToDoubleSeconds(counts.oldest));
+  }
 
  private:
   template <class Number>
@@ -76,13 +105,22 @@ class FleetBench {
   std::vector<pid_t> Pids() const {
     return servers_.cluster != nullptr ? servers_.cluster->Pids() : servers_.pids;
   }
-  double CoresSince(const CpuSample& begin) const {
-    const CpuSample end = TakeCpuSample(Pids());
-    return (end.servers - begin.servers) * 1e9 / static_cast<double>(end.taken_ns - begin.taken_ns);
+  FleetCpu SampleCpu() const {
+    return {TakeCpuSample(Pids()), TakeCpuSample(site_agents_.pids()).servers};
   }
-  double AnonymousMib() const {
+  static double Cores(const FleetCpu& begin, const FleetCpu& end,
+                      double FleetCpu::*who = &FleetCpu::servers) {
+    return (end.*who - begin.*who) * 1e9 / static_cast<double>(end.taken_ns - begin.taken_ns);
+  }
+  // Adds the cores that the members and the site agents have used in a phase.
+  void AddCores(const std::string& phase, const FleetCpu& begin, const FleetCpu& end) {
+    if (!Pids().empty()) Add((phase + "_cpu").c_str(), "cores", Cores(begin, end));
+    if (plan_.site_agents > 0)
+      Add((phase + "_site_cpu").c_str(), "cores", Cores(begin, end, &FleetCpu::site_agents));
+  }
+  static double AnonymousMib(const std::vector<pid_t>& pids) {
     double sum = 0;
-    for (const pid_t pid : Pids()) sum += LargestMemory({pid}).anon_mib;
+    for (const pid_t pid : pids) sum += LargestMemory({pid}).anon_mib;
     return sum;
   }
   absl::Status RunFor(absl::Duration time) {
@@ -99,12 +137,37 @@ class FleetBench {
     if (!session.ok()) return session.status();
     absl::Status status = (*session)->Load(context_.keys).status();
     if (status.ok()) status = AwaitApplied(servers_.endpoints, key_);
-    for (const std::string& name : (*session)->targets()) {
+    if (status.ok() && plan_.site_agents > 0) status = StartSiteAgents();
+    for (const std::string& name :
+         plan_.site_agents > 0 ? site_agents_.endpoints() : (*session)->targets()) {
       const auto endpoint = LightEndpoint::Resolve(name);
       if (!endpoint.ok()) return endpoint.status();
       context_.endpoints.push_back(*endpoint);
     }
-    return status.ok() ? OpenLibraries(options_.mirror.mirrors / 2) : status;
+    return status;
+  }
+
+  AgentProcess::Config AgentSettings() const {
+    return {.program = options_.agent.program,
+            .endpoints = servers_.endpoints,
+            .prefix = context_.prefix};
+  }
+
+  absl::Status StartSiteAgents() {
+    for (const std::string& endpoint : servers_.endpoints) {
+      const auto member = GetEndpointStatus(endpoint, options_.timeout);
+      if (!member.ok()) return member.status();
+      context_.members.emplace_back(endpoint, member->member_id);
+    }
+    return site_agents_.Add(plan_.site_agents, AgentSettings(), *servers_.cluster, cancelled_);
+  }
+
+  // Returns the site agents that the real client with this number lists.
+  std::vector<std::string> SiteOf(size_t number) const {
+    const std::vector<std::string>& all = site_agents_.endpoints();
+    std::vector<std::string> site(std::min(kAgentsPerSite, all.size()));
+    for (size_t i = 0; i < site.size(); ++i) site[i] = all[(number + i) % all.size()];
+    return site;
   }
 
   // Half of them connect before the fleet and half after it, because members deliver in order.
@@ -112,7 +175,7 @@ class FleetBench {
     absl::Status status;
     TimedPhase phase = Begin("opening real libraries");
     while (status.ok() && libraries_.size() < count) {
-      auto client = OpenLibrary(servers_, {context_.prefix});
+      auto client = OpenLibrary(servers_, {context_.prefix}, SiteOf(libraries_.size()));
       if (!client.ok()) return client.status();
       (*client)
           ->mirror(context_.prefix)
@@ -134,7 +197,7 @@ class FleetBench {
       const MirrorStatus status = mirror.status();
       return mirror.Get(key_).ok() && status.link == Link::kLive &&
              std::cmp_greater_equal(status.fresh.revision(), revision_) &&
-             (context_.is_etcd || status.fresh.Within(absl::Seconds(3)));
+             (context_.is_etcd || status.fresh.Within(kFleetAgeMax));
     });
   }
 
@@ -145,6 +208,8 @@ class FleetBench {
       const size_t real = CountFreshLibraries();
       status = context_.failure;
       if (light == size_ && real == libraries_.size()) return true;
+      if (plan_.ends_at_overload && !Overload(status).empty())
+        status.Update(absl::ResourceExhaustedError("the fleet is too large"));
       status.Update(
           phase.Continue(fmt::format("{} light clients and {} libraries are fresh", light, real)));
       return !status.ok();
@@ -173,10 +238,12 @@ class FleetBench {
   }
 
   absl::Status Idle() {
-    CpuSample begin = TakeCpuSample(Pids());
-    absl::Status status = SleepFor(options_.duration / 4, cancelled_);
-    const double cores_without = CoresSince(begin);
-    const double mib_without = AnonymousMib();
+    absl::Status status = OpenLibraries(options_.mirror.mirrors / 2);
+    FleetCpu begin = SampleCpu();
+    status.Update(SleepFor(options_.duration / 4, cancelled_));
+    const double cores_without = Cores(begin, SampleCpu());
+    const double mib_without = AnonymousMib(Pids());
+    const double site_mib_without = AnonymousMib(site_agents_.pids());
     TimedPhase phase = Begin("connecting");
     fleet_.emplace(context_, size_);
     if (status.ok()) status = AwaitFresh(phase);
@@ -186,28 +253,38 @@ class FleetBench {
     Progress(side_, table_.title + ": idle");
     status.Update(RunFor(options_.warmup));
     context_.counts = {};
-    begin = TakeCpuSample(Pids());
+    begin = SampleCpu();
     status.Update(RunFor(options_.duration));
-    idle_ = {begin, TakeCpuSample(Pids())};
+    idle_ = {begin, SampleCpu()};
+    AddCores("idle", begin, idle_.second);
     if (!Pids().empty()) {
-      Add("idle_cpu_each", "us/s", std::max(0.0, CoresSince(begin) - cores_without) * 1e6 / size_);
-      Add("memory_each", "KiB", (AnonymousMib() - mib_without) * 1024 / size_);
+      Add("no_fleet_cpu", "cores", cores_without);
+      Add("idle_cpu_each", "us/s",
+          std::max(0.0, Cores(begin, idle_.second) - cores_without) * 1e6 / size_);
+      Add("memory_each", "KiB", (AnonymousMib(Pids()) - mib_without) * 1024 / size_);
+    }
+    if (plan_.site_agents > 0) {
+      Add("site_memory_each", "KiB",
+          (AnonymousMib(site_agents_.pids()) - site_mib_without) * 1024 / size_);
     }
     return status;
   }
 
   // Leaves out what the idle fleet costs.
-  void AddCpuOfEvents(const CpuSample& begin, uint64_t events) {
-    const CpuSample end = TakeCpuSample(Pids());
+  void AddCpuOfPuts(const FleetCpu& begin, const FleetCpu& end, uint64_t puts) {
     const double idle_phases = static_cast<double>(end.taken_ns - begin.taken_ns) /
                                static_cast<double>(idle_.second.taken_ns - idle_.first.taken_ns);
-    const auto each = [&](double CpuSample::*who) {
+    const auto each = [&](double FleetCpu::*who) {
       const double seconds =
           end.*who - begin.*who - idle_phases * (idle_.second.*who - idle_.first.*who);
-      return std::max(0.0, seconds) * 1e6 / static_cast<double>(events);
+      return std::max(0.0, seconds) * 1e6 / static_cast<double>(puts * size_);
     };
-    if (!Pids().empty()) Add("server_cpu_event", "us", each(&CpuSample::servers));
-    Add("bench_cpu_event", "us", each(&CpuSample::bench), Better::kNeither);
+    if (!Pids().empty()) {
+      Add("server_cpu_put", "ms", each(&FleetCpu::servers) * size_ / 1000);
+      Add("server_cpu_event", "us", each(&FleetCpu::servers));
+    }
+    if (plan_.site_agents > 0) Add("site_cpu_event", "us", each(&FleetCpu::site_agents));
+    Add("bench_cpu_event", "us", each(&FleetCpu::bench), Better::kNeither);
   }
 
   // A client that has a change before its writer has the acknowledgement counts as 0.
@@ -229,7 +306,7 @@ class FleetBench {
     load.stamps = true;
     PutLoad::Summary puts;
     std::deque<PutLoad::Put> each_put;
-    const CpuSample begin = TakeCpuSample(Pids());
+    const FleetCpu begin = SampleCpu();
     absl::Status status = fleet_->RunDuring([&] {
       const auto writer = PutLoad::Start(shape_, load, cancelled_);
       if (!writer.ok()) return writer.status();
@@ -242,6 +319,7 @@ class FleetBench {
     });
     if (status.ok()) status = AwaitFresh(phase);
     if (!status.ok()) return status;
+    const FleetCpu end = SampleCpu();
     const FleetContext::Counts& counts = context_.counts;
     LatencyHistogram everywhere;
     for (const auto& [revision, latency_ns] : counts.slowest_ns) everywhere.Record(latency_ns);
@@ -251,6 +329,7 @@ class FleetBench {
     AddMs("after_ack_p99", LatencyAfterAcknowledgement(each_put), 0.99);
     AddMs("arrival_p99", counts.arrival, 0.99);
     AddMs("everywhere_p50", everywhere, 0.5);
+    AddMs("everywhere_p99", everywhere, 0.99);
     AddMs("everywhere_max", everywhere, 1);
     {
       const std::lock_guard lock(library_mutex_);
@@ -259,21 +338,89 @@ class FleetBench {
     }
     Add("disconnects", "", counts.broken);
     if (!context_.is_etcd) Add("largest_age", "s", absl::ToDoubleSeconds(counts.oldest));
-    if (!Pids().empty())
-      Add("others_cpu", "cores", OtherCores(begin, TakeCpuSample(Pids())), Better::kNeither);
+    AddCores("changes", begin, end);
+    Add("changes_bench_cpu", "cores", Cores(begin, end, &FleetCpu::bench), Better::kNeither);
+    if (!Pids().empty()) {
+      const double others = OtherCores(begin, end) - Cores(begin, end, &FleetCpu::site_agents);
+      Add("others_cpu", "cores", std::max(0.0, others), Better::kNeither);
+    }
     if (puts.ok == 0) return absl::UnavailableError("no change was written");
-    AddCpuOfEvents(begin, (puts.ok + 1) * size_);
+    AddCpuOfPuts(begin, end, puts.ok + 1);
     const uint64_t expected = std::max(puts.ok, everywhere.count()) * size_;
     if (counts.latency.count() == expected) return status;
     return absl::DataLossError(
         fmt::format("{} of {} events arrived", counts.latency.count(), expected));
   }
 
-  absl::Status Outage() {
-    LocalCluster& cluster = *servers_.cluster;
+  absl::Status KillMembers() {
     Progress(side_, table_.title + ": all members are down");
     absl::Status status;
-    for (int i = 0; i < cluster.size(); ++i) status.Update(cluster.Kill(i));
+    for (int i = 0; i < servers_.cluster->size(); ++i) status.Update(servers_.cluster->Kill(i));
+    return status;
+  }
+
+  // A real agent with an empty disk starts together with the light clients.
+  absl::Status StartInOutage() {
+    absl::Status status = KillMembers();
+    status.Update(SleepFor(options_.warmup, cancelled_));
+    if (!status.ok()) return status;
+    context_.starts_in_outage = true;
+    TimedPhase phase = Begin("starting");
+    fleet_.emplace(context_, size_);
+    double agent_seconds = 0;
+    std::future<absl::Status> agent = std::async(std::launch::async, [&] {
+      AgentProcess::Config settings = AgentSettings();
+      settings.site_agents = SiteOf(0);
+      const auto started = AgentProcess::Start(settings, *servers_.cluster, cancelled_);
+      agent_seconds = phase.seconds();
+      return started.status();
+    });
+    status = AwaitFresh(phase);
+    const double fleet_seconds = phase.seconds();
+    status.Update(fleet_->RunDuring([&] { return agent.get(); }));
+    if (!status.ok()) return status;
+    Add("machines", "", size_, Better::kNeither);
+    Add("ready", "s", std::max(fleet_seconds, agent_seconds));
+    Add("agent_ready", "s", agent_seconds);
+    Add("full_syncs", "", context_.counts.full_syncs, Better::kNeither);
+    Add("disconnects", "", context_.counts.broken);
+    return status;
+  }
+
+  // Returns how many of the fleet's clients, light or real, `holdfastctl clients` shows.
+  absl::StatusOr<size_t> CountListed() const {
+    std::vector<std::string> command = {options_.holdfastctl, "clients",
+                                        "--endpoints=" + absl::StrJoin(servers_.endpoints, ",")};
+    command.append_range(TlsFlagsOf(servers_.endpoints[0]));
+    const auto printed = RunProgram(
+        std::move(command),
+        std::filesystem::path(servers_.cluster->log_file(0)).replace_filename("clients.out"));
+    if (!printed.ok()) return printed.status();
+    const std::vector<std::string> lines = absl::StrSplit(*printed, '\n');
+    const std::string name = fmt::format(", {}, ", kFleetName);
+    return static_cast<size_t>(
+        std::ranges::count_if(lines, [&](const std::string& line) { return line.contains(name); }));
+  }
+
+  absl::Status List() {
+    TimedPhase phase = Begin("listing the clients");
+    return fleet_->RunDuring([&]() -> absl::Status {
+      for (;; absl::SleepFor(absl::Milliseconds(500))) {
+        const absl::StatusOr<size_t> listed = CountListed();
+        if (!listed.ok()) return listed.status();
+        if (*listed >= size_ + libraries_.size()) {
+          Add("listed", "", *listed, Better::kNeither);
+          return absl::OkStatus();
+        }
+        absl::Status status = phase.Continue(fmt::format("{} are listed", *listed));
+        if (!status.ok()) return status;
+      }
+    });
+  }
+
+  absl::Status Outage() {
+    LocalCluster& cluster = *servers_.cluster;
+    absl::Status status = KillMembers();
     status.Update(RunFor(options_.duration / 2));
     context_.counts = {};
     TimedPhase phase = Begin("returning");
@@ -340,30 +487,32 @@ class FleetBench {
 
   absl::Status Rollout() {
     TimedPhase phase = Begin("rollout", 2 * options_.duration);
-    const CpuSample begin = TakeCpuSample(Pids());
+    const FleetCpu begin = SampleCpu();
     absl::Status status = fleet_->RunDuring([&] { return RollOut(phase); });
     if (status.ok()) status = AwaitFresh(phase);
     if (!status.ok()) return status;
     Add("rollout_trials", "", context_.counts.trials, Better::kNeither);
     Add("rollout", "s", phase.seconds());
-    Add("rollout_cpu", "cores", CoresSince(begin));
+    AddCores("rollout", begin, SampleCpu());
     return status;
   }
 
   const Options& options_;
   const Side side_;
   const Servers& servers_;
-  const uint32_t size_;
+  const FleetPlan plan_;
+  const uint32_t size_ = plan_.size;
   const std::atomic<bool>& cancelled_;
   const DataShape shape_{options_.key_prefix, options_.key_size, options_.value_size,
                          options_.seed};
-  Table table_{FleetTitle(size_), {}};
+  Table table_{plan_.title, {}};
+  SiteAgents site_agents_;
   std::string key_;       // The one key that changes.
   int64_t revision_ = 0;  // Of its last change.
   std::mutex library_mutex_;
   LatencyHistogram library_latency_;
   std::vector<std::unique_ptr<Client>> libraries_;
-  std::pair<CpuSample, CpuSample> idle_;  // From the beginning and the end of the idle phase.
+  std::pair<FleetCpu, FleetCpu> idle_;  // From the beginning and the end of the idle phase.
   FleetContext context_;
   std::optional<Fleet> fleet_;
 };
@@ -411,12 +560,8 @@ absl::StatusOr<Turn> TakeFleetTurn(const Options& options, Side side,
   Turn turn;
   absl::Status status;
   for (const uint32_t size : options.mirror.fleet) {
-    const auto servers = OpenServers(options, side, cancelled);
-    if (!servers.ok()) return servers.status();
-    turn.version = servers->version;
-    FleetBench bench(options, side, *servers, size, cancelled);
-    status = bench.Run();
-    AddMeasured(bench.table(), turn);
+    const FleetPlan plan = {FleetTitle(size), size, FleetPlan::Phases::kOutageAndRollout};
+    status = AddFleetResult(options, MeasureFleet(options, side, plan, cancelled), turn);
     if (!status.ok()) break;
   }
   if (status.ok() && side == Side::kHoldfast)
@@ -428,14 +573,38 @@ absl::StatusOr<Turn> TakeFleetTurn(const Options& options, Side side,
 
 }  // namespace
 
+std::string FleetTitle(uint32_t size) { return fmt::format("fleet of {}", size); }
+
+std::string FleetLoadText(const MirrorOptions& mirror) {
+  return fmt::format("light clients and {} libraries that mirror {} keys; {} changes per second",
+                     mirror.mirrors, mirror.keys, mirror.many_rate);
+}
+
+FleetResult MeasureFleet(const Options& options, Side side, const FleetPlan& plan,
+                         const std::atomic<bool>& cancelled) {
+  const auto servers = OpenServers(options, side, cancelled);
+  if (!servers.ok()) return {servers.status()};
+  FleetBench bench(options, side, *servers, plan, cancelled);
+  const absl::Status status = bench.Run();
+  return {status, bench.table(), servers->version, bench.Overload(status)};
+}
+
+absl::Status AddFleetResult(const Options& options, const FleetResult& result, Turn& turn) {
+  if (result.table.metrics.empty()) return result.status;
+  turn.version = result.version;
+  // A table must have the same rows in all runs.
+  if (result.status.ok() || options.runs == 1) AddMeasured(result.table, turn);
+  return result.status;
+}
+
 absl::StatusOr<BenchReport> MirrorFleetBench(const Options& options,
                                              const std::atomic<bool>& cancelled) {
   const MirrorOptions& mirror = options.mirror;
   const uint32_t largest = std::ranges::max(mirror.fleet);
-  constexpr size_t kConnectionsOfLibrary = 8;
   const absl::Status status =
       AllowConnections(largest + kConnectionsOfLibrary * mirror.mirrors, "--fleet");
   if (!status.ok()) return status;
+  if (mirror.site_agents > 0) return MirrorSiteAgentsBench(options, cancelled);
   std::vector<SuiteGoal> goals;
   if (options.local > 0) {
     goals = {{.table = FleetTitle(largest),
@@ -446,9 +615,7 @@ absl::StatusOr<BenchReport> MirrorFleetBench(const Options& options,
              {.table = FleetTitle(largest), .metric = "return", .bound = 30, .at_least = false}};
   }
   return SideBySide(
-      options,
-      fmt::format("light clients and {} libraries that mirror {} keys; {} changes per second",
-                  mirror.mirrors, mirror.keys, mirror.many_rate),
+      options, FleetLoadText(mirror),
       [&](Side side, uint32_t) { return TakeFleetTurn(options, side, cancelled); }, goals);
 }
 

@@ -44,6 +44,7 @@ COMMANDS = {
     "mirror cache": f"{ONE} --runs 1 --cache-writes 100",
     "mirror workers": f"{ONE} --runs 1 --cache-workers 1,2 --keys 100",
     "mirror fleet": f"{BOTH} --fleet 98 --mirrors 2 --tls",
+    "mirror site agents": f"{ONE} --runs 1 --fleet 30 --site-agents 3 --mirrors 2 --tls --goals",
     "mirror open": f"{ONE} --runs 1 --open 300",
     "lease": f"{BOTH} --leases 300 --expire 100 --expire-ttl 1s --revoke 50 --rate 100",
     "lease ttl": f"{ONE} --ttl-keys 3000 --rate 100 --expire-ttl 20s --runs 1 --goals",
@@ -105,6 +106,8 @@ DRILLS = {
 }
 # Not every drill has a table or phases.
 OPTIONAL_DRILL_KEYS = {"tables", "rows", "columns", "phases", "fault", "from_s", "to_s"}
+# On a busy machine, a short run with site agents may lack these tables.
+OPTIONAL_COMMAND_KEYS = {"relative to direct", *(f"one site agent, {n}" for n in range(121))}
 QUICK = ["put", "mixed", "run", "watch prefix", "lease", "failover", "june-12"]
 
 # It stands in for holdfast-go-load, so that the test needs no Go.
@@ -149,7 +152,7 @@ class Row(BenchTest):
     def check_report(self, words: str, entry: str) -> dict:
         report = self.report(bench(words, self.folder))
         if "--record" in sys.argv:
-            optional = OPTIONAL_DRILL_KEYS if entry == "drill" else set()
+            optional = OPTIONAL_DRILL_KEYS if entry == "drill" else OPTIONAL_COMMAND_KEYS
             write_keys(read_keys() | {entry: keys_of(report) - optional})
         self.assertEqual(read_keys()[entry] - keys_of(report), set())
         for plot in self.folder.glob("*.svg"):
