@@ -33,7 +33,6 @@ v1::ReportRequest Visibility::PartOf(const v1::ReportRequest& report) const {
   part.set_version(report.version());
   *part.mutable_endpoints() = report.endpoints();
   part.set_is_site_agent(report.is_site_agent());
-  if (report.has_callers()) part.set_callers(report.callers());
   if (report.has_site()) *part.mutable_site() = report.site();
   for (const v1::PrefixReport& mirror : report.prefixes()) {
     if (MayRead(mirror.prefix())) *part.add_prefixes() = mirror;
@@ -109,7 +108,11 @@ v1::Checkup Visibility::PartOf(const v1::Checkup& checkup) const {
     if (rejection.credential() != "peer" && IsOwnName(rejection.name()))
       *part.add_rejections() = rejection;
   }
-  for (const v1::ReportRequest& report : checkup.reports()) *part.add_reports() = PartOf(report);
+  for (const v1::ReportRequest& report : checkup.reports()) {
+    v1::ReportRequest& visible = *part.add_reports() = PartOf(report);
+    // This says only that the client is an agent.
+    if (report.has_callers()) visible.set_callers(0);
+  }
   return part;
 }
 

@@ -163,9 +163,10 @@ TEST_F(ClientDiagnosis, WhatDoesNotFitIsNamedAsAGap) {
   for (int i = 0; i < 5000; ++i)
     Report(a_, fmt::to_string(i), fmt::format("name: '{:0250}' prefixes {{ denied: true }}", i));
   EXPECT_LT(Checkups().front().ByteSizeLong(), kPeerRpcBytesMax);
-  EXPECT_THAT(Diagnose({}, Checkups()).gaps(),
-              ElementsAre(HasSubstr("more lines"), HasSubstr("too many"),
-                          HasSubstr("more problems of the kind locked-out")));
+  EXPECT_THAT(
+      Diagnose({}, Checkups()).gaps(),
+      ElementsAre(HasSubstr("more lines"), HasSubstr("more services"), HasSubstr("too many"),
+                  HasSubstr("more problems of the kind locked-out")));
 }
 
 }  // namespace
