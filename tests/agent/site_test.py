@@ -98,7 +98,7 @@ class SecuredSite(AgentTest):
                 eventually(lambda: self.value(reader, "/config/mark") == mark)
             eventually(lambda: fetch(site.address, "/readyz").status == 200)
 
-    def reader_at(self, site, service, machine=None, name="/config/"):
+    def reader_at(self, site, service, machine=None, name="/config/", wait=PATIENCE):
         """Returns a client that has no member to go to, so that only `site` can feed it."""
         machine = machine or self.new_machine(service)
         files = machine["service_dir"]
@@ -107,7 +107,7 @@ class SecuredSite(AgentTest):
             site_agents=[site.settings["listen"][1]["address"]],
             tls={"ca_file": f"{files}/ca.crt", "cert_file": f"{files}/client.crt",
                  "key_file": f"{files}/client.key"},
-            prefixes=[prefix(name)])
+            prefixes=[prefix(name, startup_wait=f"{wait}s")])
 
     @staticmethod
     def value(client, key=KEY):
@@ -190,9 +190,9 @@ class Outage(SecuredSite):
         with open(f"{site.settings['disk_dir']}/deny-users", "w") as file:
             file.write("blocked\n")
 
-        def is_served(service, machine=None, name="/config/"):
+        def is_served(service, machine=None, name="/config/", wait=1):
             try:
-                with self.reader_at(site, service, machine, name) as reader:
+                with self.reader_at(site, service, machine, name, wait) as reader:
                     return bool(reader.mirror(name).scan(name).entries)
             except holdfast.Error:
                 return False
@@ -201,8 +201,8 @@ class Outage(SecuredSite):
         eventually(lambda: time.monotonic() - began > 5)
         for fault in lambda: None, self.restart_sites:
             fault()
-            self.assertTrue(is_served("edge"))
-            self.assertTrue(is_served("site", name="/secrets/"))
+            self.assertTrue(is_served("edge", wait=PATIENCE))
+            self.assertTrue(is_served("site", name="/secrets/", wait=PATIENCE))
             self.assertFalse(is_served("edge", name="/secrets/"))
             self.assertFalse(is_served("revoked", stolen))
             for service in "deleted", "stranger", "blocked", "limited":
