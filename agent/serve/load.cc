@@ -118,15 +118,13 @@ class LoadCall : public OnStrand<LoadCall> {
     head.set_forked(forked && request_.has_epoch());
     if (auto over = DescribeOverride(all.info); over.id() != 0)
       *head.mutable_agent_override() = std::move(over);
-    const bool whole = request_.prefix() == mirror_.prefix();
-    if (whole && !forked && request_.digest() == all.records.Digest().ToBytes()) {
-      return RespondWithoutRecords(first, v1::LoadHead::UNCHANGED);
-    }
     const Position now = PositionOf(all.info);
     const RecordSummary summary = mirror_.summaries().Of(request_.prefix(), all.records, now);
+    // As at a member, resuming comes first. UNCHANGED skips revisions, which ends the watches of a
+    // caller that is an agent.
+    if (!head.has_agent_override() && CanResume(summary, now)) return Resume(first);
     if (!forked && request_.digest() == summary.digest.ToBytes())
       return RespondWithoutRecords(first, v1::LoadHead::UNCHANGED);
-    if (!head.has_agent_override() && CanResume(summary, now)) return Resume(first);
     if (is_at_site() &&
         IsDeferred(agent_.site_loads->AdmitFullSync(load_class_, summary.bytes, &place_))) {
       return;

@@ -46,15 +46,8 @@ void CheckEndOfWatch(const World& world, const Endpoint& endpoint, const Observe
                                              [began](const auto& entry) {
                                                return entry.second.ended_at > began - kRecoveryTime;
                                              });
-  // A site agent has no events from before its start, so the other one has to supply them.
-  const bool has_lost_all_sites =
-      !world.sites.empty() && std::ranges::all_of(world.sites, [](const SiteAgent& site) {
-        const Moment since = Now() - kHealingTime;
-        return site.down.Overlap(since, Now()) || site.cut_off.Overlap(since, Now());
-      });
   Judge<"G3/watch-ends-without-cause">()
-      .Unless(!world.IsHealthy(began, Now()) || (endpoint.is_agent && has_lost_all_sites),
-              "a fault may end a watch")
+      .Unless(!world.IsHealthy(began, Now()), "a fault may end a watch")
       .Unless(Now() - began < kDeliveryTime, "it may have begun before a compaction")
       .Unless(endpoint.is_agent && world.guarded.Overlap(began - kDeliveryTime, Now()),
               "the agent withholds rejected events")
