@@ -21,6 +21,7 @@ from harness.waiting import PATIENCE, eventually
 
 KEY = "/config/limit"
 PASSWORD = "correct horse"
+IDLE_SECONDS_MAX = 60  # A client closes its connection to a member within this time (Site S11).
 GRANTS = ("--read=/config/", "--accounts=/accounts/")
 
 
@@ -212,7 +213,8 @@ class Outage(SecuredSite):
 class HealthyCluster(SecuredSite):
     def test_the_member_sees_each_client_and_holds_no_connection_of_it(self):
         self.add_service("billing", "--read=/billing/")
-        clients = [self.library("edge") for _ in range(8)]
+        # These outnumber the eight connections of the site agents and of billing.
+        clients = [self.library("edge") for _ in range(16)]
         self.library("billing")
         self.ctl("put", KEY, "2")
         for client in clients:
@@ -220,7 +222,8 @@ class HealthyCluster(SecuredSite):
         eventually(lambda: "A new machine of edge would start from a site agent" in self.doctor())
         eventually(lambda: "A new machine of billing would not start" in self.doctor())
         eventually(lambda: self.ctl("clients").count(", edge, ") == 2 * len(clients))
-        eventually(lambda: self.member.metrics()["holdfast_wire_connections"] < len(clients))
+        eventually(lambda: self.member.metrics()["holdfast_wire_connections"] < len(clients),
+                   "the idle connections to close", patience=IDLE_SECONDS_MAX + PATIENCE)
 
         # Each change still arrives when the site agents hang, and when they are gone.
         for value, number in ("3", signal.SIGSTOP), ("4", signal.SIGKILL):
