@@ -107,6 +107,18 @@ void CacheWriter::NoteLoaded(const Loaded& loaded) {
   retention_.NoteIntact(loaded.generation);
   const CachedId id = {loaded.generation, loaded.step, loaded.digest};
   Hold({id, loaded.info.store, loaded.info.revision, loaded.may_revoke}, !loaded.good);
+  may_have_loaded_unsynced_ = true;
+}
+
+void CacheWriter::SyncLoaded() {
+  if (!may_have_loaded_unsynced_.exchange(false)) return;
+  Lock lock(mutex_);
+  if (!tip_.Refresh().ok() || tip_.log() == nullptr) return;
+  const std::vector<uint64_t> chain = tip_.chain();
+  if (chain.size() == 1 && tip_.log()->synced_changes() >= tip_.log()->changes()) return;
+  lock.unlock();
+  // No sync record is added, so the next write syncs again, and reports a failure.
+  for (const uint64_t number : chain) RecordLog(place_.PathOfLog(number)).Sync().IgnoreError();
 }
 
 void CacheWriter::FollowFork() {

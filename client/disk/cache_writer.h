@@ -8,6 +8,7 @@
 #include <sys/types.h>
 #include <unistd.h>
 
+#include <atomic>
 #include <cstdint>
 #include <mutex>
 #include <optional>
@@ -44,6 +45,7 @@ class CacheWriter {
   absl::Status TakeOver(const CachedData& old);
   // Records that the process starts from this data.
   void NoteLoaded(const Loaded& loaded);
+  void SyncLoaded();  // See LastGood.
   // Records that the process could not start from this file, so that the next write replaces it.
   void NoteSkipped(uint64_t number) { skipped_file_ = number; }
   // Drops what belongs to the parent, if this process is a forked child.
@@ -125,6 +127,7 @@ class CacheWriter {
   absl::Duration next_file_at_ = -absl::InfiniteDuration();
   absl::Duration next_claim_at_ = -absl::InfiniteDuration();
   std::optional<GenerationInfo> pending_claim_;
+  std::atomic<bool> may_have_loaded_unsynced_ = false;
 };
 
 }  // namespace holdfast::internal

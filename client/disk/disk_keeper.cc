@@ -130,6 +130,7 @@ void DiskKeeper::Loop() {
     if (std::exchange(polls_overrides_, false)) {
       lock.unlock();
       for (const auto& slot : slots_) PollOverride(*slot);
+      for (const auto& slot : slots_) slot->files->SyncLoaded();
       lock.lock();
       continue;  // what came meanwhile
     }

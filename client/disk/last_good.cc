@@ -39,6 +39,7 @@ class LastGoodImpl : public LastGood {
   absl::Status WriteRecords(CacheUpdate update, Urgency urgency) override {
     return writer_.Write(std::move(update), urgency);
   }
+  void SyncLoaded() override { writer_.SyncLoaded(); }
   absl::Status NoteClaim(const GenerationInfo& info) override { return writer_.NoteClaim(info); }
   absl::Status MarkGood(uint64_t revision) override { return writer_.MarkGood(revision); }
 

@@ -164,6 +164,9 @@ class LastGood {
   // It may take the candidate's entries, which the result then lacks.
   using Rejected = std::function<absl::Status(Loaded&)>;
   virtual absl::StatusOr<Loaded> Load(const Rejected& rejected) = 0;
+  // Syncs the loaded changes, if the process that wrote them was killed before it could. In an
+  // outage no later write would do that. It does nothing until the next Load.
+  virtual void SyncLoaded() = 0;
 
   // Appends these records' changes if the log can take them, or else writes a new generation;
   // afterwards at most keep_generations sound ones are there. While this one is on trial up to
