@@ -36,8 +36,9 @@ struct LineCountingInput {
 // Builds the document. If it is given a path, it also finds the line of that.
 class JsonDocumentReader final : public JsonEventReader {
  public:
-  JsonDocumentReader(std::string_view text, nlohmann::json* root, std::string_view wanted = {})
-      : text_(text), root_(root), wanted_(wanted) {}
+  JsonDocumentReader(std::string_view text, nlohmann::json* root, size_t depth_max,
+                     std::string_view wanted = {})
+      : text_(text), root_(root), depth_max_(depth_max), wanted_(wanted) {}
 
   size_t line_of_wanted() const { return line_of_wanted_; }
 
@@ -100,8 +101,8 @@ class JsonDocumentReader final : public JsonEventReader {
   }
 
   bool Open(nlohmann::json container) {
-    if (open_.size() == kJsonDepthMax)
-      return Fail(fmt::format("it is nested more than {} levels deep", kJsonDepthMax));
+    if (open_.size() == depth_max_)
+      return Fail(fmt::format("it is nested more than {} levels deep", depth_max_));
     if (!Add(std::move(container))) return false;
     open_.push_back({newest_});
     return true;
@@ -114,6 +115,7 @@ class JsonDocumentReader final : public JsonEventReader {
 
   std::string_view text_;
   nlohmann::json* root_;
+  size_t depth_max_;
   std::string_view wanted_;
   size_t line_of_wanted_ = 1;
   std::vector<Level> open_;
@@ -154,9 +156,10 @@ bool JsonEventReader::Fail(std::string what) {
 }
 
 std::expected<nlohmann::json, JsonError> ParseStrictJson(std::string_view text,
-                                                         JsonComments comments) {
+                                                         JsonComments comments, size_t depth_max) {
   nlohmann::json root;
-  if (std::optional<JsonError> error = JsonDocumentReader(text, &root).Read(text, comments))
+  if (std::optional<JsonError> error =
+          JsonDocumentReader(text, &root, depth_max).Read(text, comments))
     return std::unexpected(*std::move(error));
   return root;
 }
@@ -164,7 +167,7 @@ std::expected<nlohmann::json, JsonError> ParseStrictJson(std::string_view text,
 size_t LineOfJsonPath(std::string_view text, std::string_view path) {
   if (path.empty()) return 1;
   nlohmann::json root;
-  JsonDocumentReader reader(text, &root, path);
+  JsonDocumentReader reader(text, &root, kJsonDepthMax, path);
   reader.Read(text, JsonComments::kAllowed);
   return reader.line_of_wanted();
 }

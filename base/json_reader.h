@@ -24,7 +24,8 @@ struct JsonError {
 };
 
 std::expected<nlohmann::json, JsonError> ParseStrictJson(
-    std::string_view text, JsonComments comments = JsonComments::kRejected);
+    std::string_view text, JsonComments comments = JsonComments::kRejected,
+    size_t depth_max = kJsonDepthMax);
 
 // Returns the line of the value at `path`, such as `prefixes[0].policy`. If there is none, returns
 // the line of the nearest value that would enclose it. The text may have comments.

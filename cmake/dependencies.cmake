@@ -108,6 +108,19 @@ if(PROJECT_IS_TOP_LEVEL)
   holdfast_need_library(libnghttp2-dev libnghttp2 nghttp2 nghttp2/nghttp2.h)
   holdfast_need_library(libxxhash-dev xxhash xxhash xxhash.h)
   holdfast_need_library(libyaml-dev yaml yaml yaml.h)
+  holdfast_need_library(libre2-dev re2 re2 re2/re2.h)
+  # conda-forge lacks valijson, so every build may take the system's. It consists of headers, which
+  # are linked into the build directory to keep the system's other headers out.
+  find_path(HOLDFAST_VALIJSON_DIR valijson/validator.hpp PATHS /usr/include NO_CMAKE_FIND_ROOT_PATH)
+  if(HOLDFAST_VALIJSON_DIR)
+    file(MAKE_DIRECTORY ${PROJECT_BINARY_DIR}/valijson)
+    file(CREATE_LINK ${HOLDFAST_VALIJSON_DIR}/valijson ${PROJECT_BINARY_DIR}/valijson/valijson
+      SYMBOLIC)
+    add_library(holdfast_deps::valijson INTERFACE IMPORTED)
+    target_include_directories(holdfast_deps::valijson INTERFACE ${PROJECT_BINARY_DIR}/valijson)
+  else()
+    holdfast_lacks(valijson libvalijson-dev "none, so install your system's package")
+  endif()
   # prometheus-cpp's own CMake package would also require the dependencies of its pull and push
   # libraries.
   holdfast_need_library(prometheus-cpp-dev prometheus-cpp prometheus-cpp-core

@@ -34,6 +34,7 @@ dependencies:
   - prometheus-cpp
   - cli11
   - tomlplusplus
+  - re2
   - cairo
   # The tests.
   - gtest

@@ -23,6 +23,8 @@ PACKAGES=(
   libtomlplusplus-dev   # the configuration file, and TOML for holdfastctl apply
   libyaml-dev           # YAML for holdfastctl apply; its events keep scalars as they were written
   nlohmann-json3-dev    # -w json
+  libvalijson-dev       # checks values against a JSON Schema
+  libre2-dev            # the patterns of a schema, in linear time
   libgtest-dev libgmock-dev libbenchmark-dev
   curl openssl          # third-party TLS clients, and the manual's certificates
   strace                # shows that no write is acknowledged before it is on the disk

@@ -31,7 +31,7 @@ COPIED = {
     "include/holdfast": ("client/include/holdfast/holdfast.h",),
 }
 # These libraries are compiled in.
-HEADERS = ("boost/version.hpp", "CLI/CLI.hpp", "nlohmann/json.hpp")
+HEADERS = ("boost/version.hpp", "CLI/CLI.hpp", "nlohmann/json.hpp", "valijson/validator.hpp")
 CXX_LIBRARY = "libstdc++.so.6"
 OLDEST = {"GLIBC": (2, 34), "GCC": (11, 0, 0)}  # These are RHEL 9's.
 # The functions that Debian's libraries take from a later glibc, and where RHEL 9 can find them.
