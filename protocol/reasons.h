@@ -13,6 +13,7 @@ namespace holdfast::protocol {
 enum class Reason {
   kPrefixLimit,
   kPrefixGuard,
+  kSchema,
   kStagedPrefix,
   kResponseTooLarge,
   kDeletionTooLarge,
@@ -38,6 +39,8 @@ constexpr std::string_view PhraseOf(Reason reason) {
       return "holdfast: prefix limit: ";
     case Reason::kPrefixGuard:
       return "holdfast: prefix guard: ";
+    case Reason::kSchema:
+      return "holdfast: schema: ";
     case Reason::kStagedPrefix:
       return " is staged, ";
     case Reason::kResponseTooLarge:

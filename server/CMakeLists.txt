@@ -7,6 +7,14 @@ target_link_libraries(holdfast_server_config
   PUBLIC holdfast_wire holdfast_damage holdfast_protocol
   PRIVATE CLI11::CLI11 nlohmann_json::nlohmann_json tomlplusplus::tomlplusplus)
 
+# JSON Schema. It is apart, so that valijson's headers and its macro reach no other source.
+add_library(holdfast_json_schema STATIC
+  schema/assertions.cc schema/evaluation.cc schema/json_schema.cc schema/schema_compiler.cc)
+target_compile_definitions(holdfast_json_schema PRIVATE VALIJSON_USE_EXCEPTIONS=1)
+target_link_libraries(holdfast_json_schema PUBLIC holdfast_base
+  PRIVATE holdfast_deps::valijson holdfast_deps::re2 nlohmann_json::nlohmann_json
+          absl::flat_hash_set absl::int128)
+
 # The files of the operators' page, as a source file.
 set(page_bytes ${CMAKE_CURRENT_BINARY_DIR}/page_bytes.cc)
 file(GLOB page_files CONFIGURE_DEPENDS ui/page/*.html ui/page/*.css ui/page/*.js)
@@ -82,6 +90,7 @@ add_library(holdfast_server STATIC
   rollouts/required_checks.cc rollouts/service_observer.cc rollouts/verdict_table.cc
   rollouts/proposals.cc
   apply/staging_records.cc
+  apply/schema_check.cc apply/schema_rules.cc request/schema_checker.cc rollouts/schema_calls.cc
   apply/limit_check.cc apply/limit_rules.cc apply/prefix_counts.cc request/rule_approvals.cc
   ui/accounts_checkup.cc ui/history_checkup.cc ui/restore_checkup.cc
   request/write_rates.cc rollouts/limit_plans.cc rollouts/limited_prefixes.cc
@@ -103,7 +112,7 @@ target_link_libraries(holdfast_server
   PUBLIC holdfast_server_config holdfast_load_admission holdfast_deny_file
          holdfast_workers_kv holdfast_wire_link
          holdfast_messages holdfast_mvcc holdfast_raft_log holdfast_raft holdfast_recovery_request
-         holdfast_certificate
+         holdfast_certificate holdfast_json_schema
          absl::any_invocable absl::flat_hash_set absl::function_ref absl::hash
          absl::inlined_vector absl::span
   PRIVATE holdfast_deps::prometheus-cpp-core OpenSSL::Crypto holdfast_deps::xxhash)

@@ -148,6 +148,7 @@ absl::Status Replica::OpenMachine() {
   absl::StatusOr<std::unique_ptr<KvStateMachine>> machine = KvStateMachine::Open(options);
   if (!machine.ok()) return storage::Annotate(machine.status(), "cannot open the store");
   machine_ = *std::move(machine);
+  pipeline_->SetSchemasOf(machine_.get());
   return absl::OkStatus();
 }
 

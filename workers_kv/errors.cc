@@ -65,7 +65,7 @@ absl::Status FromStoreError(const absl::Status& error, bool is_write) {
                      ApiCode::kPermissionDenied);
   }
   if (error == server::ErrNoSpace()) return HttpError(507, why);
-  if (HasReason(why, kPrefixGuard)) return BadRequest(why);
+  if (HasReason(why, kPrefixGuard) || HasReason(why, kSchema)) return BadRequest(why);
   if (error == server::ErrRequestTooLarge() || HasReason(why, kPrefixLimit) ||
       HasReason(why, kResponseTooLarge) || HasReason(why, kDeletionTooLarge) ||
       (absl::IsResourceExhausted(error) &&

@@ -20,6 +20,7 @@
 #include "server/apply/lease_record.h"
 #include "server/apply/limit_check.h"
 #include "server/apply/revision_metadata.h"
+#include "server/apply/schema_check.h"
 #include "server/apply/txn_execution.h"
 #include "wire/etcd/etcd_errors.h"
 
@@ -88,19 +89,21 @@ ApplyResult Refused(absl::Status status) { return {std::move(status), nullptr}; 
 // two halves of the operation; `response` is null if nobody waits.
 template <class Response, class Prepare, class Run>
 absl::StatusOr<ApplyResult> Execute(const Command& command, const PrefixCounts* counts,
-                                    bool want_answer, MvccStore::Writer& writer, Prepare prepare,
-                                    Run run) {
+                                    SchemaCheck* schemas, bool want_answer,
+                                    MvccStore::Writer& writer, Prepare prepare, Run run) {
   const WriterReader reader(writer);
   TxnExecution execution(reader, &writer, kMaxTxnAnswerBytes);
   const auto limits = LimitCheck::IsNeeded(command, counts)
                           ? std::make_unique<LimitCheck>(command, *counts, writer)
                           : nullptr;
   execution.set_limits(limits.get());
+  execution.set_schemas(schemas);
   absl::Status status = prepare(execution);
   if (status.ok() && limits != nullptr) status = limits->Finish();
   if (!status.ok()) {
     if (!execution.fatal().ok()) return execution.fatal();
     if (limits != nullptr && !limits->disk_status().ok()) return limits->disk_status();
+    if (schemas != nullptr && !schemas->disk_status().ok()) return schemas->disk_status();
     return Refused(std::move(status));
   }
   auto response = want_answer ? std::make_unique<Response>() : nullptr;
@@ -257,23 +260,24 @@ bool IsStampable(const Command& command) {
 }
 
 absl::StatusOr<ApplyResult> ExecuteWrite(const Command& command, const PrefixCounts* counts,
-                                         bool want_answer, MvccStore::Writer& writer) {
+                                         SchemaCheck* schemas, bool want_answer,
+                                         MvccStore::Writer& writer) {
   if (command.has_put()) {
     return Execute<etcdserverpb::PutResponse>(
-        command, counts, want_answer, writer,
+        command, counts, schemas, want_answer, writer,
         [&](TxnExecution& e) { return e.PreparePut(command.put()); },
         [&](TxnExecution& e, auto* response) { return e.RunPut(command.put(), response); });
   }
   if (command.has_delete_range()) {
     return Execute<etcdserverpb::DeleteRangeResponse>(
-        command, counts, want_answer, writer,
+        command, counts, schemas, want_answer, writer,
         [&](TxnExecution& e) { return e.PrepareDelete(command.delete_range()); },
         [&](TxnExecution& e, auto* response) {
           return e.RunDelete(command.delete_range(), response);
         });
   }
   return Execute<etcdserverpb::TxnResponse>(
-      command, counts, want_answer, writer,
+      command, counts, schemas, want_answer, writer,
       [&](TxnExecution& e) { return e.Prepare(command.txn()); },
       [&](TxnExecution& e, auto* response) { return e.Run(command.txn(), response); });
 }
@@ -281,7 +285,8 @@ absl::StatusOr<ApplyResult> ExecuteWrite(const Command& command, const PrefixCou
 absl::StatusOr<ApplyResult> WithRulesRead(absl::StatusOr<ApplyResult> result,
                                           const ApplyContext& context, MvccStore::Writer& writer) {
   if (!result.ok()) return result;
-  absl::StatusOr<RuleTable> rules = RuleTable::Read(RangesOf(writer));
+  absl::StatusOr<RuleTable> rules =
+      RuleTable::Read(RangesOf(writer), context.rules->schemas().get());
   if (!rules.ok()) return rules.status();
   *context.rules = *std::move(rules);
   context.effects->staging_changed = true;
@@ -302,21 +307,31 @@ absl::StatusOr<ApplyResult> ApplyWrite(const Command& command, const CallerPermi
                                        MvccStore::Writer& writer, std::string* more_note) {
   // The notes of other writes are not parsed, because none of them has such a kind.
   if (command.with_marks() || !PushReason(command).empty()) TellIfDecision(command.note(), context);
-  if (context.rules == nullptr ||
-      !VersionRules::Of(rights.tables().state.level()).reserves_staging_keys) {
-    return ExecuteWrite(command, context.counts, want_answer, writer);
+  const VersionRules version = VersionRules::Of(rights.tables().state.level());
+  if (context.rules == nullptr || !version.reserves_staging_keys)
+    return ExecuteWrite(command, context.counts, /*schemas=*/nullptr, want_answer, writer);
+  const SchemaRules* const schemas =
+      version.enforces_schemas ? context.rules->schemas().get() : nullptr;
+  if (command.schema_check().changes_schemas() && schemas != nullptr &&
+      schemas->revision() > command.schema_check().revision()) {
+    return Refused(ErrOutdatedSchemaCheck());
   }
-  const bool has_limits = context.counts != nullptr && !context.counts->empty();
+  const bool has_other_rules =
+      schemas != nullptr || (context.counts != nullptr && !context.counts->empty());
   absl::StatusOr<StagingDecision> verdict =
-      CheckStaging(command, rights, *context.rules, has_limits);
+      CheckStaging(command, rights, *context.rules, has_other_rules);
   if (!verdict.ok()) return Refused(verdict.status());
   *more_note = std::move(verdict->metadata);
   TellIfDecision(*more_note, context);
   context.effects->staging_changed |= verdict->changes_records;
-  if (verdict->proposal_under != nullptr) {
-    return ApplyProposal(command, rights, *verdict->proposal_under, context.counts, writer);
-  }
-  absl::StatusOr<ApplyResult> result = ExecuteWrite(command, context.counts, want_answer, writer);
+  std::optional<SchemaCheck> check;
+  SchemaCheck* const checks = schemas != nullptr && IsSubjectToSchemas(command)
+                                  ? &check.emplace(command, *schemas, writer)
+                                  : nullptr;
+  if (verdict->proposal_under != nullptr)
+    return ApplyProposal(command, rights, *verdict->proposal_under, context.counts, checks, writer);
+  absl::StatusOr<ApplyResult> result =
+      ExecuteWrite(command, context.counts, checks, want_answer, writer);
   if (!verdict->changes_rules) return result;
   return WithRulesRead(std::move(result), context, writer);
 }

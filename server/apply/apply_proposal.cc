@@ -53,15 +53,17 @@ std::string EncodeWaiting(const v1::Rollout& rollout) {
 class ProposalWriter {
  public:
   ProposalWriter(const Command& command, const CallerPermissions& permissions, const v1::Rule& rule,
-                 const PrefixCounts* counts, storage::MvccStore::Writer& writer)
+                 const PrefixCounts* counts, SchemaCheck* schemas,
+                 storage::MvccStore::Writer& writer)
       : command_(command),
         permissions_(permissions),
         rule_(rule),
         counts_(counts),
+        schemas_(schemas),
         writer_(writer) {}
 
   absl::StatusOr<ApplyResult> Run() {
-    if (FillRecord() && FindWaiting() && CollectChanges() && !changes_.empty() &&
+    if (FillRecord() && FindWaiting() && CollectChanges() && !changes_.empty() && CheckSchemas() &&
         TakeWaitingSlot() && CountChanges() && CheckLimits()) {
       Write();
     }
@@ -99,6 +101,7 @@ class ProposalWriter {
   bool Add(const etcdserverpb::PutRequest& put, etcdserverpb::PutResponse* response);
   bool Add(const DeleteRangeRequest& request, etcdserverpb::DeleteRangeResponse* response);
   bool DeleteProposedKeys(const DeleteRangeRequest& range);
+  bool CheckSchemas();
   bool TakeWaitingSlot();
   bool CountChanges();
   bool CheckLimits();
@@ -108,6 +111,7 @@ class ProposalWriter {
   const CallerPermissions& permissions_;
   const v1::Rule& rule_;
   const PrefixCounts* const counts_;
+  SchemaCheck* const schemas_;
   storage::MvccStore::Writer& writer_;
   absl::Status rejection_;
   absl::Status disk_status_;
@@ -245,6 +249,18 @@ bool ProposalWriter::DeleteProposedKeys(const DeleteRangeRequest& range) {
   return disk_status_.ok();
 }
 
+bool ProposalWriter::CheckSchemas() {
+  if (schemas_ == nullptr) return true;
+  ForEachNewValue(command_, [this](const etcdserverpb::PutRequest& put) {
+    if (rejection_.ok()) rejection_ = schemas_->CheckPut(put);
+  });
+  for (const auto& [key, value] : changes_) {
+    if (rejection_.ok() && !value.has_value())
+      rejection_ = schemas_->CheckDeletion(storage::KeySpan::Of(key, ""));
+  }
+  return Check(schemas_->disk_status()) && rejection_.ok();
+}
+
 // A new proposal replaces the waiting one only if it would overwrite all of that one's keys anyway.
 bool ProposalWriter::TakeWaitingSlot() {
   if (!waiting_.has_value() || waiting_->incarnation() != record_.incarnation()) return true;
@@ -318,8 +334,9 @@ void ProposalWriter::Write() {
 absl::StatusOr<ApplyResult> ApplyProposal(const Command& command,
                                           const CallerPermissions& permissions,
                                           const v1::Rule& rule, const PrefixCounts* counts,
+                                          SchemaCheck* schemas,
                                           storage::MvccStore::Writer& writer) {
-  return ProposalWriter(command, permissions, rule, counts, writer).Run();
+  return ProposalWriter(command, permissions, rule, counts, schemas, writer).Run();
 }
 
 }  // namespace holdfast::server

@@ -10,6 +10,7 @@
 #include "holdfast/rollouts.pb.h"
 #include "server/apply/apply_result.h"
 #include "server/apply/prefix_counts.h"
+#include "server/apply/schema_check.h"
 #include "server/rights/caller_permissions.h"
 #include "storage/mvcc/mvcc_store.h"
 
@@ -22,12 +23,13 @@ namespace holdfast::server {
 // it too was made by that user's ordinary writes. Otherwise the new proposal replaces it if it
 // covers all of its keys, and fails with FailedPrecondition if not. A proposal from before a
 // restore or a forced recovery is always replaced. One that is too large fails with
-// ResourceExhausted. Unless `counts` is null, the limits of prefixes apply as to the write itself.
+// ResourceExhausted. Unless `counts` is null, the limits of prefixes apply as to the write itself,
+// and so do the schemas unless `schemas` is null.
 // REQUIRES: the caller has checked the user's permissions; `permissions` only supplies the name.
 // CheckStaging (apply_staging.h) has decided that the command is a proposal under `rule`.
 absl::StatusOr<ApplyResult> ApplyProposal(const command::v1::Command& command,
                                           const CallerPermissions& permissions,
                                           const v1::Rule& rule, const PrefixCounts* counts,
-                                          storage::MvccStore::Writer& writer);
+                                          SchemaCheck* schemas, storage::MvccStore::Writer& writer);
 
 }  // namespace holdfast::server

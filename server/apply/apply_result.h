@@ -16,7 +16,8 @@ namespace holdfast::server {
 // response. In the response's header, only the revision is filled in.
 struct ApplyResult {
   absl::Status status;
-  // Set if the status is OK and the command has a response.
+  // Set if the status is OK and the command has a response. With ErrOutdatedSchemaCheck, it is the
+  // command itself, so that the proposer need not keep a copy of each.
   std::unique_ptr<google::protobuf::Message> response;
   // Applies to a write in a write session, which carries a request id so that retries take effect
   // once (server/apply/apply_session.h).

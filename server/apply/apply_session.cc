@@ -12,6 +12,7 @@
 #include "etcd/rpc.pb.h"
 #include "holdfast/client.pb.h"
 #include "server/apply/apply_auth.h"
+#include "server/apply/schema_check.h"
 #include "server/apply/session_table.h"
 #include "storage/damage.h"
 
@@ -180,6 +181,7 @@ absl::StatusOr<ApplyResult> ApplyStamped(const Command& command, const CallerPer
   } else {
     answer = execute();
     if (!answer.ok()) return answer.status();
+    if (IsOutdatedSchemaCheck(answer->status)) return answer;
     answer->finality = ApplyResult::Finality::kFinal;
   }
   // What is in the way of the new bit goes first.

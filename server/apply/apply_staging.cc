@@ -44,6 +44,7 @@ absl::Status CheckNotReserved(const Command& command, bool has_rules) {
   bool in_range = false;
   ForEachWrite(command, [&](const storage::KeySpan& keys) {
     if (keys.kind != storage::KeySpan::Kind::kSingle && !has_rules) return;
+    if (command.schema_check().changes_schemas() && keys.begin.starts_with(kSchemaKeys)) return;
     for (const std::string_view kind : kStagingKeys) {
       if (!TouchesPrefix(keys, kind)) continue;
       reserved = kind;
@@ -121,7 +122,7 @@ absl::Status MayPush(const CallerPermissions& permissions) {
 
 absl::StatusOr<StagingDecision> CheckStaging(const Command& command,
                                              const CallerPermissions& permissions,
-                                             const RuleTable& rules, bool has_limits) {
+                                             const RuleTable& rules, bool has_other_rules) {
   StagingDecision verdict;
   // Members themselves write rollouts, rollbacks and undos, and none of these is staged.
   if (command.with_marks() || command.by_member()) {
@@ -131,11 +132,12 @@ absl::StatusOr<StagingDecision> CheckStaging(const Command& command,
     });
     return verdict;
   }
+  verdict.changes_rules = command.schema_check().changes_schemas();
   const v1::Rule* rule = nullptr;
   ForEachWrite(command, [&](const storage::KeySpan& keys) {
     if (rule == nullptr) rule = rules.Find(keys);
   });
-  if (absl::Status status = CheckNotReserved(command, has_limits || !rules.rules().empty());
+  if (absl::Status status = CheckNotReserved(command, has_other_rules || !rules.rules().empty());
       !status.ok())
     return status;
   if (command.staging() != command::v1::NOT_STAGING) {

@@ -25,9 +25,10 @@ struct StagingDecision {
 
 // Decides how to handle a put, a delete or a transaction. An error means that the write is
 // rejected. `permissions` are those of the writer, and are checked only for a push.
+// `has_other_rules` says whether there are limits or schemas.
 absl::StatusOr<StagingDecision> CheckStaging(const command::v1::Command& command,
                                              const CallerPermissions& permissions,
-                                             const RuleTable& rules, bool has_limits);
+                                             const RuleTable& rules, bool has_other_rules);
 
 // Visits the keys that a put, a delete or any branch of a transaction could write.
 void ForEachWrite(const command::v1::Command& command,

@@ -39,13 +39,16 @@ struct VersionRules {
   bool enforces_limits = false;
   // The log may revoke certificates (TLS T16).
   bool has_revoked_certificates = false;
+  // Writes must fit the schemas of their keys (Schemas J2).
+  bool enforces_schemas = false;
 
   static constexpr VersionRules Of(uint32_t version) {
     return {.exempts_marker_keys = version >= 3,
             .reserves_staging_keys = version >= 7,
             .lets_corrections_pass = version >= 8,
             .enforces_limits = version >= 9,
-            .has_revoked_certificates = version >= 11};
+            .has_revoked_certificates = version >= 11,
+            .enforces_schemas = version >= 11};
   }
 };
 
@@ -62,11 +65,12 @@ struct RestoredContents {
   bool has_limits = false;
   bool has_byte_rates = false;
   bool has_revoked_certificates = false;
+  bool has_schemas = false;
 
   // The version with which the restored store begins. All members must import the same store, also
   // if some of them run 1.0.0 or were restored by an earlier release.
   constexpr uint32_t ClusterVersion() const {
-    if (has_revoked_certificates) return 11;
+    if (has_revoked_certificates || has_schemas) return 11;
     if (has_byte_rates) return 10;
     if (has_limits) return 9;
     if (has_rules) return 7;

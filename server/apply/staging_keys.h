@@ -29,13 +29,15 @@ using protocol::kWaitingKeys;
 // written.
 inline constexpr std::string_view kPushPermissionKey = "holdfast/push";
 
-// The limits of a prefix lie among the rules, where no staged prefix can have its key. So they need
-// no further reserved keys.
+// Limits and schemas lie among the rules, where no staged prefix can have its key. So they need no
+// further reserved keys.
 inline constexpr std::string_view kLimitKeys = "holdfast/rules/holdfast/limits/";
+inline constexpr std::string_view kSchemaKeys = "holdfast/rules/holdfast/schemas/";
 
 inline std::string LimitsKey(std::string_view prefix) {
   return std::string(kLimitKeys).append(prefix);
 }
+inline std::string SchemaKey(std::string_view key) { return std::string(kSchemaKeys).append(key); }
 inline std::string RuleKey(std::string_view prefix) {
   return std::string(kRuleKeys).append(prefix);
 }

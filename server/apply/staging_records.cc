@@ -8,6 +8,7 @@
 
 #include "base/prefix_end.h"
 #include "base/user_text.h"
+#include "server/apply/schema_rules.h"
 
 namespace holdfast::server {
 
@@ -19,12 +20,21 @@ bool ParseStagingRecord(std::string_view json, google::protobuf::Message* record
 
 std::optional<v1::Rule> DecodeRule(std::string_view key, std::string_view value) {
   v1::Rule rule;
-  if (!key.starts_with(kRuleKeys) || key.starts_with(kLimitKeys) ||
+  if (!key.starts_with(kRuleKeys) || key.starts_with(kLimitKeys) || key.starts_with(kSchemaKeys) ||
       !ParseStagingRecord(value, &rule) || !rule.staged() || rule.prefix().empty() ||
       key != RuleKey(rule.prefix())) {
     return std::nullopt;
   }
   return rule;
+}
+
+std::optional<v1::Schema> DecodeSchema(std::string_view key, std::string_view value) {
+  v1::Schema schema;
+  if (!key.starts_with(kSchemaKeys) || !ParseStagingRecord(value, &schema) ||
+      schema.key().empty() || schema.json().empty() || key != SchemaKey(schema.key())) {
+    return std::nullopt;
+  }
+  return schema;
 }
 
 std::optional<v1::Rollout> DecodeRollout(std::string_view value, int64_t mod_revision) {
@@ -66,7 +76,7 @@ absl::StatusOr<ChangeSet> ReadChangeSet(RangeReader read, int64_t rollout) {
   return set;
 }
 
-absl::StatusOr<RuleTable> RuleTable::Read(RangeReader read) {
+absl::StatusOr<RuleTable> RuleTable::Read(RangeReader read, const SchemaRules* known) {
   storage::RangeResult found;
   if (absl::Status status =
           read({.key = std::string(kRuleKeys), .range_end = base::PrefixEnd(kRuleKeys)}, &found);
@@ -79,6 +89,7 @@ absl::StatusOr<RuleTable> RuleTable::Read(RangeReader read) {
       table.rules_.emplace(record.key.substr(kRuleKeys.size()), *std::move(rule));
     }
   }
+  table.schemas_ = SchemaRules::Of(found.kvs, known);
   return table;
 }
 

@@ -7,6 +7,7 @@
 #include <cstdint>
 #include <functional>
 #include <map>
+#include <memory>
 #include <optional>
 #include <string>
 #include <string_view>
@@ -18,6 +19,8 @@
 #include "storage/mvcc/mvcc_store.h"
 
 namespace holdfast::server {
+
+class SchemaRules;
 
 // The most rules in a cluster. Adding another one fails with ResourceExhausted.
 inline constexpr size_t kRulesMax = 256;
@@ -33,6 +36,7 @@ inline constexpr int kProposalRangesMax = 128;
 bool ParseStagingRecord(std::string_view json, google::protobuf::Message* record);
 // Returns nullopt unless the value is a valid rule that a member would have written under this key.
 std::optional<v1::Rule> DecodeRule(std::string_view key, std::string_view value);
+std::optional<v1::Schema> DecodeSchema(std::string_view key, std::string_view value);  // The same.
 // Decodes the value of a rollout's key, whose mod_revision is `mod_revision`. A record cannot
 // contain the revision that writes it, so the revision of a commit or a revert is filled in from
 // `mod_revision`. Returns nullopt if the value is not a valid record.
@@ -65,20 +69,23 @@ auto RangesOf(const Store& store) {
 // Reads the changes of the rollout with the id `rollout`. Returns an error if the disk read fails.
 absl::StatusOr<ChangeSet> ReadChangeSet(RangeReader read, int64_t rollout);
 
-// The current rules, by staged prefix. One rule's prefix never contains another's.
+// The current rules, by staged prefix, and the schemas. One staged prefix never contains another.
 class RuleTable {
  public:
   using Rules = std::map<std::string, v1::Rule, std::less<>>;
 
-  // Returns an error if the disk read fails.
-  static absl::StatusOr<RuleTable> Read(RangeReader read);
+  // Schemas that `known`, a table of the same store, already has are not parsed again. Returns an
+  // error if the disk read fails.
+  static absl::StatusOr<RuleTable> Read(RangeReader read, const SchemaRules* known = nullptr);
 
   // Returns the first rule that applies to any of the keys, or null if there is none.
   const v1::Rule* Find(const storage::KeySpan& keys) const;
   const Rules& rules() const { return rules_; }
+  const std::shared_ptr<const SchemaRules>& schemas() const { return schemas_; }  // Null if none.
 
  private:
   Rules rules_;
+  std::shared_ptr<const SchemaRules> schemas_;
 };
 
 // Returns FailedPrecondition if a client has stored a key where rules and rollouts are kept. Call

@@ -23,6 +23,7 @@
 #include "server/apply/epochs.h"
 #include "server/apply/prefix_counts.h"
 #include "server/apply/pseudo_members.h"
+#include "server/apply/schema_check.h"
 #include "server/apply/session_table.h"
 #include "server/apply/staging_records.h"
 #include "server/rights/auth_records.h"
@@ -290,6 +291,11 @@ class KvStateMachineImpl : public KvStateMachine {
     absl::MutexLock lock(&mutex_);
     return limits_;
   }
+  SchemaRules::Shared schemas() const override {
+    if (!has_schemas_.load()) return nullptr;
+    absl::MutexLock lock(&mutex_);
+    return schemas_;
+  }
   bool is_counting() const override { return is_counting_.load(); }
   // Reads the limits and counts of a store that has just been opened.
   absl::Status LoadCounts();
@@ -308,7 +314,7 @@ class KvStateMachineImpl : public KvStateMachine {
   // True: somebody listens to the events of the batch that begins.
   bool ChooseEventListeners();
   void UpdateEventSink();
-  void PublishLimits();
+  void PublishRules();
   // Looks up at once what the commands will look up one by one.
   void Prefetch(absl::Span<const raft::EntryRef> entries);
   absl::Status ReloadRecords();
@@ -324,6 +330,7 @@ class KvStateMachineImpl : public KvStateMachine {
   std::atomic<bool> has_attributes_;
   std::atomic<uint64_t> staging_version_ = 0;
   std::atomic<bool> is_counting_ = false;
+  std::atomic<bool> has_schemas_ = false;
   // Apply thread. Of store_: goes before it.
   std::unique_ptr<MvccStore::Writer> writer_;
   Command command_;                     // apply thread; kept for its memory
@@ -344,6 +351,7 @@ class KvStateMachineImpl : public KvStateMachine {
   protocol::StoreId provisional_store_ ABSL_GUARDED_BY(mutex_);
   EpochRun recent_ ABSL_GUARDED_BY(mutex_);
   LimitRules::Shared limits_ ABSL_GUARDED_BY(mutex_);
+  SchemaRules::Shared schemas_ ABSL_GUARDED_BY(mutex_);
   std::optional<storage::LogMark> installed_ ABSL_GUARDED_BY(mutex_);
   std::shared_ptr<const AuthTables> auth_ ABSL_GUARDED_BY(mutex_);
   // What auth_ took the place of, for views from before its batch; null: there is none.
@@ -387,7 +395,7 @@ absl::Status KvStateMachineImpl::ApplyOneCommit(absl::Span<const raft::EntryRef>
   if (absl::Status status = writer_->Commit(last, term); !status.ok()) {
     return status;
   }
-  if (effects.staging_changed || is_counting_) PublishLimits();
+  if (effects.staging_changed || is_counting_) PublishRules();
   if (effects.staging_changed) ++staging_version_;
   PublishEpoch();
   // The log's commit hint lags by a heartbeat: killed now and restarted alone, it would be open,
@@ -444,6 +452,8 @@ absl::Status KvStateMachineImpl::ApplyEntry(const storage::Entry& entry,
   }
   counts_.Store(*writer_);
   if (counts_.empty() != had_no_limits) UpdateEventSink();
+  if (own && IsOutdatedSchemaCheck(result->status))
+    result->response = std::make_unique<Command>(command_);
   if (own) completions->push_back({command_.sequence(), *std::move(result)});
   return absl::OkStatus();
 }
@@ -480,15 +490,19 @@ absl::Status KvStateMachineImpl::LoadCounts() {
     if (absl::Status status = counts_.Load(*writer_); !status.ok()) return status;
   }
   UpdateEventSink();
-  PublishLimits();
+  PublishRules();
   return absl::OkStatus();
 }
 
-void KvStateMachineImpl::PublishLimits() {
+void KvStateMachineImpl::PublishRules() {
   is_counting_ = counts_.is_counting();
   LimitRules::Shared other = counts_.empty() ? nullptr : counts_.rules();
+  SchemaRules::Shared schemas =
+      VersionRules::Of(tables_.state.level()).enforces_schemas ? rules_.schemas() : nullptr;
   absl::MutexLock lock(&mutex_);
   limits_.swap(other);
+  schemas_.swap(schemas);
+  has_schemas_ = schemas_ != nullptr;
 }
 
 void KvStateMachineImpl::Prefetch(absl::Span<const raft::EntryRef> entries) {

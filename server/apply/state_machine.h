@@ -32,6 +32,7 @@ namespace holdfast::server {
 
 class AuthTables;
 class LimitRules;
+class SchemaRules;
 
 // A member's name and client addresses as published by itself.
 struct MemberAttributes {
@@ -86,6 +87,8 @@ class KvStateMachine : public raft::StateMachine {
   virtual uint64_t staging_version() const { return 0; }
   // The limits of prefixes as of the last Apply, or null if there are none.
   virtual std::shared_ptr<const LimitRules> limits() const { return nullptr; }
+  // The schemas as of the last Apply, or null if there are none.
+  virtual std::shared_ptr<const SchemaRules> schemas() const { return nullptr; }
   // Whether the count of a limited prefix is incomplete.
   virtual bool is_counting() const { return false; }
   // The size of the entries from other members that this process has applied.

@@ -13,6 +13,7 @@
 #include "server/apply/cluster_version.h"
 #include "server/apply/kv_codec.h"
 #include "server/apply/limit_check.h"
+#include "server/apply/schema_check.h"
 #include "wire/etcd/etcd_errors.h"
 
 namespace holdfast::server {
@@ -181,6 +182,9 @@ absl::Status TxnExecution::CheckRange(const RangeRequest& request) {
 }
 
 absl::Status TxnExecution::CheckPut(const PutRequest& put) {
+  if (schemas_ != nullptr) {
+    if (absl::Status status = schemas_->CheckPut(put); !status.ok()) return status;
+  }
   if (limits_ != nullptr) limits_->Add(put);
   if (put.lease() != 0) {
     const absl::StatusOr<bool> exists = reader_.LeaseExists(put.lease());
@@ -195,6 +199,10 @@ absl::Status TxnExecution::CheckPut(const PutRequest& put) {
 }
 
 absl::Status TxnExecution::CheckDelete(const DeleteRangeRequest& request) {
+  if (schemas_ != nullptr) {
+    const auto keys = storage::KeySpan::Of(request.key(), request.range_end());
+    if (absl::Status status = schemas_->CheckDeletion(keys); !status.ok()) return status;
+  }
   if (limits_ != nullptr) {
     if (absl::Status status = limits_->Add(request); !status.ok()) return status;
   }

@@ -19,6 +19,7 @@
 namespace holdfast::server {
 
 class LimitCheck;
+class SchemaCheck;
 
 // What a transaction reads: the writer at apply, a view otherwise.
 class KvReader {
@@ -54,6 +55,7 @@ class TxnExecution {
 
   // Prepare then passes each write on the path to `limits`.
   void set_limits(LimitCheck* limits) { limits_ = limits; }
+  void set_schemas(SchemaCheck* schemas) { schemas_ = schemas; }  // The same.
 
   // The operations, in order. `response` null: nobody waits for the answer, only writes count.
   // Not OK: fatal() is set; or, on a view alone, an answer beyond `max_bytes`.
@@ -95,6 +97,7 @@ class TxnExecution {
   size_t next_ = 0;
   std::vector<const etcdserverpb::DeleteRangeRequest*> deletes_on_path_;
   LimitCheck* limits_ = nullptr;
+  SchemaCheck* schemas_ = nullptr;
   bool wrote_ = false;
   absl::Status fatal_;
 };

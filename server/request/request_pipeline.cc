@@ -15,7 +15,9 @@
 #include "base/check.h"
 #include "base/counter.h"
 #include "base/timer.h"
+#include "server/apply/schema_check.h"
 #include "server/request/responders.h"
+#include "server/request/schema_checker.h"
 #include "wire/etcd/etcd_errors.h"
 
 namespace holdfast::server {
@@ -70,6 +72,9 @@ class RequestPipelineImpl : public RequestPipeline {
   void SetNode(raft::RaftNode* node) override {
     CHECK(node != nullptr);
     CHECK(node_.exchange(node) == nullptr);
+  }
+  void SetSchemasOf(const KvStateMachine* machine) override {
+    schemas_.emplace(runtime_, machine, options_.max_waiting);
   }
   uint64_t origin() const override { return options_.origin; }
 
@@ -152,6 +157,16 @@ class RequestPipelineImpl : public RequestPipeline {
   }
 
   void ProposeOne(Command command, Waiter waiter);
+  // False: `payload` is incomplete, and the command needs CheckAndPropose.
+  bool CheckAtOnce(const Command& command, StepBudget* budget, std::string* payload) const {
+    return !schemas_.has_value() || schemas_->CheckAtOnce(command, budget, payload);
+  }
+  // For a registered command, single or of a batch, which keeps its sequence and its deadline.
+  void CheckAndPropose(Command command);
+  bool IsWaiting(uint64_t sequence);
+  void Refuse(uint64_t sequence, const absl::Status& status);
+  // True: the completion has brought its command back, which is checked and proposed again.
+  bool CheckAgain(Completion& completion);
   // Registers a request; answers it at once, and returns false, if that can not be.
   bool Register(uint64_t sequence, Waiter waiter);
   // The request, if it still waits: whoever gets it calls its callback.
@@ -187,6 +202,7 @@ class RequestPipelineImpl : public RequestPipeline {
   bool groups_closed_ ABSL_GUARDED_BY(groups_mutex_) = false;
   Responders responders_;
   absl::Mutex telling_here_;  // held by the apply thread while it tells a result itself
+  std::optional<SchemaChecker> schemas_;
 
   std::optional<LeaderHistory> history_;  // The sweeper's, while it is awake.
   // False while the sweeper sleeps because nothing waits.
@@ -212,6 +228,8 @@ void RequestPipelineImpl::ProposeOne(Command command, Waiter waiter) {
     return;
   }
   if (!Register(sequence, std::move(waiter))) return failed_.Add();
+  StepBudget budget(SchemaChecker::kStepsAtOnce);
+  if (!CheckAtOnce(command, &budget, &payload)) return CheckAndPropose(std::move(command));
   if (Gathered* const gathered = Gathering()) {
     if (gathered->bytes + payload.size() > Gathered::kBytesMax) ProposeGathered(gathered);
     gathered->bytes += payload.size();
@@ -220,6 +238,52 @@ void RequestPipelineImpl::ProposeOne(Command command, Waiter waiter) {
   }
   node()->Propose(std::move(payload),
                   [this, sequence](absl::Status status) { OnRefused(sequence, status); });
+}
+
+void RequestPipelineImpl::CheckAndPropose(Command command) {
+  const uint64_t sequence = command.sequence();
+  const absl::Status posted = schemas_->CheckLater(
+      std::move(command), [this, sequence] { return !stopped_.load() && IsWaiting(sequence); },
+      [this, sequence](std::string payload) {
+        node()->Propose(std::move(payload), [this, sequence](const absl::Status& status) {
+          Refuse(sequence, RefusalOf(status));
+        });
+      });
+  if (!posted.ok()) Refuse(sequence, posted);
+}
+
+bool RequestPipelineImpl::IsWaiting(uint64_t sequence) {
+  {
+    Shard& shard = ShardOf(sequence);
+    absl::MutexLock lock(&shard.mutex);
+    if (shard.waiting.contains(sequence)) return true;
+  }
+  absl::MutexLock lock(&groups_mutex_);
+  const auto after = groups_.upper_bound(sequence);
+  if (after == groups_.begin()) return false;
+  const Group& group = *std::prev(after)->second;
+  return sequence - group.first < group.told.size() && !group.told[sequence - group.first];
+}
+
+void RequestPipelineImpl::Refuse(uint64_t sequence, const absl::Status& status) {
+  failed_.Add();
+  GroupResults refused;
+  {
+    absl::MutexLock lock(&groups_mutex_);
+    if (TakeSlot(sequence, &refused))
+      refused.results.push_back({sequence - refused.group->first, {status, nullptr}});
+  }
+  refused.results.empty() ? Answer(sequence, {status, nullptr}) : PostGroup(std::move(refused));
+}
+
+bool RequestPipelineImpl::CheckAgain(Completion& completion) {
+  if (!IsOutdatedSchemaCheck(completion.result.status)) return false;
+  const std::unique_ptr<google::protobuf::Message> returned = std::move(completion.result.response);
+  auto& command = dynamic_cast<Command&>(*returned);
+  // Whoever changes the schemas has made the check, and has to repeat it.
+  if (!schemas_.has_value() || command.schema_check().changes_schemas()) return false;
+  CheckAndPropose(std::move(command));
+  return true;
 }
 
 RequestPipelineImpl::Gathered* RequestPipelineImpl::Gathering() {
@@ -261,6 +325,7 @@ void RequestPipelineImpl::ProposeBatch(absl::Span<Command* const> commands, Batc
   payloads.reserve(commands.size());
   slots.reserve(commands.size());
   GroupResults too_large{group};
+  StepBudget budget(SchemaChecker::kStepsAtOnceForBatch);
   for (size_t slot = 0; slot < commands.size(); ++slot) {
     Command& command = *commands[slot];
     command.set_origin(options_.origin);
@@ -268,6 +333,10 @@ void RequestPipelineImpl::ProposeBatch(absl::Span<Command* const> commands, Batc
     CHECK(!command.has_member_attributes());  // see Propose
     std::string payload = command.SerializeAsString();
     if (Fits(command, payload.size(), options_.max_request_bytes)) {
+      if (!CheckAtOnce(command, &budget, &payload)) {
+        CheckAndPropose(command);
+        continue;
+      }
       payloads.push_back(std::move(payload));
       slots.push_back(slot);
       continue;
@@ -280,14 +349,7 @@ void RequestPipelineImpl::ProposeBatch(absl::Span<Command* const> commands, Batc
   if (payloads.empty()) return;
   node()->ProposeMany(std::move(payloads), [this, first = group->first, slots = std::move(slots)](
                                                size_t payload, const absl::Status& status) {
-    GroupResults refused;
-    {
-      absl::MutexLock lock(&groups_mutex_);
-      if (!TakeSlot(first + slots[payload], &refused)) return;
-    }
-    failed_.Add();
-    refused.results.push_back({slots[payload], {RefusalOf(status), nullptr}});
-    PostGroup(std::move(refused));
+    Refuse(first + slots[payload], RefusalOf(status));
   });
 }
 
@@ -468,6 +530,7 @@ bool RequestPipelineImpl::TellHere(Completion& completion) {
 }
 
 void RequestPipelineImpl::Complete(std::vector<Completion> completions) {
+  std::erase_if(completions, [this](Completion& one) { return CheckAgain(one); });
   if (completions.size() <= kToldHereMax) {
     std::erase_if(completions, [this](Completion& one) { return TellHere(one); });
     if (completions.empty()) return;
@@ -582,6 +645,7 @@ void RequestPipelineImpl::Stop() {
   const std::lock_guard<std::mutex> stopping(stop_mutex_);
   if (stopped_.exchange(true)) return;
   sweeper_.Stop();
+  if (schemas_.has_value()) schemas_->Stop();
   for (Shard& shard : shards_) {
     absl::btree_map<uint64_t, Waiter> waiting;
     {

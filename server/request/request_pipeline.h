@@ -31,6 +31,8 @@
 
 namespace holdfast::server {
 
+class KvStateMachine;
+
 // etcd's: how long a request waits for its answer.
 inline absl::Duration RequestTimeout(absl::Duration election_timeout) {
   return absl::Seconds(5) + 2 * election_timeout;
@@ -56,6 +58,9 @@ class RequestPipeline : public Proposer {
 
   // The node is made after the state machine, which needs this pipeline: set once, before use.
   virtual void SetNode(raft::RaftNode* node) = 0;
+  // From now on, writes are checked against this machine's schemas. Set once, before use. A write
+  // whose check takes long is proposed after later ones, also in a batch.
+  virtual void SetSchemasOf(const KvStateMachine* /*machine*/) {}
 
   // Fills origin and sequence, encodes, proposes. `done` is called exactly once. Errors by outcome:
   // certainly without effect (ErrNoLeader, ErrTooManyRequests, ErrRequestTooLarge, ErrStopped while

@@ -237,7 +237,8 @@ absl::Status RolloutDriver::Commit(const StagedPrefix& staged, const RolloutDeci
     return End(staged, v1::Rollout::HALTED, LostPermissionText(rollout));
   }
   if ((absl::IsAborted(status) && !IsPlanConflict(status)) ||
-      protocol::HasReason(base::Message(status), protocol::Reason::kPrefixLimit)) {
+      protocol::HasReason(base::Message(status), protocol::Reason::kPrefixLimit) ||
+      protocol::HasReason(base::Message(status), protocol::Reason::kSchema)) {
     return End(staged, v1::Rollout::HALTED, base::Message(status));
   }
   return status;

@@ -23,31 +23,6 @@ namespace {
 
 using StoreView = storage::MvccStore::View;
 
-absl::StatusOr<etcdserverpb::TxnRequest> ProposedWrites(const v1::ProposeRequest& request) {
-  if (request.changes().empty()) {
-    return absl::InvalidArgumentError("holdfast: the proposal has no changes");
-  }
-  etcdserverpb::TxnRequest txn;
-  for (const v1::KeyChange& change : request.changes()) {
-    if (change.key().empty()) return ErrEmptyKey();
-    if (change.deleted() ? !change.value().empty() : !change.range_end().empty()) {
-      return absl::InvalidArgumentError(
-          "holdfast: a change has either a value, or `deleted` and perhaps a range_end");
-    }
-    if (change.deleted()) {
-      etcdserverpb::DeleteRangeRequest* const range =
-          txn.add_success()->mutable_request_delete_range();
-      range->set_key(change.key());
-      range->set_range_end(change.range_end());
-    } else {
-      etcdserverpb::PutRequest* const put = txn.add_success()->mutable_request_put();
-      put->set_key(change.key());
-      put->set_value(change.value());
-    }
-  }
-  return txn;
-}
-
 // Removes the failures and halts that the request overrides (Rollout S13).
 void ForgetAsRequested(const v1::ProposeRequest& request, v1::Rollout* record) {
   if (record->failures().empty() || (!request.retry() && request.keeps_halts())) return;
@@ -168,6 +143,32 @@ absl::StatusOr<std::string> WhyNotProposed(const StoreView& view, const StagedPr
 
 }  // namespace
 
+absl::StatusOr<etcdserverpb::TxnRequest> RolloutsService::WritesOf(
+    const google::protobuf::RepeatedPtrField<v1::KeyChange>& changes) {
+  if (changes.empty()) {
+    return absl::InvalidArgumentError("holdfast: the request has no changes");
+  }
+  etcdserverpb::TxnRequest txn;
+  for (const v1::KeyChange& change : changes) {
+    if (change.key().empty()) return ErrEmptyKey();
+    if (change.deleted() ? !change.value().empty() : !change.range_end().empty()) {
+      return absl::InvalidArgumentError(
+          "holdfast: a change has either a value, or `deleted` and perhaps a range_end");
+    }
+    if (change.deleted()) {
+      etcdserverpb::DeleteRangeRequest* const range =
+          txn.add_success()->mutable_request_delete_range();
+      range->set_key(change.key());
+      range->set_range_end(change.range_end());
+    } else {
+      etcdserverpb::PutRequest* const put = txn.add_success()->mutable_request_put();
+      put->set_key(change.key());
+      put->set_value(change.value());
+    }
+  }
+  return txn;
+}
+
 void RolloutsService::StartIfIdle(const std::string& key) const {
   const absl::StatusOr<RolloutCache::State> state = parts_.cache->Current();
   const StagedPrefix* const staged = state.ok() ? (*state)->Find(key) : nullptr;
@@ -178,7 +179,7 @@ void RolloutsService::StartIfIdle(const std::string& key) const {
 
 absl::Status RolloutsService::Propose(CallContext& context, const v1::ProposeRequest& request,
                                       v1::ProposeResponse* response) {
-  absl::StatusOr<etcdserverpb::TxnRequest> writes = ProposedWrites(request);
+  absl::StatusOr<etcdserverpb::TxnRequest> writes = WritesOf(request.changes());
   if (!writes.ok()) return writes.status();
   const absl::StatusOr<RolloutCache::State> state = NewestState();
   if (!state.ok()) return state.status();
@@ -237,7 +238,7 @@ absl::Status RolloutsService::Propose(CallContext& context, const v1::ProposeReq
 // A job that checks a pull request often may only read, so that permission is enough.
 absl::Status RolloutsService::Preview(CallContext& context, const v1::ProposeRequest& request,
                                       v1::PreviewResponse* response) {
-  absl::StatusOr<etcdserverpb::TxnRequest> writes = ProposedWrites(request);
+  absl::StatusOr<etcdserverpb::TxnRequest> writes = WritesOf(request.changes());
   if (!writes.ok()) return writes.status();
   const absl::StatusOr<RolloutCache::State> state = NewestState();
   if (!state.ok()) return state.status();

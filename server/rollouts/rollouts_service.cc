@@ -3,7 +3,6 @@
 #include <fmt/format.h>
 
 #include <algorithm>
-#include <type_traits>
 #include <utility>
 #include <vector>
 
@@ -12,6 +11,7 @@
 #include "base/user_text.h"
 #include "holdfast/auth.pb.h"
 #include "server/apply/apply_staging.h"
+#include "server/apply/schema_rules.h"
 #include "server/request/site_caller.h"
 #include "server/request/write_metadata.h"
 #include "server/rollouts/limit_plans.h"
@@ -26,15 +26,6 @@ namespace holdfast::server {
 namespace {
 
 using Order = v1::SteerRequest;
-
-absl::Status MaySetRule(const CallerPermissions& permissions, const std::string& key) {
-  absl::Status verdict = permissions.CheckKeys(AccessMode::kWrite, storage::KeySpan::Of(key, ""));
-  if (!absl::IsPermissionDenied(verdict)) return verdict;
-  return absl::PermissionDeniedError(
-      fmt::format("holdfast: permission denied: changing this rule needs permission to write the "
-                  "key {}",
-                  base::EscapeForMessage(key)));
-}
 
 // Adds up to `count` keys of a rollout that has not ended, with their old and new values.
 absl::Status AddDifferences(const storage::MvccStore::View& view, int count, v1::Rollout* rollout) {
@@ -74,6 +65,16 @@ absl::Status RolloutsService::CheckScopePermission(const CallerPermissions& perm
   return permissions.CheckKeys(use, storage::KeySpan::Of(rollout.scope(), end));
 }
 
+absl::Status RolloutsService::MaySetRule(const CallerPermissions& permissions,
+                                         const std::string& key) {
+  absl::Status verdict = permissions.CheckKeys(AccessMode::kWrite, storage::KeySpan::Of(key, ""));
+  if (!absl::IsPermissionDenied(verdict)) return verdict;
+  return absl::PermissionDeniedError(
+      fmt::format("holdfast: permission denied: changing this rule needs permission to write the "
+                  "key {}",
+                  base::EscapeForMessage(key)));
+}
+
 absl::Status RolloutsService::NotStaged(std::string_view key) {
   return absl::FailedPreconditionError(
       fmt::format("holdfast: '{}' is not under a staged prefix; nothing was written: `holdfastctl "
@@ -101,7 +102,7 @@ template <auto kWork, ScanPool RolloutsService::*kPool, class Request, class Res
 RolloutsService::Reactor* RolloutsService::Enqueue(CallContext* context, const Request* request,
                                                    Response* response) {
   absl::Status status = parts_.admission->Admit(*context, Admission::Call::kWrite);
-  if constexpr (!std::is_same_v<Request, v1::RolloutStatusRequest>) {
+  if constexpr (requires { request->why(); }) {
     status.Update(CheckWhy(request->why()));
   }
   if (!status.ok()) return FinishWith(context, ToGrpc(status));
@@ -139,6 +140,12 @@ RolloutsService::RolloutsService(const RolloutParts& parts, std::string site,
                                      v1::RemoveRuleResponse>);
   Serve("SetLimits", &Self::Enqueue<&Self::SetLimits, &Self::proposals_, v1::SetLimitsRequest,
                                     v1::SetLimitsResponse>);
+  Serve("SetSchemas", &Self::Enqueue<&Self::SetSchemas, &Self::schema_calls_, v1::SetSchemasRequest,
+                                     v1::SetSchemasResponse>);
+  Serve("CheckChanges", &Self::Enqueue<&Self::CheckChanges, &Self::schema_calls_,
+                                       v1::CheckChangesRequest, v1::CheckChangesResponse>);
+  Serve("CheckStored", &Self::Enqueue<&Self::CheckStored, &Self::schema_calls_,
+                                      v1::CheckStoredRequest, v1::CheckStoredResponse>);
   Serve("Propose",
         &Self::Enqueue<&Self::Propose, &Self::proposals_, v1::ProposeRequest, v1::ProposeResponse>);
   Serve("Preview",
@@ -155,6 +162,7 @@ void RolloutsService::Stop() {
   proposals_.Stop();
   steering_.Stop();
   reads_.Stop();
+  schema_calls_.Stop();
 }
 
 RolloutsService::Reactor* RolloutsService::CheckIn(CallContext* context,
@@ -258,6 +266,10 @@ absl::Status RolloutsService::RemoveRule(CallContext& context, const v1::RemoveR
     if (limits != nullptr && limits->FindExactly(request.prefix()) != nullptr)
       return absl::NotFoundError(
           "holdfast: the prefix is not staged: to remove its limits, add --limits");
+    const SchemaRules::Shared schemas = parts_.machine->schemas();
+    if (schemas != nullptr && schemas->table().contains(request.prefix()))
+      return absl::NotFoundError(
+          "holdfast: the prefix is not staged: to remove its schema, add --schema");
     return absl::NotFoundError(
         fmt::format("holdfast: there is no rule for '{}': `holdfastctl rule list` shows the rules",
                     base::EscapeForMessage(request.prefix())));
@@ -330,6 +342,7 @@ absl::Status RolloutsService::Status(CallContext& context, const v1::RolloutStat
     absl::Status listed = ListLimitedPrefixes(*parts_.machine, *reading.view, is_shown, response);
     if (!listed.ok()) return listed;
   }
+  if (request.schemas()) ListSchemas(reading.rights, request.prefix(), response);
   AddFreshness(&context,
                age.has_value() ? std::optional(*age + parts_.runtime->Now() - began) : age,
                parts_.node->status().role == raft::Role::kLeader);

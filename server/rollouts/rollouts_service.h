@@ -64,6 +64,13 @@ class RolloutsService : public RpcService {
                           v1::RemoveRuleResponse* response);
   absl::Status SetLimits(CallContext& context, const v1::SetLimitsRequest& request,
                          v1::SetLimitsResponse* response);
+  // These three and ListSchemas are defined in schema_calls.cc.
+  absl::Status SetSchemas(CallContext& context, const v1::SetSchemasRequest& request,
+                          v1::SetSchemasResponse* response);
+  absl::Status CheckChanges(CallContext& context, const v1::CheckChangesRequest& request,
+                            v1::CheckChangesResponse* response);
+  absl::Status CheckStored(CallContext& context, const v1::CheckStoredRequest& request,
+                           v1::CheckStoredResponse* response);
   absl::Status Propose(CallContext& context, const v1::ProposeRequest& request,
                        v1::ProposeResponse* response);
   absl::Status Preview(CallContext& context, const v1::ProposeRequest& request,
@@ -78,6 +85,12 @@ class RolloutsService : public RpcService {
   // only a valid login.
   static absl::Status CheckScopePermission(const CallerPermissions& permissions, AccessMode use,
                                            const v1::Rollout& rollout);
+  static absl::Status MaySetRule(const CallerPermissions& permissions, const std::string& key);
+  // Returns the changes as a transaction, or InvalidArgument.
+  static absl::StatusOr<etcdserverpb::TxnRequest> WritesOf(
+      const google::protobuf::RepeatedPtrField<v1::KeyChange>& changes);
+  void ListSchemas(const CallerPermissions& permissions, const std::string& prefix,
+                   v1::RolloutStatusResponse* response) const;
   static absl::Status NotStaged(std::string_view key);
   // Returns the record without the fields that only members need.
   static v1::Rollout WithoutInternalFields(v1::Rollout rollout);
@@ -127,6 +140,8 @@ class RolloutsService : public RpcService {
   ScanPool proposals_{parts_.runtime, 1, kWaitingMax};
   ScanPool steering_{parts_.runtime, 1, kWaitingMax};
   ScanPool reads_{parts_.runtime, 2, kWaitingMax};
+  // A check may take seconds, and must not delay the calls that an incident needs.
+  ScanPool schema_calls_{parts_.runtime, 1, kWaitingMax};
 };
 
 }  // namespace holdfast::server

@@ -200,6 +200,7 @@ class Importer {
       contents_.has_byte_rates |=
           ParseStagingRecord(kv.value, &limits) && limits.has_max_bytes_per_second();
     }
+    contents_.has_schemas |= DecodeSchema(kv.key, kv.value).has_value();
     contents_.has_rules |= contents_.has_limits || DecodeRule(kv.key, kv.value).has_value();
   }
   absl::Status Put(const mvccpb::KeyValue& kv) {

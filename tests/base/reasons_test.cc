@@ -14,6 +14,7 @@ TEST(Reasons, EachReleasedMessageHasExactlyItsOwn) {
   const std::map<Reason, std::string_view> messages = {
       {kPrefixLimit, "holdfast: prefix limit: /a/ would have 11 keys"},
       {kPrefixGuard, "holdfast: prefix guard: this write deletes 9 of 10 keys"},
+      {kSchema, "holdfast: schema: '/a' must exist, so it cannot be deleted"},
       {kStagedPrefix, "holdfast: /config/ is staged, so it changes by rollout"},
       {kResponseTooLarge, "holdfast: the answer is larger than 100 bytes: page through the range"},
       {kDeletionTooLarge, "holdfast: the deleted records are larger than 100 bytes"},

@@ -435,6 +435,17 @@ class Writing(CheckedPages):
         tab.click("Cluster")
         tab.sees("1 without a disk cache")
 
+    def test_an_edit_that_does_not_fit_its_schema_cannot_be_saved(self):
+        tab, member = self.tab, self.start()
+        member.write({"/c/limit": "2000"})
+        member.call("holdfast/rollout/set-schemas", schemas=[{"key": b64("/c/limit"), "json": '{"type": "integer"}'}])
+        self.visit(key="/c/limit")
+        tab.click("Edit")
+        tab.type("2,500")
+        tab.click("Review")
+        tab.sees("The value does not fit its schema: it must be an integer.", "dialog")
+        self.assertNotIn("Save", tab.texts("dialog button"))
+
     def test_an_edit_that_loses_a_race_and_then_its_response(self):
         tab, member = self.tab, self.start()
         lease = member.call("lease/grant", TTL=600)["ID"]

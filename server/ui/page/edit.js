@@ -4,7 +4,7 @@ import {call} from './calls.js';
 import {Dialog, warnOfHolds} from './dialog.js';
 import {difference} from './diffs.js';
 import {button, el} from './dom.js';
-import {bytesOf, decode, encode, keyName} from './text.js';
+import {bytesOf, decode, encode, keyName, text} from './text.js';
 
 /** @type {{base: KeyValue, value: string} | null} an unsaved edit, and the record that it edits */
 let draft = null;
@@ -43,6 +43,21 @@ export function edit(current) {
     }
     dialog.show(difference({key, before: side(current.value), after: side(value)}));
     dialog.confirm('Save', why => save(value, why), button('Back', compose));
+    showMisfit(value);
+  };
+  /**
+   * Withdraws the offer to save if the key's schema would refuse the value. If the member cannot
+   * tell, the write itself reports that.
+   * @param {Base64} value
+   */
+  const showMisfit = async value => {
+    const offered = dialog.next;
+    /** @type {{misfits?: {reason: string}[]}} */
+    const {misfits} =
+      await call('holdfast/rollout/check-changes', {changes: [{key, value}]}).catch(() => ({}));
+    if (!misfits?.length || dialog.next !== offered || dialog.busy || !dialog.node.open) return;
+    dialog.offer('Back', compose);
+    dialog.report('bad', 'The value does not fit its schema: ', text(misfits[0].reason), '.');
   };
   /** @param {Base64} value @param {string} why */
   const save = async (value, why) => {
