@@ -67,6 +67,7 @@ add_library(holdfast_ctl STATIC
   files/apply_plan.cc
   files/apply_preview.cc
   files/apply_reversals.cc
+  files/apply_schemas.cc
   files/decode_file.cc
   files/directory_tree.cc
   files/encode_file.cc
@@ -85,6 +86,8 @@ add_library(holdfast_ctl STATIC
   rollouts/rollout_options.cc
   rollouts/rollout_text.cc
   rollouts/rule_commands.cc
+  rollouts/schema_options.cc
+  rollouts/schemas.cc
   # migrate --users
   migrate/bolt_file.cc
   migrate/etcd_snapshot.cc

@@ -77,12 +77,11 @@ ExitCode RunMember(const CLI::App& member, const CommandLine& line, Io io) {
 }
 
 ExitCode RunRollouts(const std::string& command, const CommandLine& line, Io io) {
-  const auto run = command == "set"                                     ? SetRule
-                   : command == "limit" || line.rollouts.removes_limits ? SetLimits
-                   : command == "remove"                                ? RemoveRule
-                   : command == "list"                                  ? ListRules
-                   : command == "status"                                ? ShowRollouts
-                                                                        : SteerRollout;
+  const auto run = command == "set" || command == "limit" ? SetRule
+                   : command == "remove"                  ? RemoveRule
+                   : command == "list"                    ? ListRules
+                   : command == "status"                  ? ShowRollouts
+                                                          : SteerRollout;
   return run(line.common, line.rollouts, io);
 }
 

@@ -26,6 +26,7 @@
 #include "client/ctl/files/apply_plan.h"
 #include "client/ctl/files/apply_preview.h"
 #include "client/ctl/files/apply_reversals.h"
+#include "client/ctl/files/apply_schemas.h"
 #include "client/ctl/files/directory_tree.h"
 #include "client/ctl/files/file_commands.h"
 #include "client/ctl/rollouts/rollout_commands.h"
@@ -64,7 +65,8 @@ absl::StatusOr<FileValues> ReadSourceFile(const FilesArgs& args) {
   return bytes.ok() ? DecodeFile(*format, *bytes, args.document) : bytes.status();
 }
 
-absl::StatusOr<FileValues> ReadSource(const FilesArgs& args) {
+absl::StatusOr<FileValues> ReadSource(const FilesArgs& args,
+                                      const std::optional<SchemaSource>& schemas) {
   std::error_code error;
   const bool is_directory = args.path != "-" && std::filesystem::is_directory(args.path, error) &&
                             args.format.value_or(FileFormat::kDirectory) == FileFormat::kDirectory;
@@ -76,6 +78,7 @@ absl::StatusOr<FileValues> ReadSource(const FilesArgs& args) {
       is_directory ? ReadDirectoryTree(args.path, args.excluded) : ReadSourceFile(args);
   const std::string name = args.path == "-" ? "standard input" : base::EscapeForMessage(args.path);
   if (!values.ok()) return is_directory ? values.status() : About(name, values.status());
+  if (is_directory && schemas.has_value()) schemas->RemoveFilesFrom(args.path, &*values);
   if (!values->empty() || args.allow_empty) return values;
   return absl::InvalidArgumentError(
       fmt::format("{} has no keys: add --allow-empty if that is intended", name));
@@ -83,14 +86,15 @@ absl::StatusOr<FileValues> ReadSource(const FilesArgs& args) {
 
 class ApplyCommand {
  public:
-  ApplyCommand(Common common, const FilesArgs& args, Io io, FileValues source, Client* client,
-               ChangesRemote* remote)
+  ApplyCommand(Common common, const FilesArgs& args, Io io, FileValues source,
+               std::optional<SchemaSource> schemas, Client* client, ChangesRemote* remote)
       : common_(std::move(common)),
         args_(args),
         io_(io),
         source_(std::move(source)),
         client_(*client),
-        remote_(*remote) {}
+        remote_(*remote),
+        schemas_(args.prefix, std::move(schemas), remote) {}
 
   ExitCode Run() {
     for (int attempt = 1;; ++attempt) {
@@ -131,6 +135,7 @@ class ApplyCommand {
   ExitCode Propose() const;
   ExitCode AwaitWatch();
   std::optional<ExitCode> Commit();
+  std::optional<ExitCode> CommitWithSchemas();
   ExitCode CommitFailed(const absl::Status& status, size_t bytes) const;
   ExitCode PartlyCommitted(std::string_view cause) const;
   ExitCode ReportCommitted();
@@ -153,12 +158,14 @@ class ApplyCommand {
   FileValues source_;
   Client& client_;
   ChangesRemote& remote_;
+  ApplySchemas schemas_;
 
   ApplyPlan plan_;
   std::vector<etcdserverpb::TxnRequest> txns_;  // Empty if the plan is proposed as a rollout.
   int64_t read_at_ = 0;
   std::vector<int64_t> committed_;  // The revision of each batch.
   bool proposes_ = false;
+  bool has_set_schemas_ = false;
   bool passes_guards_ = false;  // It is accepted, or the connected mirrors have no guards.
   google::protobuf::RepeatedPtrField<v1::LimitedPrefix> limited_;  // Those that overlap the prefix.
   std::vector<int64_t> watched_;  // The rollouts that may still revert keys under the prefix.
@@ -211,11 +218,14 @@ absl::Status ApplyCommand::FindRule() {
   busy_scope_.reset();
   v1::RolloutStatusRequest request;
   request.set_limits(true);
+  request.set_schemas(true);
   request.set_prefix(args_.prefix);
   const auto status = remote_.Read(&v1::Rollouts::Stub::Status, request);
+  if (absl::IsUnimplemented(status.status())) schemas_.Compare({}, args_.prune);
   if (!status.ok()) {
     return absl::IsUnimplemented(status.status()) ? absl::OkStatus() : status.status();
   }
+  schemas_.Compare(status->schemas(), args_.prune);
   limited_ = status->limited();
   if (!common_.staging.push.empty()) return absl::OkStatus();
   for (const auto& staged : status->prefixes()) {
@@ -267,11 +277,15 @@ std::optional<ExitCode> ApplyCommand::Attempt() {
     io_.err << GuardWarning();
   }
   io_.err << SkippedText();
-  if (args_.exit_code) return Finish(plan_.differences.empty() ? kOk : kNotFound, "");
-  if (plan_.differences.empty() && !follows_rollout_) {
+  const bool differs = !plan_.differences.empty() || schemas_.has_changes();
+  if (args_.exit_code) return Finish(differs ? kNotFound : kOk, "");
+  if (!differs && !follows_rollout_) {
     return Finish(args_.dry_run ? kOk : RunFollowUps(), "");
   }
   if (const std::string obstacle = Obstacle(); !obstacle.empty()) return Finish(kRefused, obstacle);
+  const auto misfits = schemas_.FindRefusal(plan_, common_.staging.accept, io_.err);
+  if (!misfits.ok()) return Complain(misfits.status(), io_.err);
+  if (!misfits->empty()) return Finish(kRefused, *misfits);
   if (!common_.staging.retry) {
     const absl::StatusOr<std::string> reversal = FindReversal(args_.prefix, plan_, remote_);
     if (!reversal.ok()) return Complain(reversal.status(), io_.err);
@@ -294,6 +308,7 @@ std::optional<ExitCode> ApplyCommand::Attempt() {
     if (!status.ok()) return Complain(status, io_.err);
     if (Fingerprint() != confirmed) return std::nullopt;
   }
+  if (schemas_.has_changes()) return CommitWithSchemas();
   return proposes_ ? Propose() : Commit();
 }
 
@@ -364,7 +379,7 @@ std::string ApplyCommand::Obstacle() const {
 }
 
 std::string ApplyCommand::Fingerprint() const {
-  std::string all = fmt::format("{} {}", proposes_, follows_rollout_);
+  std::string all = fmt::format("{} {} ", proposes_, follows_rollout_) + schemas_.Fingerprint();
   for (const v1::Difference& one : plan_.differences) one.AppendToString(&all);
   return all;
 }
@@ -389,6 +404,7 @@ void ApplyCommand::ShowPlan(bool is_question) const {
   if (const int more = plan_.differences.size() - shown.size(); more > 0) {
     to << fmt::format("And {}; --dry-run shows all.\n", Pluralize(more, "more key"));
   }
+  to << schemas_.Text();
   const v1::Tally& tally = plan_.tally;
   to << (plan_.differences.empty()
              ? fmt::format("No key has to be changed; {} unchanged.\n", plan_.unchanged)
@@ -417,7 +433,7 @@ nlohmann::json ApplyCommand::Json() const {
   nlohmann::json differences = nlohmann::json::array();
   for (const v1::Difference& one : ShownDifferences())
     differences.push_back(DifferenceJson(one, values));
-  nlohmann::json result = {{"changed", !committed_.empty()},
+  nlohmann::json result = {{"changed", !committed_.empty() || has_set_schemas_},
                            {"revision", committed_.empty() ? read_at_ : committed_.back()},
                            {"batches", committed_},
                            {"partly_done", !committed_.empty() && committed_.size() < txns_.size()},
@@ -425,6 +441,7 @@ nlohmann::json ApplyCommand::Json() const {
                            {"unchanged", plan_.unchanged},
                            {"not_in_source", plan_.not_in_source},
                            {"differences", differences}};
+  if (!args_.schemas.empty()) result["schemas"] = schemas_.Json();
   if (values == Values::kHidden) result["masked"] = true;
   return result;
 }
@@ -526,8 +543,29 @@ std::optional<ExitCode> ApplyCommand::Commit() {
   return ReportCommitted();
 }
 
+// Batches and rollouts take several revisions, so the schemas come first.
+std::optional<ExitCode> ApplyCommand::CommitWithSchemas() {
+  const bool is_one_revision = !proposes_ && txns_.size() == 1;
+  const auto revision = schemas_.Commit(common_, is_one_revision ? &plan_ : nullptr, read_at_);
+  if (!revision.ok())
+    return CommitFailed(revision.status(), is_one_revision ? txns_[0].ByteSizeLong() : 0);
+  if (*revision == 0) return std::nullopt;
+  has_set_schemas_ = true;
+  if (!common_.json) {
+    io_.out << fmt::format(
+        "The schemas are set, as revision {}.{}\n", *revision,
+        plan_.differences.empty() ? "" : " They stay if the values are reverted.");
+  }
+  if (is_one_revision) {
+    committed_.push_back(*revision);
+    return ReportCommitted();
+  }
+  if (plan_.differences.empty() && !follows_rollout_) return Finish(RunFollowUps(), "");
+  return proposes_ ? Propose() : Commit();
+}
+
 ExitCode ApplyCommand::CommitFailed(const absl::Status& status, size_t bytes) const {
-  if (IsRequestTooLarge(status)) {
+  if (IsRequestTooLarge(status) && bytes > 0) {
     const auto size_of = [](const v1::Difference& one) { return one.after().size(); };
     const v1::Difference& largest = *std::ranges::max_element(plan_.differences, {}, size_of);
     const std::string other_way =
@@ -544,7 +582,8 @@ ExitCode ApplyCommand::CommitFailed(const absl::Status& status, size_t bytes) co
   }
   io_.err << "holdfastctl: " << base::Message(status) << "\n";
   if (!absl::IsUnknown(status)) {
-    return Finish(absl::IsUnavailable(status) ? kUnavailable : kRefused, "nothing was changed");
+    return Finish(absl::IsUnavailable(status) ? kUnavailable : kRefused,
+                  has_set_schemas_ ? "only the schemas were changed" : "nothing was changed");
   }
   io_.err << "holdfastctl: the change was sent, and may have been committed: it is safe to apply "
              "it again\n";
@@ -640,7 +679,9 @@ ExitCode ApplyCommand::AcceptIfAsked() {
 }  // namespace
 
 ExitCode ApplyFiles(const Common& common, const FilesArgs& args, Io io) {
-  absl::StatusOr<FileValues> source = ReadSource(args);
+  absl::StatusOr<std::optional<SchemaSource>> schemas = std::nullopt;
+  if (!args.schemas.empty()) schemas = SchemaSource::Read(args.schemas);
+  absl::StatusOr<FileValues> source = schemas.ok() ? ReadSource(args, *schemas) : schemas.status();
   if (!source.ok()) {
     io.err << "holdfastctl: " << base::Message(source.status()) << "; nothing was changed\n";
     return kUsage;
@@ -657,8 +698,8 @@ ExitCode ApplyFiles(const Common& common, const FilesArgs& args, Io io) {
   }
   FilesArgs implied = args;
   implied.dry_run |= args.exit_code;
-  return ApplyCommand(std::move(with_reason), implied, io, *std::move(source), client->get(),
-                      &*remote)
+  return ApplyCommand(std::move(with_reason), implied, io, *std::move(source), *std::move(schemas),
+                      client->get(), &*remote)
       .Run();
 }
 

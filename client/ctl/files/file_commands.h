@@ -26,6 +26,7 @@ struct FilesArgs {
   // must have only one.
   int document = 0;
   std::vector<std::string> excluded;  // Patterns of the files in a directory that are left out.
+  std::string schemas;                // The path of the file with the schemas, if there is one.
   bool wait_for_watch = false;  // Wait until no rollout can revert the source's keys any more.
   bool allow_empty = false;     // Accept a source that has no keys.
   // Commit in several revisions, so that readers may see the change partly done.

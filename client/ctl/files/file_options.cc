@@ -47,7 +47,16 @@ void AddApply(CLI::App& app, CommandLine& line) {
   AddPrefixAndPath(apply, args, "SOURCE",
                    "A directory, a JSON, YAML, TOML, .env or .properties file, the output of "
                    "`consul kv export`, or - for standard input");
-  apply.add_flag("--prune", args.prune, "Remove the keys that the source does not have");
+  apply.add_flag("--prune", args.prune,
+                 "Remove the keys that the source does not have, and with --schemas the schemas");
+  apply
+      .add_option("--schemas", args.schemas,
+                  "Also set the schemas in this JSON file, which maps each key without the prefix "
+                  "to its schema, or to the name of a file with it")
+      ->type_name("FILE")
+      ->check([](const std::string& path) {
+        return path.empty() || path == "-" ? "it must name a file" : "";
+      });
   apply
       .add_option("--exclude", args.excluded,
                   "Leave out the files and directories with this name or path, such as '*.md'; can "
@@ -77,7 +86,8 @@ void AddApply(CLI::App& app, CommandLine& line) {
   apply.add_flag("--keys-only", args.keys_only, "Show which keys differ, but no values");
   apply.add_flag("--show-secrets", args.show_secrets, kShowSecretsHelp);
   apply.add_flag("--accept", staging.accept,
-                 "Let the change pass the guards against mass deletion and growth");
+                 "Let the change pass the guards against mass deletion and growth, and set schemas "
+                 "that other stored values do not fit");
   apply.add_flag("--retry", staging.retry,
                  "Make the change even if it reverses an undo, a rollback or a push, gives an "
                  "account more access, or has failed in a rollout");

@@ -15,6 +15,7 @@
 
 #include "absl/time/time.h"
 #include "client/ctl/commands.h"
+#include "client/ctl/rollouts/schema_options.h"
 #include "holdfast/rollouts.pb.h"
 
 namespace holdfast::ctl {
@@ -32,7 +33,12 @@ struct RolloutArgs {
   v1::PrefixLimits limits;                           // The limits to change, without their prefix.
   // If this is not 0, the rate in bytes is this share of the one that the members' disks allow.
   double byte_rate_percent = 0;
+  SchemaOptions schema;
+  bool accepts_misfits = false;  // Set the schema although stored values do not fit.
+  // The parts that `rule remove` removes. If none is named, it removes the first.
+  bool removes_steps = false;
   bool removes_limits = false;
+  bool removes_schema = false;
   v1::SteerRequest::Action action = v1::SteerRequest::NO_ACTION;
   // If this is not 0, the command applies only to the rollout with this id.
   int64_t id = 0;
@@ -57,13 +63,11 @@ struct RolloutArgs {
 // write twice, before it responds.
 inline constexpr absl::Duration kRolloutCallSlack = absl::Seconds(10);
 
-// These run `rule set`, `rule remove` and `rule list`. Removing a rule drops the changes that it
-// has not committed.
+// These run `rule set`, `rule remove` and `rule list`. The first waits until a limited prefix has
+// been counted. Removing the steps drops the changes that are not committed.
 ExitCode SetRule(const Common& common, const RolloutArgs& args, Io io);
 ExitCode RemoveRule(const Common& common, const RolloutArgs& args, Io io);
 ExitCode ListRules(const Common& common, const RolloutArgs& args, Io io);
-// Runs `rule limit` and `rule remove --limits`. It waits until the prefix has been counted.
-ExitCode SetLimits(const Common& common, const RolloutArgs& args, Io io);
 
 // Proposes `changes` as a rollout. Unless `common.staging.no_wait` is set, shows the progress until
 // the rollout is past the state `through`.

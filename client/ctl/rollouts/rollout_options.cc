@@ -1,5 +1,6 @@
 #include "client/ctl/rollouts/rollout_options.h"
 
+#include <algorithm>
 #include <functional>
 #include <string>
 #include <utility>
@@ -78,16 +79,12 @@ void AddStagedWrite(CLI::App& write, Common::Staging& staging) {
   AddPush(write, staging)->excludes(staged);
 }
 
-void AddRuleSet(CLI::App& rules, CommandLine& line) {
-  RolloutArgs& args = line.rollouts;
+void AddStepOptions(CLI::App& set, RolloutArgs& args) {
   v1::Rule& rule = args.rule;
-  CLI::App& set = *rules.add_subcommand(
-      "set", "Stage a prefix, or change its rule; an option that is omitted keeps its value");
-  AddStagedPrefix(set, line.rollouts, "The prefix");
   set.add_flag_callback(
-         "--staged", [&rule] { rule.set_staged(true); },
-         "Changes under the prefix reach a few mirrors first, and are then committed for everyone")
-      ->required();
+      "--staged", [&rule] { rule.set_staged(true); },
+      "Changes under the prefix reach a few mirrors first, and are then committed for everyone; "
+      "the other options of this group imply it");
   set.add_option(
          "--steps", *rule.mutable_steps(),
          "How many mirrors serve a change by the end of each step, optionally with a "
@@ -122,7 +119,41 @@ void AddRuleSet(CLI::App& rules, CommandLine& line) {
          "The services that take part, by their exact name or label kind, or all (the default)")
       ->type_name("NAME,...")
       ->check(ErrorIfBlank);
-  AddWhy(set, line.common);
+}
+
+void AddSchemaOptions(CLI::App& set, RolloutArgs& args) {
+  SchemaOptions& schema = args.schema;
+  CLI::Option* const type =
+      set.add_option("--type", schema.type,
+                     "What each value must be; a string is any text in UTF-8")
+          ->check(CLI::IsMember({"integer", "number", "boolean", "string", "json"}));
+  const auto add_bound = [&set](const char* name, std::string& bound, const char* help) {
+    return set.add_option(name, bound, help)->type_name("NUMBER")->check(ErrorIfNoBound);
+  };
+  CLI::Option* const min = add_bound("--min", schema.minimum, "The smallest integer or number");
+  CLI::Option* const max = add_bound("--max", schema.maximum, "The largest integer or number");
+  const auto add_words = [&schema](const std::string& list) {
+    const std::vector<std::string_view> words = base::SplitCommaList(list);
+    if (words.empty() || std::ranges::contains(words, ""))
+      throw CLI::ValidationError("--one-of", "a word is empty");
+    schema.one_of.assign(words.begin(), words.end());
+  };
+  CLI::Option* const one_of =
+      set.add_option_function<std::string>("--one-of", add_words, "The words that a value may be")
+          ->type_name("WORD,...")
+          ->check(ErrorIfBlank)
+          ->excludes(type, min, max);
+  set.add_option("--schema", schema.file,
+                 "A file with a JSON Schema of draft 7, or - for standard input")
+      ->type_name("FILE")
+      ->check(ErrorIfBlank)
+      ->excludes(type, min, max, one_of);
+  CLI::Option* const must_exist = set.add_flag_callback(
+      "--must-exist", [&schema] { schema.must_exist = true; }, "Refuse to delete the key");
+  set.add_flag_callback(
+         "--may-be-absent", [&schema] { schema.must_exist = false; }, "Allow that again")
+      ->excludes(must_exist);
+  set.add_flag("--accept", args.accepts_misfits, "Set the schema even if stored values do not fit");
 }
 
 absl::StatusOr<int64_t> ParseByteLimit(std::string_view text) {
@@ -162,14 +193,10 @@ void StoreByteRate(RolloutArgs* args, const std::string& text) {
       "write a size such as 256K, or a share above 0% and up to 100%; none removes the limit");
 }
 
-void AddRuleLimit(CLI::App& rules, CommandLine& line) {
+void AddLimitOptions(CLI::App& limit, RolloutArgs& args) {
   using Limits = v1::PrefixLimits;
-  CLI::App& limit = *rules.add_subcommand(
-      "limit",
-      "Change the limits of a prefix; an omitted one stays, and the value none removes one");
-  AddStagedPrefix(limit, line.rollouts, "The prefix");
   const auto add = [&](const char* name, const char* type, auto parse, auto set, const char* help) {
-    const auto store = [=, limits = &line.rollouts.limits](const std::string& text) {
+    const auto store = [=, limits = &args.limits](const std::string& text) {
       const auto value = parse(text);
       if (!value.ok() && text != "none")
         throw CLI::ValidationError(
@@ -186,8 +213,7 @@ void AddRuleLimit(CLI::App& rules, CommandLine& line) {
   add("--max-rate", "N", ParseCountLimit, &Limits::set_max_writes_per_second,
       "Writes per second, at each member");
   limit
-      .add_option_function<std::string>("--max-byte-rate",
-                                        std::bind_front(StoreByteRate, &line.rollouts),
+      .add_option_function<std::string>("--max-byte-rate", std::bind_front(StoreByteRate, &args),
                                         "Bytes per second at each member, such as 256K. A share "
                                         "such as 25% refers to the rate at "
                                         "which the members' disks keep 15 minutes of history")
@@ -198,21 +224,42 @@ void AddRuleLimit(CLI::App& rules, CommandLine& line) {
   add("--max-growth", "FACTOR", ParseGrowthGuard, &Limits::set_max_growth,
       "The factor by which one write may grow it, such as 2; off also turns this guard off in "
       "mirrors");
-  AddWhy(limit, line.common);
+}
+
+void AddRuleSet(CLI::App& rules, CommandLine& line) {
+  CLI::App& set = *rules.add_subcommand(
+      "set",
+      "Give a prefix a schema, limits, guards or steps; an option that is omitted keeps its value, "
+      "and none removes a limit or a bound");
+  AddStagedPrefix(set, line.rollouts,
+                  "The prefix; a schema applies to this one key unless it ends with a slash");
+  AddWhy(set, line.common);
+  set.option_defaults()->group("Schema");
+  AddSchemaOptions(set, line.rollouts);
+  set.option_defaults()->group("Limits and guards");
+  AddLimitOptions(set, line.rollouts);
+  set.option_defaults()->group("Steps");
+  AddStepOptions(set, line.rollouts);
 }
 
 void AddRule(CLI::App& app, CommandLine& line) {
+  RolloutArgs& args = line.rollouts;
   CLI::App& rules =
-      *app.add_subcommand("rule", "Show and change which prefixes are staged or limited");
+      *app.add_subcommand("rule", "Show and change the schemas, limits and steps of prefixes");
   rules.require_subcommand(1);
   AddRuleSet(rules, line);
-  AddRuleLimit(rules, line);
+  CLI::App& limit = *rules.add_subcommand("limit", "The same as `rule set`, for limits and guards");
+  AddStagedPrefix(limit, args, "The prefix");
+  AddLimitOptions(limit, args);
+  AddWhy(limit, line.common);
   rules.add_subcommand("list", "Print the rules, and the use of limited prefixes");
-  CLI::App& remove = *rules.add_subcommand(
-      "remove", "Stop staging a prefix, and drop the changes that it has not committed");
-  AddStagedPrefix(remove, line.rollouts, "The prefix");
-  remove.add_flag("--limits", line.rollouts.removes_limits,
-                  "Remove the limits of the prefix instead");
+  CLI::App& remove = *rules.add_subcommand("remove", "Remove parts of the rule of a prefix");
+  AddStagedPrefix(remove, args, "The prefix");
+  remove.add_flag("--schema", args.removes_schema, "Remove the schema");
+  remove.add_flag("--limits", args.removes_limits, "Remove the limits and guards");
+  remove.add_flag("--staged", args.removes_steps,
+                  "Stop staging the prefix, and drop the changes that are not committed; this is "
+                  "the default");
   AddWhy(remove, line.common);
 }
 

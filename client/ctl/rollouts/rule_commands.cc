@@ -1,11 +1,12 @@
-// Implements `holdfastctl rule`, which sets, removes and lists the rules that stage or limit
-// prefixes.
+// Implements `holdfastctl rule`, which sets, removes and lists the rules of prefixes. A rule has
+// up to three parts, each with a call of its own: a schema, limits with guards, and steps.
 #include <algorithm>
 #include <chrono>
 #include <map>
 #include <optional>
 #include <string>
 #include <thread>
+#include <utility>
 
 #include <fmt/format.h>
 #include <nlohmann/json.hpp>
@@ -18,6 +19,7 @@
 #include "client/ctl/changes/moment.h"
 #include "client/ctl/rollouts/rollout_commands.h"
 #include "client/ctl/rollouts/rollout_text.h"
+#include "client/ctl/rollouts/schemas.h"
 #include "holdfast/overview.grpc.pb.h"
 #include "holdfast/rollouts.grpc.pb.h"
 #include "protocol/prefix_limits.h"
@@ -163,6 +165,7 @@ absl::StatusOr<v1::Rule> ChangedRule(ChangesRemote& remote, const RolloutArgs& a
   }
   rule.MergeFrom(args.rule);
   rule.set_prefix(args.prefix);
+  rule.set_staged(true);
   rule.set_tolerate(args.tolerate.value_or(rule.tolerate()));
   rule.set_propose_plain_writes(args.proposes_plain_writes.value_or(rule.propose_plain_writes()));
   if (args.services.has_value())
@@ -170,86 +173,190 @@ absl::StatusOr<v1::Rule> ChangedRule(ChangesRemote& remote, const RolloutArgs& a
   return rule;
 }
 
-}  // namespace
+bool NamesSteps(const RolloutArgs& args) {
+  return args.rule.ByteSizeLong() > 0 || args.tolerate.has_value() ||
+         args.proposes_plain_writes.has_value() || args.services.has_value();
+}
 
-ExitCode SetLimits(const Common& common, const RolloutArgs& args, Io io) {
-  auto remote = ChangesRemote::Open(common, common.timeout + kRolloutCallSlack);
-  if (!remote.ok()) return Complain(remote.status(), io.err);
-  v1::SetLimitsRequest request;
-  *request.mutable_limits() = args.limits;
-  request.mutable_limits()->set_prefix(args.prefix);
-  if (args.byte_rate_percent > 0) {
-    const absl::StatusOr<int64_t> rate = ShareOfByteRate(*remote, args.byte_rate_percent);
-    if (!rate.ok()) return Complain(rate.status(), io.err);
-    request.mutable_limits()->set_max_bytes_per_second(*rate);
+bool NamesLimits(const RolloutArgs& args) {
+  return args.limits.ByteSizeLong() > 0 || args.byte_rate_percent > 0;
+}
+
+// Changes the parts of one rule in turn, and stops at the first that fails.
+class RuleChange {
+ public:
+  RuleChange(const Common& common, const RolloutArgs& args, Io io, ChangesRemote* remote)
+      : common_(common), args_(args), io_(io), remote_(*remote) {}
+
+  ExitCode Set() {
+    // The schema is checked before any part changes, because it is the likeliest to be refused.
+    if (!args_.schema.empty()) Do(&RuleChange::PrepareSchema);
+    if (NamesSteps(args_)) Do(&RuleChange::SetSteps);
+    if (!args_.schema.empty()) Do(&RuleChange::SendSchema);
+    if (NamesLimits(args_)) Do(&RuleChange::SendLimits);
+    if (result_.contains("rule") || !result_.value("limits", nlohmann::json()).is_null())
+      WarnOfOpenPrefix(args_.prefix, io_);
+    return Finish();
   }
-  request.set_remove(args.removes_limits);
-  request.set_why(common.why);
-  const auto response = remote->Write(&v1::Rollouts::Stub::SetLimits, request);
-  if (absl::IsUnimplemented(response.status())) {
-    io.err << "holdfastctl: the endpoints are etcd, which has no limits; nothing was changed\n";
-    return kRefused;
+
+  ExitCode Remove() {
+    if (args_.removes_schema) Do(&RuleChange::PrepareSchema);
+    if (args_.removes_steps || (!args_.removes_limits && !args_.removes_schema))
+      Do(&RuleChange::RemoveSteps);
+    if (args_.removes_schema) Do(&RuleChange::SendSchema);
+    if (args_.removes_limits) Do(&RuleChange::SendLimits);
+    return Finish();
   }
-  if (!response.ok() && !absl::IsUnknown(response.status()))
-    return Complain(response.status(), io.err);
-  const auto limited = response.ok() ? AwaitCount(*remote, args.prefix, io) : response.status();
-  if (!limited.ok()) {
-    Complain(limited.status(), io.err);
-    io.err << "holdfastctl: it was sent, and may have taken effect: see `holdfastctl rule list`\n";
+
+ private:
+  void Do(ExitCode (RuleChange::*part)()) {
+    if (code_ == kOk) code_ = (this->*part)();
+  }
+  void Report(const etcdserverpb::ResponseHeader& header, const char* name, nlohmann::json json,
+              const std::string& text) {
+    result_["header"] = HeaderJson(header);
+    result_[name] = std::move(json);
+    if (!common_.json) io_.out << text << "\n" << std::flush;
+  }
+  ExitCode ReportUnknownOutcome(const absl::Status& status) const {
+    Complain(status, io_.err);
+    io_.err << "holdfastctl: it was sent, and may have taken effect: see `holdfastctl rule list`\n";
     return kMaybeCommitted;
   }
-  const bool has_limits = limited->has_limits();
-  io.out << (common.json
-                 ? SafeJson({{"header", HeaderJson(response->header())},
-                             {"limits", has_limits ? LimitsJson(*limited) : nlohmann::json()}})
-             : has_limits ? LimitsText(*limited)
-                          : base::EscapeForMessage(args.prefix) + " is no longer limited.")
-         << "\n"
-         << std::flush;
-  if (has_limits) WarnOfOpenPrefix(args.prefix, io);
-  if (limited->limits().has_max_delete_percent() != limited->limits().has_max_growth())
-    io.err << "holdfastctl: mirrors keep their own guards until the prefix has both --max-delete "
-              "and --max-growth, either of which may be off\n";
+  ExitCode Finish() const {
+    if (result_.empty()) return code_;
+    if (common_.json) io_.out << SafeJson(result_) << "\n" << std::flush;
+    if (code_ == kOk) return kOk;
+    io_.err << "holdfastctl: the parts that were printed have been changed, and the others not\n";
+    return kMaybeCommitted;
+  }
+
+  ExitCode PrepareSchema();
+  ExitCode SendSchema();
+  ExitCode SendLimits();
+  ExitCode SetSteps();
+  ExitCode RemoveSteps();
+
+  const Common& common_;
+  const RolloutArgs& args_;
+  const Io io_;
+  ChangesRemote& remote_;
+  ExitCode code_ = kOk;
+  nlohmann::json result_ = nlohmann::json::object();
+  v1::Schema schema_;
+  int64_t checked_revision_ = 0;
+};
+
+ExitCode RuleChange::PrepareSchema() {
+  const absl::StatusOr<Schemas> all = ListSchemas(remote_, args_.prefix);
+  if (!all.ok()) return Complain(all.status(), io_.err);
+  const auto stored = std::ranges::find(*all, args_.prefix, &v1::Schema::key);
+  schema_.set_key(args_.prefix);
+  if (args_.removes_schema) {
+    if (stored != all->end()) return kOk;
+    return Complain(absl::NotFoundError(
+                        fmt::format("'{}' has no schema: `holdfastctl rule list` shows the rules",
+                                    base::EscapeForMessage(args_.prefix))),
+                    io_.err);
+  }
+  const auto json = ChangedSchema(stored != all->end() ? stored->json() : "", args_.schema);
+  if (!json.ok()) return Complain(json.status(), io_.err);
+  schema_.set_json(*json);
+  const absl::StatusOr<StoredCheck> check = CheckStoredValues(remote_, {schema_});
+  if (!check.ok()) return Complain(check.status(), io_.err);
+  checked_revision_ = check->revision;
+  if (check->misfits.empty()) return kOk;
+  io_.err << "holdfastctl: " << (args_.accepts_misfits ? "warning: " : "") << check->misfits.Text();
+  if (args_.accepts_misfits) return kOk;
+  io_.err << "Nothing was changed. Correct the values first, or add --accept to leave them.\n";
+  return kRefused;
+}
+
+ExitCode RuleChange::SendSchema() {
+  v1::SetSchemasRequest request;
+  *request.add_schemas() = schema_;
+  request.set_why(common_.why);
+  const auto response = remote_.Write(&v1::Rollouts::Stub::SetSchemas, request);
+  if (absl::IsUnknown(response.status())) return ReportUnknownOutcome(response.status());
+  if (!response.ok()) return Complain(ExplainIfUnsupported(response.status()), io_.err);
+  Report(response->header(), "schema", SchemaJson(schema_), SchemaText(schema_));
+  WarnOfLateMisfits(remote_, {schema_}, checked_revision_, response->header().revision(), io_.err);
   return kOk;
 }
 
-ExitCode SetRule(const Common& common, const RolloutArgs& args, Io io) {
-  auto remote = ChangesRemote::Open(common, common.timeout + kRolloutCallSlack);
-  if (!remote.ok()) return Complain(remote.status(), io.err);
-  absl::StatusOr<v1::Rule> rule = ChangedRule(*remote, args);
-  if (!rule.ok()) return ReportRolloutError(rule.status(), io);
+ExitCode RuleChange::SendLimits() {
+  v1::SetLimitsRequest request;
+  *request.mutable_limits() = args_.limits;
+  request.mutable_limits()->set_prefix(args_.prefix);
+  if (args_.byte_rate_percent > 0) {
+    const absl::StatusOr<int64_t> rate = ShareOfByteRate(remote_, args_.byte_rate_percent);
+    if (!rate.ok()) return Complain(rate.status(), io_.err);
+    request.mutable_limits()->set_max_bytes_per_second(*rate);
+  }
+  request.set_remove(args_.removes_limits);
+  request.set_why(common_.why);
+  const auto response = remote_.Write(&v1::Rollouts::Stub::SetLimits, request);
+  if (absl::IsUnimplemented(response.status())) {
+    io_.err << "holdfastctl: the endpoints are etcd, which has no limits; nothing was changed\n";
+    return kRefused;
+  }
+  if (!response.ok() && !absl::IsUnknown(response.status()))
+    return Complain(response.status(), io_.err);
+  const auto limited = response.ok() ? AwaitCount(remote_, args_.prefix, io_) : response.status();
+  if (!limited.ok()) return ReportUnknownOutcome(limited.status());
+  const bool has_limits = limited->has_limits();
+  Report(response->header(), "limits", has_limits ? LimitsJson(*limited) : nlohmann::json(),
+         has_limits ? LimitsText(*limited)
+                    : base::EscapeForMessage(args_.prefix) + " is no longer limited.");
+  if (limited->limits().has_max_delete_percent() != limited->limits().has_max_growth())
+    io_.err << "holdfastctl: mirrors keep their own guards until the prefix has both --max-delete "
+               "and --max-growth, either of which may be off\n";
+  return kOk;
+}
+
+ExitCode RuleChange::SetSteps() {
+  absl::StatusOr<v1::Rule> rule = ChangedRule(remote_, args_);
+  if (!rule.ok()) return ReportRolloutError(rule.status(), io_);
   v1::SetRuleRequest request;
   *request.mutable_rule() = *std::move(rule);
-  request.set_why(common.why);
-  const auto response = remote->Write(&v1::Rollouts::Stub::SetRule, request);
-  if (!response.ok()) return ReportRolloutError(response.status(), io);
-  io.out << (common.json ? SafeJson({{"header", HeaderJson(response->header())},
-                                     {"rule", RuleJson(response->rule())}})
-                         : RuleText(response->rule()))
-         << "\n"
-         << std::flush;
-  WarnOfOpenPrefix(args.prefix, io);
-  io.err << RecentWritersText(*remote, response->rule());
+  request.set_why(common_.why);
+  const auto response = remote_.Write(&v1::Rollouts::Stub::SetRule, request);
+  if (!response.ok()) return ReportRolloutError(response.status(), io_);
+  Report(response->header(), "rule", RuleJson(response->rule()), RuleText(response->rule()));
+  io_.err << RecentWritersText(remote_, response->rule());
   return kOk;
+}
+
+ExitCode RuleChange::RemoveSteps() {
+  v1::RemoveRuleRequest request;
+  request.set_prefix(args_.prefix);
+  request.set_why(common_.why);
+  const auto response = remote_.Write(&v1::Rollouts::Stub::RemoveRule, request);
+  if (!response.ok()) return ReportRolloutError(response.status(), io_);
+  const std::vector<int64_t> dropped(response->dropped().begin(), response->dropped().end());
+  std::string text = base::EscapeForMessage(args_.prefix) + " is no longer staged.";
+  for (const int64_t id : dropped) text += fmt::format("\nRollout {} was dropped.", id);
+  Report(response->header(), "dropped", dropped, text);
+  return kOk;
+}
+
+}  // namespace
+
+ExitCode SetRule(const Common& common, const RolloutArgs& args, Io io) {
+  if (args.schema.empty() && !NamesLimits(args) && !NamesSteps(args)) {
+    io.err << "holdfastctl: name at least one limit, a schema or --staged: `holdfastctl rule set "
+              "--help` lists the options\n";
+    return kUsage;
+  }
+  auto remote = ChangesRemote::Open(common, common.timeout + kRolloutCallSlack);
+  if (!remote.ok()) return Complain(remote.status(), io.err);
+  return RuleChange(common, args, io, &*remote).Set();
 }
 
 ExitCode RemoveRule(const Common& common, const RolloutArgs& args, Io io) {
   auto remote = ChangesRemote::Open(common, common.timeout + kRolloutCallSlack);
   if (!remote.ok()) return Complain(remote.status(), io.err);
-  v1::RemoveRuleRequest request;
-  request.set_prefix(args.prefix);
-  request.set_why(common.why);
-  const auto response = remote->Write(&v1::Rollouts::Stub::RemoveRule, request);
-  if (!response.ok()) return ReportRolloutError(response.status(), io);
-  const std::vector<int64_t> dropped(response->dropped().begin(), response->dropped().end());
-  if (common.json) {
-    io.out << SafeJson({{"header", HeaderJson(response->header())}, {"dropped", dropped}}) << "\n";
-  } else {
-    io.out << fmt::format("{} is no longer staged.\n", base::EscapeForMessage(args.prefix));
-    for (const int64_t id : dropped) io.out << fmt::format("Rollout {} was dropped.\n", id);
-  }
-  io.out << std::flush;
-  return kOk;
+  return RuleChange(common, args, io, &*remote).Remove();
 }
 
 ExitCode ListRules(const Common& common, const RolloutArgs& /*args*/, Io io) {
@@ -257,6 +364,7 @@ ExitCode ListRules(const Common& common, const RolloutArgs& /*args*/, Io io) {
   if (!remote.ok()) return Complain(remote.status(), io.err);
   v1::RolloutStatusRequest request;
   request.set_limits(true);
+  request.set_schemas(true);
   const auto all = remote->ReadOrStale(&v1::Rollouts::Stub::Status, request, io.err);
   if (!all.ok()) return ReportRolloutError(all.status(), io);
   nlohmann::json rules = nlohmann::json::array();
@@ -269,13 +377,21 @@ ExitCode ListRules(const Common& common, const RolloutArgs& /*args*/, Io io) {
     limits.push_back(LimitsJson(limited));
     if (!common.json) io.out << LimitsText(limited) << "\n";
   }
-  if (common.json)
-    io.out << SafeJson(
-                  {{"header", HeaderJson(all->header())}, {"rules", rules}, {"limits", limits}})
+  nlohmann::json schemas = nlohmann::json::array();
+  for (const v1::Schema& schema : all->schemas()) {
+    schemas.push_back(SchemaJson(schema));
+    if (!common.json) io.out << SchemaText(schema) << "\n";
+  }
+  if (common.json) {
+    io.out << SafeJson({{"header", HeaderJson(all->header())},
+                        {"rules", rules},
+                        {"limits", limits},
+                        {"schemas", schemas}})
            << "\n";
+  }
   io.out << std::flush;
-  if (rules.empty() && limits.empty() && !common.json)
-    io.err << "No prefix that you may read is staged or limited.\n";
+  if (rules.empty() && limits.empty() && schemas.empty() && !common.json)
+    io.err << "No prefix that you may read has a rule.\n";
   return kOk;
 }
 
