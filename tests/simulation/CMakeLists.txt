@@ -21,6 +21,7 @@ add_library(holdfast_simulated_world STATIC
   report.cc rollout_checks.cc rollout_records.cc root_recovery.cc runner.cc scenario.cc
   scenario_runs.cc second_cluster.cc services.cc short_disk.cc space.cc step_kinds.cc summary.cc
   timeline.cc followers.cc prefix_limits.cc watchers.cc worker.cc world.cc write_sessions.cc
+  schemas.cc
   first_quorum.cc following.cc shared_cache.cc site_agents.cc)
 target_link_libraries(holdfast_simulated_world PUBLIC holdfast_agent holdfast_ctl holdfast_server
   PRIVATE holdfast_deps::nghttp2 tomlplusplus::tomlplusplus)

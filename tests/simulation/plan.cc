@@ -40,6 +40,8 @@ class Planner {
     if (std::ranges::count(steps_, "StartAgent", &Step::name) > 0 && dice_.OneIn(2)) AddFollowers();
     if (!settings_.auth && settings_.theme != Theme::kIdentity && Wants(Theme::kOutage, 3))
       AddSiteAgents();
+    if ((settings_.theme == Theme::kData || settings_.theme == Theme::kRecovery) && dice_.OneIn(4))
+      Start("StartTypedWriters");
     return Finish();
   }
 

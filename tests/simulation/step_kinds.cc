@@ -183,6 +183,7 @@ const std::map<std::string_view, StepKind> kStepKinds = {
       .options = "service=test restarts=true|false",
       .needs = "fleet"}},
     {"StartTenant", {.plain = StartTenant}},
+    {"StartTypedWriters", {.plain = StartTypedWriters}},
     {"StartWatcher", {.plain = StartWatcher}},
     {"StartWorker", {.plain = StartWorker}},
     {"StrainMemory", {.plain = StrainMemory}},

@@ -242,6 +242,9 @@ void RunBackupJob(World& world, Dice dice, const StepOptions& options);
 void StartTenant(World& world, Dice dice);
 void SettleCounts(World& world);
 
+// schemas.cc: clients write a key whose schema keeps changing.
+void StartTypedWriters(World& world, Dice dice);
+
 // overload.cc: one writer, reader or disk reaches a limit.
 void FloodLimitedPrefix(World& world, Dice dice);
 void FloodStore(World& world, Dice dice);
