@@ -1,18 +1,18 @@
 #include "bench/drills/features.h"
 
 #include <fmt/format.h>
+#include <fmt/ranges.h>
 
 #include <cstdio>
 #include <cstdlib>
 
-#include "absl/strings/numbers.h"
-#include "absl/strings/str_split.h"
-#include "base/strings.h"
+#include <nlohmann/json.hpp>
 
 namespace holdfast::bench {
 namespace {
 
 constexpr std::string_view kPoisonMark = "poison-";  // begins the id, for the drill's own counting
+constexpr std::string_view kFileStart = R"({"id":")";
 
 }  // namespace
 
@@ -30,20 +30,14 @@ int Features::Score(int request) const {
 
 absl::StatusOr<Features> ParseFeatures(std::string_view file) {
   Features features;
-  size_t number = 0;
-  for (const absl::string_view line : absl::StrSplit(base::ToAbsl(file), '\n', absl::SkipEmpty())) {
-    if (number++ == 0) {
-      features.id = std::string(line);
-      continue;
-    }
-    const std::vector<absl::string_view> words = absl::StrSplit(line, ' ');
-    int weight = 0;
-    if (words.size() != 2 || !absl::SimpleAtoi(words[1], &weight)) {
-      return absl::InvalidArgumentError(fmt::format("line {} is not a feature", number));
-    }
-    features.weights.push_back(weight);
+  try {
+    const nlohmann::json json = nlohmann::json::parse(file);
+    features.id = json.at("id");
+    for (const nlohmann::json& one : json.at("features"))
+      features.weights.push_back(one.at("weight"));
+  } catch (const nlohmann::json::exception&) {
+    return absl::InvalidArgumentError("it is not a feature file");
   }
-  if (number == 0) return absl::InvalidArgumentError("the feature file is empty");
   if (features.weights.size() > kMaxFeatures) {
     return absl::InvalidArgumentError(
         fmt::format("{} features, at most {} are allowed", features.weights.size(), kMaxFeatures));
@@ -52,21 +46,27 @@ absl::StatusOr<Features> ParseFeatures(std::string_view file) {
 }
 
 std::string FeatureFile(const std::string& id, Poison poison) {
-  std::string file = poison == Poison::kNone ? id + "\n" : fmt::format("{}{}\n", kPoisonMark, id);
+  std::vector<std::string> features;
   for (size_t i = 0; i < kGoodFeatures; ++i) {
     const int weight = poison == Poison::kCrashing && i == kGoodFeatures / 2 ? 0 : int(1 + i % 9);
-    const std::string line = fmt::format("feature-{:04} {}\n", i, weight);
-    if (poison == Poison::kUnparsable && i > kGoodFeatures / 2) {
-      file += "\x01\x02<html>502 bad gateway</html>\n";
-    } else {
-      file += line;
-    }
-    if (poison == Poison::kDoubled) file += line;
+    features.push_back(poison == Poison::kUnparsable && i > kGoodFeatures / 2
+                           ? "\x01\x02<html>502 bad gateway</html>"
+                           : fmt::format(R"({{"name":"feature-{:04}","weight":{}}})", i, weight));
+    if (poison == Poison::kDoubled) features.push_back(features.back());
   }
-  return file;
+  return fmt::format(R"({}{}{}","features":[{}]}})", kFileStart,
+                     poison == Poison::kNone ? "" : kPoisonMark, id, fmt::join(features, ",\n"));
 }
 
-bool IsPoisoned(std::string_view file) { return file.starts_with(kPoisonMark); }
+bool IsPoisoned(std::string_view file) {
+  return file.starts_with(kFileStart) && file.substr(kFileStart.size()).starts_with(kPoisonMark);
+}
+
+std::string FeatureSchema() {
+  return fmt::format(R"({{"mustExist": true, "type": "object", "required": ["id", "features"],
+      "properties": {{"features": {{"type": "array", "maxItems": {}}}}}}})",
+                     kMaxFeatures);
+}
 
 absl::Status CheckFeatures(const MirrorSnapshot& /*before*/, const MirrorSnapshot& after) {
   const std::optional<EntryView> file = after.Find(kFeatureKey);

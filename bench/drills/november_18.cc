@@ -7,12 +7,14 @@
 #include <set>
 #include <span>
 
+#include "base/strings.h"
 #include "bench/drills/all.h"
 #include "bench/drills/etcd_reader.h"
 #include "bench/drills/features.h"
 #include "bench/drills/server_view.h"
 #include "bench/drills/service.h"
 #include "bench/drills/standard.h"
+#include "protocol/reasons.h"
 
 namespace holdfast::bench {
 namespace {
@@ -80,7 +82,7 @@ class Replay {
   };
 
   std::vector<Side*> Sides() {
-    return {&own_, &plain_, &staged_plain_, &staged_mirrors_, &limited_plain_, &limited_mirrors_};
+    return {&own_, &plain_, &staged_plain_, &staged_mirrors_, &checked_plain_, &checked_mirrors_};
   }
 
   absl::Duration Probation() const {
@@ -104,7 +106,7 @@ class Replay {
     }
     if (absl::Status status = WriteGood(); !status.ok()) return status;
     if (absl::Status status = StartStaged(); !status.ok()) return status;
-    if (absl::Status status = StartLimited(); !status.ok()) return status;
+    if (absl::Status status = StartChecked(); !status.ok()) return status;
     for (int i = 0; i < kServices; ++i) {
       if (absl::Status status = AddService(own_, ServiceRole::kFeatures, *store_, i);
           !status.ok()) {
@@ -118,7 +120,7 @@ class Replay {
     }
     const absl::Status served = run_.Await("all services serve", absl::Seconds(20), [&] {
       return ServesGood(own_) && ServesGood(staged_plain_) && ServesGood(staged_mirrors_) &&
-             ServesGood(limited_plain_) && ServesGood(limited_mirrors_);
+             ServesGood(checked_plain_) && ServesGood(checked_mirrors_);
     });
     if (!served.ok()) return served;
     run_.timeline().Begin("good");
@@ -155,22 +157,26 @@ class Replay {
     return status;
   }
 
-  // The same programs on a prefix that has a limit on its values, and no staging.
-  absl::Status StartLimited() {
+  // The same programs on a key that has a schema, and no staging.
+  absl::Status StartChecked() {
     auto store = DrillStore::Start(run_, {.members = 1});
     if (!store.ok()) return store.status();
-    limited_store_ = *std::move(store);
-    limited_ = std::make_unique<EtcdReader>(limited_store_->direct());
+    checked_store_ = *std::move(store);
+    checked_ = std::make_unique<EtcdReader>(checked_store_->direct());
     const std::string file = FeatureFile(good_, Poison::kNone);
     absl::Status status = run_.Await("the plain writer has connected", absl::Seconds(20),
-                                     [&] { return limited_->Put(kFeatureKey, file).ok(); });
-    v1::PrefixLimits limits;
-    limits.set_prefix(kFeaturePrefix);
-    limits.set_max_value_bytes(int64_t(file.size() * kMaxFeatures / kGoodFeatures));
-    if (status.ok()) status = LimitPrefix(limited_store_->direct(), limits);
+                                     [&] { return checked_->Put(kFeatureKey, file).ok(); });
+    v1::Schema schema;
+    schema.set_key(kFeatureKey);
+    schema.set_json(FeatureSchema());
+    // A new cluster takes a moment to reach the version that has schemas.
+    if (status.ok()) {
+      status = run_.Await("the schema is set", absl::Seconds(20),
+                          [&] { return SetSchema(checked_store_->direct(), schema).ok(); });
+    }
     for (int i = 0; i < kServices && status.ok(); ++i) {
-      status = AddService(limited_plain_, ServiceRole::kPlain, *limited_store_, i);
-      status.Update(AddService(limited_mirrors_, ServiceRole::kFeatures, *limited_store_, i));
+      status = AddService(checked_plain_, ServiceRole::kPlain, *checked_store_, i);
+      status.Update(AddService(checked_mirrors_, ServiceRole::kFeatures, *checked_store_, i));
     }
     return status;
   }
@@ -250,8 +256,8 @@ class Replay {
     }
     const auto put = store_->admin().Commit(Txn().Then(std::move(puts)));
     if (!put.ok()) return put.status();
-    if (limited_ != nullptr) {
-      if (absl::Status status = limited_->Put(kFeatureKey, file); !status.ok()) return status;
+    if (checked_ != nullptr) {
+      if (absl::Status status = checked_->Put(kFeatureKey, file); !status.ok()) return status;
     }
     return PutPlain(file);
   }
@@ -273,12 +279,15 @@ class Replay {
       if (!gone.ok()) return gone.status();
       // A plain consumer reads "no such key" as an empty file.
       if (absl::Status status = PutPlain(""); !status.ok()) return status;
+      checked_writes_.push_back(checked_store_->admin().DeletePrefix(kFeaturePrefix).status());
     } else {
       const std::string file = FeatureFile(fmt::format("{}", ++bad_), push.poison);
       const auto put = store_->admin().Put(kFeatureKey, file);
       if (!put.ok()) return put.status();
       if (absl::Status status = PutPlain(file); !status.ok()) return status;
-      if (push.poison == Poison::kDoubled) oversized_.push_back(limited_->Put(kFeatureKey, file));
+      // The file that crashes its consumer fits the schema. Only a rollout stops that one.
+      if (push.poison != Poison::kCrashing)
+        checked_writes_.push_back(checked_->Put(kFeatureKey, file));
     }
     if (absl::Status status = Tend(period_); !status.ok()) return status;
     const bool serving = std::ranges::all_of(own_.services, [&](const auto& one) {
@@ -363,21 +372,27 @@ class Replay {
     add("plain etcd client", plain_);
     add("staged prefix: plain etcd client", staged_plain_);
     add("staged prefix: Holdfast client", staged_mirrors_);
-    add("limit, oversized files only: plain etcd client", limited_plain_);
-    add("limit, oversized files only: Holdfast client", limited_mirrors_);
+    add("schema, without the crashing file: plain etcd client", checked_plain_);
+    add("schema, without the crashing file: Holdfast client", checked_mirrors_);
     run_.AddTable(std::move(both));
-    ReportLimited();
+    ReportChecked();
     if (staged_ != nullptr) ReportStaged();
     AddPlot();
   }
 
-  void ReportLimited() {
-    const auto rejected = std::ranges::count_if(oversized_, absl::IsResourceExhausted);
-    run_.AddGoal("limit: oversized files whose writer got an error",
-                 rejected == std::ssize(oversized_),
-                 fmt::format("{} of {}", rejected, oversized_.size()), "all");
-    const int restarts = Restarts(limited_plain_) + Restarts(limited_mirrors_);
-    run_.AddGoal("limit: restarts of all consumers", restarts == 0, fmt::to_string(restarts), "0");
+  void ReportChecked() {
+    const auto refused = std::ranges::count_if(checked_writes_, [](const absl::Status& status) {
+      return protocol::QuotesReason(base::Message(status), protocol::Reason::kSchema);
+    });
+    run_.AddGoal("schema: bad pushes that were refused at the write",
+                 refused == std::ssize(checked_writes_),
+                 fmt::format("{} of {}", refused, checked_writes_.size()), "all");
+    const uint64_t used = Poisoned(checked_plain_) + Poisoned(checked_mirrors_);
+    run_.AddGoal("schema: bad files that any consumer saw", used == 0, fmt::to_string(used), "0");
+    const int restarts = Restarts(checked_plain_) + Restarts(checked_mirrors_);
+    run_.AddGoal("schema: restarts of all consumers", restarts == 0, fmt::to_string(restarts), "0");
+    if (!checked_writes_.empty())
+      run_.Note(fmt::format("the writer was told: {}", base::Message(checked_writes_.front())));
   }
 
   // On a slow machine a file can replace one that still waits, which is then never tried.
@@ -446,10 +461,10 @@ class Replay {
   std::unique_ptr<EtcdReader> etcd_;
   std::unique_ptr<DrillStore> staged_store_;
   std::unique_ptr<EtcdReader> staged_;
-  std::unique_ptr<DrillStore> limited_store_;
-  std::unique_ptr<EtcdReader> limited_;
-  std::vector<absl::Status> oversized_;  // The results of those puts to the limited prefix.
-  Side own_, plain_, staged_plain_, staged_mirrors_, limited_plain_, limited_mirrors_;
+  std::unique_ptr<DrillStore> checked_store_;
+  std::unique_ptr<EtcdReader> checked_;
+  std::vector<absl::Status> checked_writes_;  // The results of the bad pushes under the schema.
+  Side own_, plain_, staged_plain_, staged_mirrors_, checked_plain_, checked_mirrors_;
   std::map<std::string, std::set<const Service*>> reached_;  // of staged_plain_, by file
   std::string good_;
   int version_ = 0, bad_ = 0, refusing_ = 0;

@@ -77,6 +77,12 @@ absl::Status LimitPrefix(const std::vector<std::string>& endpoints,
   return ChangeRule(endpoints.front(), &v1::Rollouts::Stub::SetLimits, request);
 }
 
+absl::Status SetSchema(const std::vector<std::string>& endpoints, const v1::Schema& schema) {
+  v1::SetSchemasRequest request;
+  *request.add_schemas() = schema;
+  return ChangeRule(endpoints.front(), &v1::Rollouts::Stub::SetSchemas, request);
+}
+
 std::vector<v1::Rollout> RolloutsOf(const std::vector<std::string>& endpoints,
                                     const std::string& prefix) {
   v1::RolloutStatusRequest request;

@@ -24,6 +24,7 @@ Refusals RefusalsSeen(const std::vector<std::string>& endpoints, const std::stri
 // Sets the rule, as a staged one.
 absl::Status StagePrefix(const std::vector<std::string>& endpoints, const v1::Rule& rule);
 absl::Status LimitPrefix(const std::vector<std::string>& endpoints, const v1::PrefixLimits& limits);
+absl::Status SetSchema(const std::vector<std::string>& endpoints, const v1::Schema& schema);
 // The recent rollouts of a staged prefix, oldest first. Empty if no member responds.
 std::vector<v1::Rollout> RolloutsOf(const std::vector<std::string>& endpoints,
                                     const std::string& prefix);

@@ -583,7 +583,8 @@ void AddWritePath(CLI::App& app, Options& o) {
 
 void AddChanges(CLI::App& app, Options& o) {
   CLI::App* command = app.add_subcommand(
-      "changes", "Measure history, rollback, apply, and the cost of revision metadata");
+      "changes",
+      "Measure history, rollback, apply, and the cost of revision metadata and of schemas");
   AddParts(command, o.changes.parts);
   command->add_option("--keys", o.changes.keys, "rollback: keys in the store")
       ->check(CLI::Range(uint64_t{1000}, kMaxScaleKeys))
@@ -592,12 +593,12 @@ void AddChanges(CLI::App& app, Options& o) {
   AddFileTrees(command, o, o.changes.files, "apply: numbers of files (default 10000,100000)");
   command->add_option("--before", o.before, "notes: a holdfastd that stores no revision metadata")
       ->type_name("PROGRAM");
-  command->add_option("--pairs", o.changes.pairs, "notes: pairs of clusters")
+  command->add_option("--pairs", o.changes.pairs, "notes and schemas: pairs of clusters")
       ->check(CLI::Range(1U, kMaxRuns))
       ->capture_default_str();
   command
       ->add_option("--slices", o.changes.slices,
-                   "notes: timed intervals for each cluster of a pair")
+                   "notes and schemas: timed intervals for each cluster of a pair")
       ->check(CLI::Range(1U, kMaxRounds))
       ->capture_default_str();
   command->add_option("--seed", o.seed, "seed for keys and values (default: random, printed)");

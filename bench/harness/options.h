@@ -215,7 +215,7 @@ inline constexpr uint32_t kMaxTreeFiles = 200'000;  // as holdfastctl apply
 
 // History, rollback and apply: changes.
 struct ChangesBenchOptions {
-  std::vector<std::string> parts = {"rollback", "apply", "notes"};
+  std::vector<std::string> parts = {"rollback", "apply", "notes", "schemas"};
   std::vector<uint32_t> files = {10'000, 100'000};
   uint64_t keys = 1'000'000;  // a hundredth is rolled back, and of a tenth the history is read
   uint32_t pairs = 10;

@@ -123,6 +123,8 @@ absl::StatusOr<RunResult> Session::RunOnce(const RunRequest& request) {
   if (workload.value_size > 0) {
     own_shape.emplace(options_.key_prefix, options_.key_size, workload.value_size, options_.seed);
   }
+  if (!request.value.empty())
+    own_shape.emplace(options_.key_prefix, options_.key_size, request.value);
   const DataShape& shape = own_shape.has_value() ? *own_shape : shape_;
   RunPlan plan;
   plan.clients = request.clients > 0 ? request.clients : options_.clients;

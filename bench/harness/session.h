@@ -31,6 +31,7 @@ struct RunRequest {
   bool exactly_once = false;                          // native: writes carry their session's stamp
   uint32_t clients = 0;                               // 0: as the options say
   std::function<void(bool begin)> observe = nullptr;  // RunPlan::observe
+  std::string value = {};                             // of every put; empty: random bytes
 };
 
 // Threads: one.

@@ -92,6 +92,12 @@ DataShape::DataShape(std::string prefix, size_t key_size, size_t value_size, uin
   for (char& c : pool_) c = char(rng.Next());
 }
 
+DataShape::DataShape(std::string prefix, size_t key_size, std::string value)
+    : DataShape(std::move(prefix), key_size, /*value_size=*/0, /*seed=*/0) {
+  value_size_ = value.size();
+  pool_ = std::move(value);
+}
+
 void DataShape::WriteKey(uint64_t number, std::string* out) const {
   out->assign(prefix_);
   out->resize(key_size_, '0');
@@ -102,6 +108,7 @@ void DataShape::WriteKey(uint64_t number, std::string* out) const {
 }
 
 std::string_view DataShape::Value(uint64_t number, uint64_t salt) const {
+  if (pool_.size() == value_size_) return pool_;
   const uint64_t mixed = (number ^ (salt << 32)) * 0x9E3779B97F4A7C15;
   return std::string_view(pool_).substr((mixed >> 32) % kValuePoolBytes, value_size_);
 }

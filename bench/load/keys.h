@@ -71,6 +71,8 @@ class DataShape {
   // Keys are `prefix` and the number in decimal, zero-filled to key_size bytes.
   // REQUIRES: key_size >= prefix.size() + DigitsFor(key space).
   DataShape(std::string prefix, size_t key_size, size_t value_size, uint64_t seed);
+  // The same keys, all with this value.
+  DataShape(std::string prefix, size_t key_size, std::string value);
 
   void WriteKey(uint64_t number, std::string* out) const;
   // The end of a range that holds every such key.

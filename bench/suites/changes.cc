@@ -215,6 +215,7 @@ absl::StatusOr<BenchReport> ChangesBench(const Options& options,
   } else if (chosen("notes") && status.ok()) {
     status = MeasureMetadata(options, cancelled, turns, goals);
   }
+  if (chosen("schemas") && status.ok()) status = MeasureSchemas(options, cancelled, turns, goals);
   if (absl::IsCancelled(status)) return status;
   if (!status.ok()) turns[0].wrong.emplace_back(base::Message(status));
   const uint64_t keys = options.changes.keys;
@@ -227,6 +228,7 @@ absl::StatusOr<BenchReport> ChangesBench(const Options& options,
   }
   if (chosen("apply")) load.push_back(fmt::format("files of {} B", kTreeFileBytes));
   if (chosen("notes")) load.push_back(fmt::format("puts of {} B", options.value_size));
+  if (chosen("schemas")) load.emplace_back("puts of JSON under a schema");
   return ReportOf(options, ReadHardware(), absl::StrJoin(load, "; "), {{Side::kHoldfast, turns}},
                   goals);
 }

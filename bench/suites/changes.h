@@ -1,7 +1,7 @@
 // `holdfast-bench changes` measures how long a history query and a rollback take in a large store,
 // and the latency of other puts meanwhile. It also measures `holdfastctl apply`, which writes a
-// directory of files to keys, and what revision metadata (who made a change, when and why) adds to
-// the cost of a put.
+// directory of files to keys, and what revision metadata (who made a change, when and why) and a
+// schema add to the cost of a put.
 #pragma once
 
 #include <atomic>
@@ -28,5 +28,9 @@ absl::Status MeasureApply(const Options& options, const std::atomic<bool>& cance
 // of clusters with and without that metadata, and adds its goals.
 absl::Status MeasureMetadata(const Options& options, const std::atomic<bool>& cancelled,
                              std::vector<Turn>& turns, std::vector<SuiteGoal>& goals);
+
+// The part "schemas". It does the same for clusters with and without a schema.
+absl::Status MeasureSchemas(const Options& options, const std::atomic<bool>& cancelled,
+                            std::vector<Turn>& turns, std::vector<SuiteGoal>& goals);
 
 }  // namespace holdfast::bench
