@@ -146,7 +146,7 @@ void OverviewService::JoinLimitedRound(const Caller& caller, bool diagnose,
 
 absl::Status OverviewService::CollectWriteStatus(const Caller& caller, const v1::WriteQuery& query,
                                                  v1::WriteStatus* result) {
-  if (query.ranges_size() > kWriteRangesMax || query.revision() > INT64_MAX)
+  if (query.ranges_size() > kWriteRangesMax || query.revision() >= INT64_MAX)
     return absl::InvalidArgumentError("holdfast: too many ranges, or the revision is too large");
   const CallerPermissions permissions = member_.admission->RightsOf(caller, *member_.machine);
   for (const v1::WriteQuery::Range& range : query.ranges()) {
@@ -167,11 +167,19 @@ absl::Status OverviewService::CollectWriteStatus(const Caller& caller, const v1:
         AddLocalLiveKeys(member_, *options_.client_table, query, &all);
       });
   if (!replies.ok()) return replies.status();
-  for (const auto& [id, reply] : *replies) {
-    if (reply.ok() && reply->has_served() && all.MergeFromString(reply->served())) continue;
+  const auto name_of = [this](NodeId id) {
     const std::optional<MemberAttributes> member = member_.machine->member(id.value);
-    all.add_unknown(fmt::format("{}: it did not respond",
-                                member ? member->name : fmt::format("{:x}", id.value)));
+    return member ? member->name : fmt::format("{:x}", id.value);
+  };
+  all.mutable_members(0)->set_name(name_of(member_.ids.self));
+  for (const auto& [id, reply] : *replies) {
+    v1::WriteStatus part;
+    if (!reply.ok() || !reply->has_served() || !part.ParseFromString(reply->served())) {
+      all.add_unknown(name_of(id) + ": it did not respond");
+      continue;
+    }
+    (part.members().empty() ? part.add_members() : part.mutable_members(0))->set_name(name_of(id));
+    all.MergeFrom(part);
   }
   MergeLiveKeys(permissions, &all);
   *result = MergeWriteStatus(member_, permissions, query, std::move(all));
@@ -286,7 +294,11 @@ void OverviewService::HandlePeerQuery(const PeerCallRef& call,
     if (!request.has_write() || !query.ParseFromString(request.write()))
       return kAskOverview.Respond(call, LocalStatus(request.with_clients()));
     v1::WriteStatus served = LocalWriteStatus(member_, *options_.client_table, query);
-    if (request.with_live_keys()) AddLocalLiveKeys(member_, *options_.client_table, query, &served);
+    if (request.with_live_keys()) {
+      AddLocalLiveKeys(member_, *options_.client_table, query, &served);
+    } else {  // The asking member would pass keys on to a caller who may not read them.
+      for (v1::WriteStatus::Group& group : *served.mutable_groups()) group.clear_key();
+    }
     raft::v1::GlanceReply reply;
     reply.set_served(served.SerializeAsString());
     kAskOverview.Respond(call, reply);

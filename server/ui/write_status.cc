@@ -2,11 +2,15 @@
 
 #include <algorithm>
 #include <map>
+#include <memory>
 #include <string>
+#include <string_view>
 #include <tuple>
 #include <utility>
 
 #include "absl/container/flat_hash_map.h"
+#include "absl/functional/function_ref.h"
+#include "base/strings.h"
 #include "server/apply/state_machine.h"
 #include "server/request/rule_approvals.h"
 #include "server/ui/client_census.h"
@@ -15,13 +19,16 @@ namespace holdfast::server {
 namespace {
 
 using MirrorGroup = v1::WriteStatus::Group;
-using MirrorGroups = std::map<std::tuple<int, std::string, std::string, bool, bool>, MirrorGroup>;
+using MirrorGroups =
+    std::map<std::tuple<int, std::string, std::string, bool, bool, bool, std::string>, MirrorGroup>;
 
 // As in the client's Policy. They only decide whether mirrors are asked, and never the answer.
 constexpr double kGuardedKeysMin = 10;
 constexpr double kGuardedBytesMin = 4096;
 // Beyond this, asking the mirrors is cheaper than measuring their prefixes.
 constexpr int kMeasuredRecordsMax = 20'000;
+// One query reads at most this many events of the history. What they do not show stays unknown.
+constexpr int kTracedEventsMax = 200'000;
 
 bool WritesUnder(const v1::WriteQuery& query, const std::string& prefix) {
   return std::ranges::any_of(query.ranges(), [&](const auto& range) {
@@ -30,6 +37,109 @@ bool WritesUnder(const v1::WriteQuery& query, const std::string& prefix) {
             (range.range_end() == storage::KeySpan::kZero || range.range_end() > prefix));
   });
 }
+
+// Finds in the history which prefixes a write has changed, and whether it is the reason for a hold.
+class WriteTrace {
+ public:
+  struct HoldCause {
+    bool is_write = false;
+    std::string key = {};  // Empty unless the mirror names one.
+  };
+
+  // `query` must outlive this object.
+  WriteTrace(const MemberContext& member, const v1::WriteQuery& query)
+      : query_(query), store_(member.machine->store()) {}
+
+  // Returns false only if the write is known to have changed no key under `prefix`.
+  bool Touches(const std::string& prefix) {
+    if (!WritesUnder(query_, prefix)) return false;
+    if (query_.first_revision() == 0) return true;
+    const auto [known, is_new] = touches_.try_emplace(prefix, false);
+    bool& touches = known->second;
+    const auto look = [&](std::string_view key, uint64_t revision) {
+      touches = Includes(key, revision);
+      return !touches;
+    };
+    if (is_new && !VisitChanges(prefix, query_.first_revision() - 1, look)) touches = true;
+    return touches;
+  }
+
+  // REQUIRES: `mirror` rejects a revision, and does not serve the write.
+  HoldCause CauseOf(const v1::PrefixReport& mirror) {
+    // These holds say nothing about any key.
+    if (mirror.hold() == "replaced_store" || mirror.hold() == "slow_validator") return {};
+    const auto [known, is_new] = causes_.try_emplace(
+        {mirror.prefix(), mirror.revision(), mirror.refused_revision(), mirror.refused_why()});
+    if (is_new) known->second = FindCause(mirror);
+    return known->second;
+  }
+
+ private:
+  // The suspects are the keys that the mirror names. If it names none, they are all keys that have
+  // changed since the revision that it serves. The write is the cause if it has every suspect.
+  HoldCause FindCause(const v1::PrefixReport& mirror) {
+    // A report has no field for the key. Every release puts it before the error of its parser.
+    const auto is_named = [&mirror](std::string_view key) {
+      return mirror.hold() == "validator" &&
+             mirror.refused_why().starts_with(base::Printable(key) + ": ");
+    };
+    std::map<std::string, bool> named;  // A long key is cut in the report, so several may match.
+    bool has_own = false;
+    bool has_others = false;
+    bool is_outdated = false;
+    const auto look = [&](std::string_view key, uint64_t revision) {
+      is_outdated = revision > mirror.refused_revision();
+      const bool is_own = Includes(key, revision);
+      (is_own ? has_own : has_others) = true;
+      if (named.size() < 2 && is_named(key)) named.try_emplace(std::string(key), is_own);
+      return !is_outdated;
+    };
+    const bool is_complete = VisitChanges(mirror.prefix(), mirror.revision(), look);
+    if (is_outdated) return {};
+    if (named.size() == 1) return {named.begin()->second, named.begin()->first};
+    if (!is_complete) return {};
+    // A process that has started with a stand-in for an invalid value rejects an unchanged key.
+    for (const v1::PrefixReport::LiveKey& live : mirror.live_keys()) {
+      if (named.empty() && is_named(live.key())) return {Includes(live.key(), 0), live.key()};
+    }
+    return {.is_write = has_own && !has_others};
+  }
+
+  // Returns whether `key`, which has changed at `revision`, is one of the write's keys.
+  bool Includes(std::string_view key, uint64_t revision) const {
+    return std::ranges::any_of(query_.ranges(), [&](const v1::WriteQuery::Range& range) {
+      if (range.range_end().empty()) return key == range.key();
+      return revision >= query_.first_revision() && key >= range.key() &&
+             (range.range_end() == storage::KeySpan::kZero || key < range.range_end());
+    });
+  }
+
+  // Visits the changes under `prefix` after the revision `since` and up to the write, newest first,
+  // until `visit` returns false. Returns false if it could not read that far.
+  bool VisitChanges(const std::string& prefix, uint64_t since,
+                    absl::FunctionRef<bool(std::string_view key, uint64_t revision)> visit) {
+    const auto view = store_->NewView();
+    if (std::cmp_less(view->applied().revision, query_.revision())) return false;
+    bool has_ended = false;
+    const absl::Status status = view->ScanHistoryBack(
+        static_cast<int64_t>(query_.revision()) + 1, [](std::string_view) { return false; },
+        [&](const storage::EventView& event) {
+          const auto revision = static_cast<uint64_t>(event.revision);
+          has_ended = revision <= since ||
+                      (event.kv.key.starts_with(prefix) && !visit(event.kv.key, revision));
+          return !has_ended && --budget_ > 0;
+        });
+    if (!status.ok()) return false;
+    return has_ended ||
+           (budget_ > 0 && std::cmp_less_equal(view->applied().compact_revision, since));
+  }
+
+  const v1::WriteQuery& query_;
+  const std::shared_ptr<storage::MvccStore> store_;
+  int budget_ = kTracedEventsMax;
+  std::map<std::string, bool> touches_;
+  std::map<std::tuple<std::string, uint64_t, uint64_t, std::string>, HoldCause> causes_;
+};
 
 v1::WriteStatus::State StateOfWrite(const v1::PrefixReport& mirror, uint64_t revision) {
   const uint64_t held = mirror.refused_revision();
@@ -62,8 +172,10 @@ MirrorGroup GroupOfOne(const v1::PrefixReport& mirror, const v1::WriteQuery& que
 }
 
 MirrorGroup& JoinGroup(const MirrorGroup& one, MirrorGroups& groups) {
-  const auto [it, is_new] = groups.try_emplace(
-      {one.state(), one.prefix(), one.hold(), one.awaits_accept(), one.guarded()}, one);
+  const auto [it, is_new] =
+      groups.try_emplace({one.state(), one.prefix(), one.hold(), one.awaits_accept(), one.guarded(),
+                          one.is_due_to_write(), one.key()},
+                         one);
   MirrorGroup& group = it->second;
   if (is_new) return group;
   group.set_count(group.count() + one.count());
@@ -115,19 +227,32 @@ std::string DescribeClient(const v1::ReportRequest& client, const std::string& p
 
 v1::WriteStatus LocalWriteStatus(const MemberContext& member, ClientTable& clients,
                                  const v1::WriteQuery& query) {
-  const auto matches = [&query](const std::string& prefix) { return WritesUnder(query, prefix); };
-  const auto applied = static_cast<uint64_t>(member.machine->applied_state().revision);
+  WriteTrace trace(member, query);
+  const storage::AppliedState applied = member.machine->applied_state();
+  const absl::Duration now = member.runtime->Now();
   auto unreported = clients.watches().Select(
-      matches, query.prompt() ? std::min(query.revision(), applied) : 0, member.runtime->Now());
+      [&query](const std::string& prefix) { return WritesUnder(query, prefix); }, 0, now);
+  // Select holds a lock that bookmarks need, so the history is read between its two calls.
+  std::erase_if(unreported, [&trace](const auto& one) { return !trace.Touches(one.first); });
+  if (query.prompt()) {
+    clients.watches().Select([&](const std::string& prefix) { return unreported.contains(prefix); },
+                             std::min(query.revision(), static_cast<uint64_t>(applied.revision)),
+                             now);
+  }
   MirrorGroups groups;
   clients.VisitConnected([&](const v1::ReportRequest& client, const v1::PrefixReport& mirror,
                              const std::string& peer, absl::Duration ago) {
-    if (!matches(mirror.prefix())) return;
+    if (!trace.Touches(mirror.prefix())) return;
     --unreported[mirror.prefix()][peer];
     MirrorGroup one = GroupOfOne(mirror, query);
     // The response to this report has approved the write, so the verdict is still to come.
     if (one.state() == v1::WriteStatus::HELD && !ApprovalsByRules(*member.machine, mirror).empty())
       one.set_is_approved(true);
+    if (one.state() == v1::WriteStatus::HELD || one.state() == v1::WriteStatus::HELD_BEFORE) {
+      const WriteTrace::HoldCause cause = trace.CauseOf(mirror);
+      one.set_is_due_to_write(cause.is_write);
+      one.set_key(cause.key);
+    }
     MirrorGroup& group = JoinGroup(one, groups);
     if (group.example().empty()) group.set_example(DescribeClient(client, peer));
     group.add_ids(Fnv1a(client.client_id() + mirror.prefix()));
@@ -141,6 +266,7 @@ v1::WriteStatus LocalWriteStatus(const MemberContext& member, ClientTable& clien
     if (group.count() > 0) JoinGroup(group, groups);
   }
   v1::WriteStatus status;
+  status.add_members()->set_applied_index(applied.index.value);
   for (auto& [key, group] : groups) *status.add_groups() = std::move(group);
   return status;
 }
@@ -173,6 +299,8 @@ v1::WriteStatus MergeWriteStatus(const MemberContext& member, const CallerPermis
     // A command with a truncated prefix would accept the changes of other keys too.
     if (!readable || group.prefix().size() >= ClientTable::kPrefixBytesMax) group.clear_prefix();
     if (!readable) group.clear_why();
+    if (!caller.CheckKeys(AccessMode::kRead, storage::KeySpan::Of(group.key(), "")).ok())
+      group.clear_key();
     if (!caller.CheckRoot().ok()) group.clear_example();
     group.clear_deletes();
     group.clear_growth();
