@@ -90,7 +90,7 @@ class MethodAuthorizer final : public CallInterceptor {
       host_.access->RecordCheck("user", context->certificate_name(), context->peer(),
                                 is_known ? "" : "it is not logged in as an existing user");
     }
-    if (host_.audit == nullptr) return;
+    if (host_.audit == nullptr && ReasonOfCall(permission_, *context, request).empty()) return;
     std::shared_ptr<AuditHook> audit_hook =
         AuditCall(host_, permission_, *context, caller, request, verdict.ok());
     verdict.ok() ? context->set_audit_hook(std::move(audit_hook)) : audit_hook->OnEnd(verdict);

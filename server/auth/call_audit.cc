@@ -7,9 +7,12 @@
 #include <utility>
 #include <vector>
 
+#include "base/log.h"
 #include "base/strings.h"
+#include "base/user_text.h"
 #include "server/auth/audit_log.h"
 #include "server/auth/identities.h"
+#include "server/request/write_metadata.h"
 #include "wire/etcd/etcd_errors.h"
 #include "wire/socket.h"
 
@@ -119,6 +122,15 @@ const char* OutcomeName(const absl::Status& status, bool may_have_effect) {
   return certain || !may_have_effect ? "refused" : "unknown";
 }
 
+void LogCallWithReason(const AuditFields& fields) {
+  std::string line;
+  for (const auto& [name, value] : fields) {
+    if (!value.empty())
+      line += fmt::format(" {}=\"{}\"", name, base::EscapeForMessage(value, kWhyBytesMax));
+  }
+  LOG_INFO("an administrator gave a reason:{}", line);
+}
+
 class CallAudit final : public AuditHook {
  public:
   CallAudit(const AuthHost& host, const RpcPermission& method, const CallContext& context,
@@ -143,6 +155,7 @@ class CallAudit final : public AuditHook {
   Caller caller_;
   const bool is_login_;
   const bool is_admin_call_;
+  const std::string reason_;
   // The request, if its fields are not extracted yet. Most calls get no line, so this is deferred.
   const Message* deferred_request_ = nullptr;
   AuditFields fields_;
@@ -155,7 +168,8 @@ CallAudit::CallAudit(const AuthHost& host, const RpcPermission& method, const Ca
       path_(method.path),
       caller_(caller),
       is_login_(path_.ends_with("/Authenticate")),
-      is_admin_call_(admitted && method.IsAdminCall(request)) {
+      is_admin_call_(admitted && method.IsAdminCall(request)),
+      reason_(admitted ? ReasonOfCall(method, context, request) : "") {
   const std::shared_ptr<const AuthTables> tables = host.machine->auth();
   const UserRecord* const user = tables->FindUser(caller.user_id);
   fields_ = {{"address", context.peer()},
@@ -191,7 +205,10 @@ void CallAudit::Write(const Message* request, const absl::Status& status) const 
                         {"outcome", OutcomeName(status, is_admin_call_)}};
   fields.insert(fields.end(), fields_.begin(), fields_.end());
   if (request != nullptr) AddRequestFields(*request, &fields);
+  fields.emplace_back("why", reason_);
   fields.emplace_back("error", base::Message(status));
+  if (!reason_.empty()) LogCallWithReason(fields);
+  if (host_.audit == nullptr) return;
   Priority priority =
       caller_.user_id != 0 ? Priority::kUserDenial : Priority::kUnauthenticatedDenial;
   if (status.ok() || is_admin_call_)
@@ -200,6 +217,11 @@ void CallAudit::Write(const Message* request, const absl::Status& status) const 
 }
 
 }  // namespace
+
+std::string ReasonOfCall(const RpcPermission& method, const CallContext& context,
+                         const Message* request) {
+  return method.IsAdminCall(request) ? WhyOf(context).value_or("") : "";
+}
 
 std::shared_ptr<AuditHook> AuditCall(const AuthHost& host, const RpcPermission& method,
                                      const CallContext& context, const Caller& caller,
