@@ -32,7 +32,8 @@ constexpr char kFooter[] =
     "  4  outcome unknown: the write or change was sent and may have taken effect, or a rollback "
     "is partly done\n"
     "  5  rejected by the server, or another error\n"
-    "  6  --wait-served: the write succeeded, but not all mirrors are known to serve it";
+    "  6  the write succeeded, but mirrors reject the change of an apply, or --wait-served could "
+    "not confirm it";
 
 // The allowed range of `auth limit --max-age`, which limits the age of permissions.
 constexpr absl::Duration kPermissionAgeMin = absl::Seconds(1);
@@ -774,6 +775,7 @@ void DeclareCommandLine(CLI::App& app, CommandLine& line) {
                line.certs);
   AddClusterCommands(app, line.cluster);
   DeclareService(app, line.service);
+  DeclareRevocationOptions(app, line.common);
   AddSnapshotCommands(app, line);
   AddBackupCommands(app, line);
   AddCacheCommands(app, line);

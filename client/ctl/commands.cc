@@ -136,8 +136,10 @@ ExitCode AfterWrite(const Common& common, const std::vector<Op>& writes, const W
   // write.
   Common unapproved = common;
   unapproved.staging.accept = false;
-  return result.rollout != 0 ? TellOfUncommitted(common, io)
-                             : TellOfMirrors(unapproved, writes, revision, deleted, io);
+  return result.rollout != 0
+             ? TellOfUncommitted(common, io)
+             : TellOfMirrors(unapproved, {.ops = writes, .revision = revision, .deleted = deleted},
+                             io);
 }
 
 void TellOfProposal(const Common& common, uint64_t rollout, Io io) {

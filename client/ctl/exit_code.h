@@ -15,7 +15,7 @@ enum ExitCode {
   kUnavailable = 3,     // no quorum, nobody reachable, too old for the bound; a write had no effect
   kMaybeCommitted = 4,  // a write was sent and its outcome is unknown
   kRefused = 5,         // the server said no, or anything else
-  kNotServed = 6,       // --wait-served: the write succeeded, but some mirrors may not serve it
+  kNotServed = 6,       // the write succeeded, but mirrors reject it, or may not serve it
 };
 
 // Of a call that failed.

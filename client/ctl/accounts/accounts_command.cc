@@ -12,8 +12,10 @@
 #include "client/accounts/names.h"
 #include "client/ctl/accounts/accounts_handler.h"
 #include "client/ctl/changes/changes_remote.h"
+#include "client/ctl/clients/served.h"
 #include "client/ctl/json_fields.h"
 #include "client/ctl/passwords.h"
+#include "client/ctl/revoking_commands.h"
 #include "client/disk/last_good.h"
 #include "client/engine.h"
 #include "holdfast/rollouts.grpc.pb.h"
@@ -129,7 +131,8 @@ ExitCode RunAccounts(const std::string& command, const Common& common, AccountsA
   }
   const absl::Time now = internal::Surroundings::OfThisMachine().wall().now;
   for (int run = 1;; ++run) {
-    accounts_handler::AccountsHandler handler{**client, args, io, read, absl::ToUnixSeconds(now)};
+    accounts_handler::AccountsHandler handler{**client,  args, io, read, absl::ToUnixSeconds(now),
+                                              common.why};
     const accounts_handler::AccountsResult report = subcommand.run(handler);
     if (handler.conflicted && run < accounts_handler::kConflictAttemptsMax) continue;
     if (handler.stale)
@@ -141,7 +144,9 @@ ExitCode RunAccounts(const std::string& command, const Common& common, AccountsA
     io.out << (common.json ? JsonLine(report->json) : report->text) << std::flush;
     if (subcommand.effect == accounts_handler::AccountsEffect::kCreates)
       accounts_handler::GuardAccounts(command, common, args, io);
-    return report->code;
+    if (!IsRevokingCommand("accounts " + command)) return report->code;
+    return AwaitVerdicts(common, handler.written, OnRejection::kWarn,
+                         ValuesOfOutput(/*show_secrets=*/false, io), io);
   }
 }
 

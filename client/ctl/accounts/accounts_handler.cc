@@ -59,9 +59,16 @@ absl::Status AccountsHandler::Commit(const Txn& txn, bool accept) {
   }
   // The write is a push, which skips any staged rollout, so that revocations take effect at once
   // (Rollout S12). Under a prefix that is not staged, it is an ordinary write.
-  const auto result = client.Commit(
-      txn, {.deadline = read.deadline(), .push = protocol::kAccountPushReason, .accept = accept});
-  if (!result.ok() || result->succeeded) return result.status();
+  const auto result = client.Commit(txn, {.deadline = read.deadline(),
+                                          .why = why,
+                                          .push = protocol::kAccountPushReason,
+                                          .accept = accept});
+  if (!result.ok()) return result.status();
+  if (result->succeeded) {
+    written.ops.append_range(txn.then_ops());
+    written.revision = result->token.revision;
+    return absl::OkStatus();
+  }
   conflicted = true;
   return absl::AbortedError("other clients keep changing these records: try again");
 }

@@ -10,6 +10,7 @@
 
 #include "absl/functional/function_ref.h"
 #include "client/ctl/accounts/accounts_command.h"
+#include "client/ctl/clients/served.h"
 
 namespace holdfast::ctl::accounts_handler {
 
@@ -32,7 +33,9 @@ struct AccountsHandler {
   Io io;
   // The consistency of every read, and the deadline of every read and write.
   ReadOptions read;
-  int64_t now = 0;  // In Unix seconds.
+  int64_t now = 0;           // In Unix seconds.
+  std::string why = {};      // The reason that the history records for every write.
+  StoredWrite written = {};  // What has been committed so far.
   // Set if another client wrote between a read and the write that depended on it. The subcommand is
   // then run again.
   bool conflicted = false;

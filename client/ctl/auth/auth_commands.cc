@@ -14,11 +14,13 @@
 #include "base/prefix_end.h"
 #include "base/strings.h"
 #include "base/user_text.h"
+#include "client/ctl/clients/served.h"
 #include "client/ctl/json_fields.h"
 #include "client/ctl/output.h"
 #include "client/ctl/passwords.h"
 #include "client/ctl/remote/admin.h"
 #include "client/ctl/remote/remote.h"
+#include "client/ctl/revoking_commands.h"
 #include "etcd/auth.grpc.pb.h"
 #include "holdfast/access.grpc.pb.h"
 #include "protocol/etcd_texts.h"
@@ -82,8 +84,12 @@ std::string LimitText(uint64_t ms) {
 // method succeeds.
 class AuthCommand {
  public:
-  AuthCommand(const Common& common, const AuthArgs& args, Remote* remote, Io io)
-      : common_(common), args_(args), remote_(*remote), io_(io), consistency_(args.consistency) {}
+  AuthCommand(Common common, const AuthArgs& args, Remote* remote, Io io)
+      : common_(std::move(common)),
+        args_(args),
+        remote_(*remote),
+        io_(io),
+        consistency_(args.consistency) {}
 
   ExitCode Run(const std::string& command);
 
@@ -149,7 +155,7 @@ class AuthCommand {
   absl::Status ReadWithConsistency(const ChannelCall& call);
   ExitCode ReportFailure(const absl::Status& status);
 
-  const Common& common_;
+  Common common_;
   const AuthArgs& args_;
   Remote& remote_;
   const Io io_;
@@ -227,7 +233,11 @@ absl::Status AuthCommand::UserPasswd() {
   pb::AuthUserChangePasswordRequest request;
   request.set_name(args_.user);
   if (absl::Status status = SetPassword(&request, args_.password); !status.ok()) return status;
-  return CallWrite(&AuthStub::UserChangePassword, request, "Password updated");
+  absl::Status status = CallWrite(&AuthStub::UserChangePassword, request, "Password updated");
+  // The caller's old password cannot ask which members have the new one.
+  if (common_.credentials.user() == args_.user && !request.password().empty())
+    common_.credentials = Credentials::Password(args_.user, request.password());
+  return status;
 }
 
 absl::Status AuthCommand::UserDelete() {
@@ -524,7 +534,7 @@ ExitCode AuthCommand::Run(const std::string& command) {
   io_.out << (common_.json ? json_.dump(-1, ' ', false, json::error_handler_t::replace) + "\n"
                            : text_)
           << std::flush;
-  return kOk;
+  return IsRevokingCommand(command) ? AwaitMembers(common_, io_) : kOk;
 }
 
 }  // namespace

@@ -17,6 +17,7 @@
 #include "base/user_text.h"
 #include "client/ctl/certs/certs_command.h"
 #include "client/ctl/certs/service_command.h"
+#include "client/ctl/clients/served.h"
 #include "client/ctl/remote/admin.h"
 #include "holdfast/access.grpc.pb.h"
 
@@ -188,7 +189,8 @@ absl::StatusOr<size_t> ChangeListsAndCluster(ClusterDirectory& directory, const 
   return ids->size();
 }
 
-absl::StatusOr<size_t> RevokeInDirectory(Common common, const RevokeArgs& args, bool takes_back,
+// `common` gets the directory's login.
+absl::StatusOr<size_t> RevokeInDirectory(Common& common, const RevokeArgs& args, bool takes_back,
                                          Io io) {
   const std::string& dir = args.paths.front();
   auto directory = OpenClusterDirectory({.dir = dir});
@@ -261,8 +263,9 @@ absl::Status RevokeAllOf(const std::string& owner, ClusterDirectory& directory, 
 ExitCode RunRevoke(const Common& common, const RevokeArgs& args, bool takes_back, Io io) {
   const std::string& first = args.paths.front();
   const bool has_directory = !IsCertificateFile(first);
+  Common caller = common;
   const absl::StatusOr<size_t> count = has_directory
-                                           ? RevokeInDirectory(common, args, takes_back, io)
+                                           ? RevokeInDirectory(caller, args, takes_back, io)
                                            : RevokeFiles(common, args, takes_back);
   if (!count.ok()) {
     const ExitCode code = Complain(count.status(), io.err);
@@ -280,7 +283,8 @@ ExitCode RunRevoke(const Common& common, const RevokeArgs& args, bool takes_back
     io.out << fmt::format("The cluster {} {} certificate{}\n", takes_back ? "accepts" : "rejects",
                           *count, *count == 1 ? "" : "s");
   }
-  return kOk;
+  io.out << std::flush;
+  return takes_back || args.is_offline ? kOk : AwaitMembers(caller, io);
 }
 
 }  // namespace holdfast::ctl

@@ -17,6 +17,7 @@
 #include "client/config/endpoint.h"
 #include "client/config/service_dir.h"
 #include "client/ctl/certs/cluster_directory.h"
+#include "client/ctl/clients/served.h"
 #include "client/ctl/remote/admin.h"
 #include "etcd/auth.grpc.pb.h"
 #include "holdfast/account_records.h"
@@ -276,7 +277,8 @@ void WarnOfPrefixesWithoutSiteAgent(const ClusterDirectory& directory, const std
 }
 
 // The certificates go first, because they can be revoked without a quorum. The directory goes last.
-absl::Status Withdraw(Common root, const ServiceArgs& args, Io io) {
+// `root` gets the directory's login.
+absl::Status Withdraw(Common& root, const ServiceArgs& args, Io io) {
   if (args.name == "root") return absl::InvalidArgumentError("root cannot be removed");
   if (absl::Status status = CheckCertifiedName(args.name); !status.ok()) return status;
   auto directory = OpenClusterDirectory(args.certs);
@@ -430,14 +432,16 @@ ExitCode AddService(const Common& common, const ServiceArgs& args, Io io) {
 }
 
 ExitCode RemoveService(const Common& common, const ServiceArgs& args, Io io) {
-  if (const absl::Status status = Withdraw(common, args, io); !status.ok()) {
+  Common root = common;
+  if (const absl::Status status = Withdraw(root, args, io); !status.ok()) {
     const ExitCode code = Complain(status, io.err);
     return absl::IsAborted(status) ? kMaybeCommitted : code;
   }
   io.out << (common.json ? nlohmann::json{{"removed", args.name}}.dump()
                          : args.name + " is removed, and its certificates are revoked")
-         << "\n";
-  return kOk;
+         << "\n"
+         << std::flush;
+  return AwaitMembers(root, io);
 }
 
 }  // namespace holdfast::ctl

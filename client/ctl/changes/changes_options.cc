@@ -14,6 +14,7 @@
 #include "client/call/wire.h"
 #include "client/ctl/changes/moment.h"
 #include "client/ctl/changes/shown_values.h"
+#include "client/ctl/revoking_commands.h"
 
 namespace holdfast::ctl {
 namespace {
@@ -56,6 +57,7 @@ void AddRevertOptions(CLI::App& command, CommandLine& line) {
   command.add_flag("-y,--yes", line.changes.yes,
                    "Do not ask for confirmation; required without a terminal");
   AddWhy(command, line.common);
+  AddWaitServedFlag(command, line.common);
   v1::Grouping& grouping = line.changes.grouping;
   CLI::Option* const apart = command.add_flag_callback(
       "--key-by-key", [&grouping] { grouping = v1::KEY_BY_KEY; },
@@ -150,7 +152,7 @@ void AddRollback(CLI::App& app, CommandLine& line) {
   rollback
       .add_flag("--abandon", args.abandon,
                 "Abandon an interrupted rollback or undo; the keys stay as they are")
-      ->excludes("--to", "--one-key", "--resume", "--dry-run");
+      ->excludes("--to", "--one-key", "--resume", "--dry-run", "--wait-served");
   rollback.callback([&args, to] {
     CheckScope(args);
     if (to->count() == 0 && !args.resume && !args.abandon) {
@@ -218,6 +220,36 @@ CLI::Option* AddWhy(CLI::App& command, Common& common) {
   return command
       .add_option("--why", common.why, "Reason to record in the history; at most 256 bytes")
       ->check(CheckReasonOption);
+}
+
+// It is a flag, so that it never takes the key that follows it for its duration.
+CLI::Option* AddWaitServedFlag(CLI::App& command, Common& common, std::string_view condition) {
+  return command.add_flag("--wait-served{1m}")
+      ->description(fmt::format(
+          "Wait until {}, or exit with 6; --wait-served=DURATION sets the time limit (default: 1m)",
+          condition))
+      ->each([&common](const std::string& text) {
+        absl::Duration& wait = common.wait_served.emplace();
+        if (!base::ParseDuration(text, &wait) || wait <= absl::ZeroDuration())
+          throw CLI::ValidationError("it needs a duration above zero, such as 30s");
+      });
+}
+
+void DeclareRevocationOptions(CLI::App& app, Common& common) {
+  for (const std::string_view words : kRevokingCommands) {
+    const std::string group(words.substr(0, words.find(' ')));
+    CLI::App& command =
+        *app.get_subcommand(group)->get_subcommand(std::string(words.substr(group.size() + 1)));
+    CLI::Option* const why = AddWhy(command, common);
+    if (group == "accounts") {
+      AddWaitServedFlag(command, common);
+      continue;
+    }
+    why->description("Reason to record in the member's log and audit log; at most 256 bytes");
+    CLI::Option* const wait = AddWaitServedFlag(command, common, "all members enforce the change");
+    if (CLI::Option* const offline = command.get_option_no_throw("--offline"))
+      offline->excludes(why, wait);
+  }
 }
 
 void DeclareChanges(CLI::App& app, CommandLine& line) {

@@ -2,6 +2,7 @@
 #pragma once
 
 #include <string>
+#include <string_view>
 #include <vector>
 
 #include "client/ctl/command_line.h"
@@ -16,6 +17,13 @@ void DeclareChanges(CLI::App& app, CommandLine& line);
 // Adds the option --why, which gives the reason that the cluster's change history records for a
 // write. Its value is stored in `common.why`.
 CLI::Option* AddWhy(CLI::App& command, Common& common);
+// Adds the option --wait-served, whose time limit is stored in `common.wait_served`. `condition`
+// says in the help what it waits for.
+CLI::Option* AddWaitServedFlag(
+    CLI::App& command, Common& common,
+    std::string_view condition = "all connected mirrors serve the write");
+// Adds --why and --wait-served to the commands that revoke access. REQUIRES: they are declared.
+void DeclareRevocationOptions(CLI::App& app, Common& common);
 // Returns why `text` is not a valid reason for the history, or "" if it is valid.
 std::string CheckReasonOption(const std::string& text);
 

@@ -8,7 +8,6 @@
 #include <fmt/format.h>
 #include <fmt/ranges.h>
 
-#include "base/percent.h"
 #include "base/steady.h"
 #include "base/strings.h"
 #include "base/user_text.h"
@@ -98,9 +97,7 @@ ChangesRemote::Reply ChangesRemote::CallEndpoint(const Route& route, CallMode mo
     context.set_deadline(internal::GrpcDeadlineIn(timeout));
     route.Address(token, context);
     if (mode != CallMode::kLocalRead) context.AddMetadata("hasleader", "true");
-    if (mode == CallMode::kWrite && !why_.empty()) {
-      context.AddMetadata("holdfast-why", base::PercentEncodedForGrpc(why_));
-    }
+    if (mode == CallMode::kWrite) AddReason(why_, context);
     result = call(route.channel, &context);
     return FromGrpc(*result, route.endpoint);
   });

@@ -5,6 +5,7 @@
 // only what was left to do: "nothing to change" and "nothing to resume" may both mean that the
 // first call succeeded. After a lost response, the command therefore never reports a definite
 // failure, and prints no key counts.
+#include <algorithm>
 #include <optional>
 #include <set>
 #include <string>
@@ -21,6 +22,7 @@
 #include "client/ctl/changes/changes_text.h"
 #include "client/ctl/changes/interrupt_message.h"
 #include "client/ctl/changes/shown_values.h"
+#include "client/ctl/clients/served.h"
 #include "client/ctl/rollouts/rollout_commands.h"
 
 namespace holdfast::ctl {
@@ -51,6 +53,12 @@ class RevertCommand {
   bool IsRollback() const { return undone_ == 0; }
   // Returns a revision at which the keys had their planned values.
   uint64_t revision() const { return static_cast<uint64_t>(header_.revision()); }
+  // Returns an operation that names the keys of the scope.
+  Op KeysOfScope() const {
+    return args_.one_key ? Op::Delete(args_.prefix) : Op::DeletePrefix(args_.prefix);
+  }
+  // Reports what the mirrors do with the result. REQUIRES: Run has succeeded.
+  ExitCode AskMirrors() const;
 
  private:
   using Stub = ChangesRemote::Stub;
@@ -392,6 +400,19 @@ ExitCode RevertCommand::ReportDone() {
   return kOk;
 }
 
+ExitCode RevertCommand::AskMirrors() const {
+  // After a lost response, only a later read is sure to include the last batch.
+  const bool knows_end = last_revision_ != 0 && !response_lost_;
+  const int64_t first = first_response_lost_ ? plan_.header().revision() + 1 : first_revision_;
+  const StoredWrite write = {.ops = {KeysOfScope()},
+                             .revision = knows_end
+                                             ? static_cast<uint64_t>(last_revision_)
+                                             : std::max(revision(), remote_.fresh().revision()),
+                             .first_revision = static_cast<uint64_t>(first),
+                             .deleted = done_.removed()};
+  return AwaitVerdicts(common_, write, OnRejection::kWarn, values_, io_);
+}
+
 ExitCode RevertCommand::ReportFailure(const absl::Status& why) {
   io_.err << "holdfastctl: " << base::Message(why) << "\n";
   if (!in_batches_ && !response_lost_) {
@@ -481,12 +502,13 @@ ExitCode RunRevert(const Common& common, const ChangesArgs& args, Io io) {
   if (!remote.ok()) return Complain(remote.status(), io.err);
   RevertCommand revert(&common, &args, io, &*remote);
   const ExitCode code = revert.Run();
-  if (code != kOk || args.dry_run || !revert.IsRollback()) return code;
+  if (code != kOk || args.dry_run) return code;
   // Earlier rollouts must not change the keys again, including those that the rollback did not have
   // to write (Rollout S14).
-  return OverruleRollouts(common,
-                          {args.one_key ? Op::Delete(args.prefix) : Op::DeletePrefix(args.prefix)},
-                          revert.revision(), io);
+  const ExitCode overruled =
+      revert.IsRollback() ? OverruleRollouts(common, {revert.KeysOfScope()}, revert.revision(), io)
+                          : kOk;
+  return overruled != kOk ? overruled : revert.AskMirrors();
 }
 
 }  // namespace holdfast::ctl

@@ -143,6 +143,7 @@ class ApplyCommand {
   ExitCode AcceptIfAsked();
   ExitCode AcceptAndOverrule();
   ExitCode RunFollowUps();
+  ExitCode AskMirrors(const StoredWrite& write) const;
   std::vector<Op> Changes() const;
   std::vector<Op> WholeSource() const;
   bool FitsOneProposal() const;
@@ -488,8 +489,10 @@ ExitCode ApplyCommand::FinishDryRun() {
 ExitCode ApplyCommand::Propose() const {
   const std::vector<Op> changes = Proposal();
   if (changes.empty()) return Finish(kOk, "");
-  return ProposeChanges(common_, changes, io_, /*keeps_halts=*/true,
-                        args_.wait_for_watch ? v1::Rollout::WATCHING : v1::Rollout::TRYING);
+  return ProposeChanges(
+      common_, changes, io_, /*keeps_halts=*/true,
+      args_.wait_for_watch ? v1::Rollout::WATCHING : v1::Rollout::TRYING,
+      [&](uint64_t revision) { return AskMirrors({.ops = changes, .revision = revision}); });
 }
 
 // An earlier run may have committed the same files, and an undo ends a watch without a failure. So
@@ -522,9 +525,9 @@ std::optional<ExitCode> ApplyCommand::Commit() {
         SuggestedRollback(common_, {args_.prefix}, read_at_));
   }
   remote_.SetReason(common_.why);
-  const InterruptMessage interrupt_message(
-      fmt::format("holdfastctl: interrupted; the change may {}: apply it again\n",
-                  txns_.size() > 1 ? "be partly done" : "have been committed"));
+  std::optional<InterruptMessage> interrupt_message(
+      std::in_place, fmt::format("holdfastctl: interrupted; the change may {}: apply it again\n",
+                                 txns_.size() > 1 ? "be partly done" : "have been committed"));
   for (etcdserverpb::TxnRequest& txn : txns_) {
     txn.set_holdfast_push(common_.staging.push);
     txn.set_holdfast_accept(common_.staging.accept);
@@ -540,6 +543,7 @@ std::optional<ExitCode> ApplyCommand::Commit() {
       return CommitFailed(response.status(), txn.ByteSizeLong());
     }
   }
+  interrupt_message.reset();
   return ReportCommitted();
 }
 
@@ -645,11 +649,23 @@ bool ApplyCommand::FitsOneProposal() const {
 
 ExitCode ApplyCommand::RunFollowUps() {
   if (const ExitCode code = AcceptAndOverrule(); code != kOk) return code;
-  // A second run has nothing to write, and still tells whether the mirrors have the source.
-  const bool wrote = !committed_.empty();
-  return TellOfMirrors(common_, wrote ? Changes() : std::vector{Op::DeletePrefix(args_.prefix)},
-                       static_cast<uint64_t>(wrote ? committed_.back() : read_at_),
-                       plan_.tally.removed(), io_);
+  if (!committed_.empty()) {
+    return AskMirrors({.ops = Changes(),
+                       .revision = static_cast<uint64_t>(committed_.back()),
+                       .first_revision = static_cast<uint64_t>(committed_.front()),
+                       .deleted = plan_.tally.removed()});
+  }
+  // A second run has nothing to write, and must not turn a rejection into a success. It asks about
+  // the keys that the source decides. The deletions only name them.
+  StoredWrite decided = {.revision = static_cast<uint64_t>(read_at_)};
+  for (const auto& [name, value] : source_) decided.ops.push_back(Op::Delete(args_.prefix + name));
+  if (args_.prune) decided.ops = {Op::DeletePrefix(args_.prefix)};
+  return AskMirrors(decided);
+}
+
+ExitCode ApplyCommand::AskMirrors(const StoredWrite& write) const {
+  return AwaitVerdicts(common_, write, OnRejection::kFail, ValuesToShow(/*is_question=*/false),
+                       io_);
 }
 
 ExitCode ApplyCommand::AcceptAndOverrule() {

@@ -189,6 +189,7 @@ absl::Status SendOnce(const Common& common, const std::vector<std::string>& endp
           grpc::ClientContext context;
           context.set_deadline(internal::GrpcDeadlineIn(work.value_or(common.timeout)));
           internal::AddToken(token, context);
+          AddReason(common.why, context);
           absl::Status said = OutcomeOf(call(route.channel, &context));
           taken = !NeedsNewLogin(said) && !IsAuthDataStale(said) && !IsPausedMember(said);
           return said;

@@ -6,6 +6,7 @@
 
 #include <fmt/format.h>
 
+#include "base/percent.h"
 #include "base/steady.h"
 #include "base/strings.h"
 #include "client/call/handshake_errors.h"
@@ -32,6 +33,10 @@ constexpr absl::Duration kReconnect = absl::Milliseconds(200);
 constexpr size_t kKeepAliveBurst = 256;
 
 }  // namespace
+
+void AddReason(const std::string& why, grpc::ClientContext& context) {
+  if (!why.empty()) context.AddMetadata("holdfast-why", base::PercentEncodedForGrpc(why));
+}
 
 std::optional<std::string_view> Trailer(const grpc::ClientContext& context, const char* key) {
   const auto& trailing = context.GetServerTrailingMetadata();

@@ -63,6 +63,8 @@ bool IsPausedMember(const absl::Status& status);
 using ChannelCall =
     std::function<grpc::Status(const std::shared_ptr<grpc::Channel>&, grpc::ClientContext*)>;
 
+// Sends the reason for a change, unless it is empty.
+void AddReason(const std::string& why, grpc::ClientContext& context);
 // Of a call that has ended; valid as long as `context`.
 std::optional<std::string_view> Trailer(const grpc::ClientContext& context, const char* key);
 // By the trailers of a call that has ended, and was sent after `before`.

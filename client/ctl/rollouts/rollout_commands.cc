@@ -219,7 +219,8 @@ ExitCode ReportRolloutError(const absl::Status& status, Io io) {
 }
 
 ExitCode ProposeChanges(const Common& common, const std::vector<Op>& changes, Io io,
-                        bool keeps_halts, v1::Rollout::State through) {
+                        bool keeps_halts, v1::Rollout::State through,
+                        const std::function<ExitCode(uint64_t revision)>& after_commit) {
   auto request = internal::ToProposal(
       changes, {.why = common.why, .accept = common.staging.accept, .retry = common.staging.retry});
   if (!request.ok()) return Complain(request.status(), io.err);
@@ -243,9 +244,12 @@ ExitCode ProposeChanges(const Common& common, const std::vector<Op>& changes, Io
       ShellLine(common.program + " rollout halt", response->prefix(),
                 fmt::format("--id {}", response->id())));
   const ExitCode code = Follow(common, *remote, response->prefix(), response->id(), through, io);
-  if (code != kOk || !common.wait_served.has_value()) return code;
+  if (code != kOk) return code;
   // The response that has shown the commit is at least as new as the commit.
-  return TellOfMirrors(common, changes, remote->fresh().revision(), 0, io);
+  const uint64_t revision = remote->fresh().revision();
+  if (after_commit != nullptr) return after_commit(revision);
+  if (!common.wait_served.has_value()) return kOk;
+  return TellOfMirrors(common, {.ops = changes, .revision = revision}, io);
 }
 
 absl::Status AwaitEndOfWatch(ChangesRemote& remote, int64_t id, Io io) {

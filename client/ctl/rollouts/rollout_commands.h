@@ -8,6 +8,7 @@
 #pragma once
 
 #include <cstdint>
+#include <functional>
 #include <map>
 #include <optional>
 #include <string>
@@ -71,9 +72,11 @@ ExitCode ListRules(const Common& common, const RolloutArgs& args, Io io);
 
 // Proposes `changes` as a rollout. Unless `common.staging.no_wait` is set, shows the progress until
 // the rollout is past the state `through`.
-// With `keeps_halts`, a change that a person has halted is not tried again.
+// With `keeps_halts`, a change that a person has halted is not tried again. `after_commit` gets a
+// revision at which the rollout is committed, and replaces the handling of --wait-served.
 ExitCode ProposeChanges(const Common& common, const std::vector<Op>& changes, Io io,
-                        bool keeps_halts = false, v1::Rollout::State through = v1::Rollout::TRYING);
+                        bool keeps_halts = false, v1::Rollout::State through = v1::Rollout::TRYING,
+                        const std::function<ExitCode(uint64_t revision)>& after_commit = nullptr);
 // Shows the progress of this rollout on io.err until its watch has ended.
 absl::Status AwaitEndOfWatch(ChangesRemote& remote, int64_t id, Io io);
 // Runs `rollout status`, for all staged prefixes if args.prefix is empty.
