@@ -6,11 +6,14 @@
 #include <filesystem>
 #include <map>
 #include <optional>
+#include <string>
+#include <string_view>
 #include <system_error>
 #include <utility>
 
 #include "base/strings.h"
 #include "base/version.h"
+#include "server/apply/cluster_version.h"
 #include "server/peers/peers.h"
 #include "server/request/visibility.h"
 #include "server/ui/accounts_checkup.h"
@@ -34,6 +37,24 @@ void FillAlarms(const AlarmSet& alarms, v1::OverviewResponse* overview) {
     alarm->set_memberid(member);
     alarm->set_alarm(static_cast<etcdserverpb::AlarmType>(type));
   }
+}
+
+// An undo without a prefix asks about all keys, although its author may have only some of them. In
+// that case, this returns the query for the keys that the caller may read.
+v1::WriteQuery NarrowedQuery(const CallerPermissions& caller, v1::WriteQuery query) {
+  constexpr std::string_view kZero = storage::KeySpan::kZero;
+  if (query.ranges_size() != 1 || !caller.CheckUser().ok() || caller.CheckReadPrefix("").ok())
+    return query;
+  const v1::WriteQuery::Range all = query.ranges(0);
+  if (all.key() != kZero || all.range_end() != kZero) return query;
+  query.clear_ranges();
+  caller.ForEachPermitted(AccessMode::kRead, [&](std::string_view begin, std::string_view end,
+                                                 uint64_t /*max_age_ms*/) {
+    v1::WriteQuery::Range& range = *query.add_ranges() = all;
+    range.set_key(std::string(begin));
+    if (!end.empty()) range.set_range_end(std::string(end));
+  });
+  return query;
 }
 
 }  // namespace
@@ -96,8 +117,9 @@ UnaryReactor* OverviewService::Get(CallContext* context, const v1::OverviewReque
   if (request->has_write()) {
     UnaryReactor* const reactor = context->DefaultReactor();
     const absl::Status posted = write_query_pool_.Post([=, this, caller = context->caller()] {
-      reactor->Finish(
-          ToGrpc(CollectWriteStatus(caller, request->write(), response->mutable_served())));
+      const v1::WriteQuery query =
+          NarrowedQuery(member_.admission->RightsOf(caller, *member_.machine), request->write());
+      reactor->Finish(ToGrpc(CollectWriteStatus(caller, query, response->mutable_served())));
     });
     if (!posted.ok()) reactor->Finish(ToGrpc(posted));
     return reactor;
@@ -294,9 +316,9 @@ void OverviewService::HandlePeerQuery(const PeerCallRef& call,
     if (!request.has_write() || !query.ParseFromString(request.write()))
       return kAskOverview.Respond(call, LocalStatus(request.with_clients()));
     v1::WriteStatus served = LocalWriteStatus(member_, *options_.client_table, query);
-    if (request.with_live_keys()) {
-      AddLocalLiveKeys(member_, *options_.client_table, query, &served);
-    } else {  // The asking member would pass keys on to a caller who may not read them.
+    if (request.with_live_keys()) AddLocalLiveKeys(member_, *options_.client_table, query, &served);
+    // A member of release 1.0.0 would pass the keys on to a caller who may not read them.
+    if (member_.machine->level() <= kOldestPeerVersion) {
       for (v1::WriteStatus::Group& group : *served.mutable_groups()) group.clear_key();
     }
     raft::v1::GlanceReply reply;
