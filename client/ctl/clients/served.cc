@@ -137,7 +137,7 @@ bool HasYetToJudge(const v1::WriteQuery& query, const WriteStatus::Group& group)
 std::string GroupReasonText(const WriteStatus::Group& group, Values values) {
   std::string_view why = group.why();
   if (values == Values::kHidden) {
-    if (group.hold() == "validator" || group.hold() == "quarantine") why = "";
+    if (group.hold().ends_with("validator") || group.hold() == "quarantine") why = "";
     if (!IsHolding(group)) why = why.substr(0, why.find(": "));
   }
   std::string text;
@@ -299,9 +299,13 @@ ExitCode AwaitMembers(const Common& common, Io io) {
     return awaits_member || std::ranges::any_of(status.members(), is_behind);
   };
   auto status = PollStatus(common, query, common.wait_served.value_or(kVerdictWait), is_unfinished);
+  // A member of release 1.0.0 has no index. If it is the endpoint, it leaves itself out, and names
+  // none of the others.
+  const auto shows_old_member = [](const WriteStatus::Member& member) {
+    return member.applied_index() == 0 || member.name().empty();
+  };
   if (status.ok() &&
-      (status->members().empty() || std::ranges::contains(status->members(), uint64_t{0},
-                                                          &WriteStatus::Member::applied_index))) {
+      (status->members().empty() || std::ranges::any_of(status->members(), shows_old_member))) {
     status = absl::UnimplementedError("a member runs release 1.0.0");
   }
   if (absl::IsUnimplemented(status.status()) && !common.why.empty()) {
