@@ -11,6 +11,7 @@ from pathlib import Path
 
 from ctl.changes_base import Changes, b64
 from ctl.shell import ANN, ROOT, USAGE, http, main, read_until
+from harness.programs import NEW, last_release
 from harness.waiting import eventually
 
 NOT_SERVED = 6
@@ -20,7 +21,7 @@ LIBRARY = {"PYTHONPATH": f"{SOURCE}/client/python:{SOURCE}/tests",
            "HOLDFAST_LIBRARY": str(Path(sys.argv[1]).resolve() / "client/libholdfast.so")}
 
 
-class Served(Changes):
+class WithServices(Changes):
     def fill(self, prefix="/c/"):
         for key in [f"old/{i}" for i in range(4)] + list("abcdefgh"):
             revision = self.put(prefix + key, "on")
@@ -45,6 +46,8 @@ class Served(Changes):
         self.ctl(words, code)
         return self.said
 
+
+class Served(WithServices):
     def test_a_hold_on_another_member_is_told_with_the_command_that_ends_it(self):
         self.serve(3)
         self.fill("/c d/")
@@ -77,7 +80,7 @@ class Served(Changes):
         self.ctl("put /c/n 2 --wait-served")
         self.write("c.json", b'{"n": "typo"}')
         self.assertIn("held this change back (validator)",
-                      self.told("apply /c/ c.json --prune --yes"))
+                      self.told("apply /c/ c.json --prune --yes", NOT_SERVED))
 
     def test_the_deletion_of_a_key_that_a_service_needs_is_not_served(self):
         self.serve()
@@ -136,7 +139,7 @@ class Served(Changes):
         self.fill()
         self.service()
         self.write("c.json", json.dumps({f"k{i}": "x" * 50 for i in range(200)}).encode())
-        self.assertIn("it grows the data", self.told("apply /c/ c.json --yes"))
+        self.assertIn("it grows the data", self.told("apply /c/ c.json --yes", NOT_SERVED))
         self.assertIn("served by 1 of 1", self.told("apply /c/ c.json --yes --accept --wait-served"))
 
     def test_accept_is_not_advised_where_it_does_not_help(self):
@@ -219,6 +222,182 @@ class Served(Changes):
         self.assertEqual(self.told("put k v") + self.told("del k"), "")
         self.assertIn("the write is committed", self.told("put k v --wait-served", NOT_SERVED))
         self.ctl("put k v --wait-served=soon", USAGE)
+
+
+class Verdicts(WithServices):
+    """Tests the commands that wait for the readers by default."""
+
+    def apply(self, values, code=0, options="", prefix="/c/"):
+        self.write("c.json", json.dumps(values).encode())
+        return self.told(f"apply {prefix} c.json --yes {options}", code)
+
+    def reader(self, prefix="/c/", login="", **options):
+        """Starts a service that parses the key n, and waits until the members count it."""
+        self.ctl(f"{login} put {options.setdefault('live', '/c/n')} 1")
+        service = self.service(prefix, **{"policy": "latest"} | options)
+        self.ctl(f"{login} put {options['live']} 1 --wait-served")
+        return service
+
+    def test_apply_fails_only_for_its_own_keys(self):
+        self.serve(3)
+        self.reader()
+        eventually(lambda: self.members[-1].identity().get("level", 0) > 10, "a version at which members pass on keys")
+        self.endpoints = self.members[0].url
+        self.assertNotIn("holdfastctl:", self.apply({"n": "2", "m": "a"}))
+        said = self.apply({"n": "2,500", "m": "b"}, NOT_SERVED)
+        self.assertRegex(said, r"(?s)shop at .* \(validator\) because of the key /c/n;.*is committed, but")
+        self.assertNotIn("2,500", said)
+        self.assertEqual(self.held("/c/")["n"], b"2,500")
+        self.assertIn("2,500", self.apply({"n": "2,500", "m": "b"}, NOT_SERVED, "--show-secrets"), "a second run")
+        self.assertNotIn("mirror", self.apply({"n": "x"}, 0, "--dry-run"))
+        for values in ({"n": "2,500", "m": "c"}, {"m": "c"}):
+            self.assertRegex(self.apply(values), "(?s)because of the key /c/n.*none of its keys")
+        self.write("c.json", b'{"n": "2.500"}')
+        self.assertTrue(json.loads(self.ctl("-w json apply /c/ c.json --yes", NOT_SERVED).splitlines()[0])["changed"])
+        self.assertNotIn("holdfastctl:", self.apply({"n": "2500"}))
+
+    def test_a_process_that_began_with_its_default_blames_no_other_key(self):
+        self.serve()
+        self.put("/c/n", "typo")
+        self.service(live="/c/n", default=7, policy="latest")
+        self.assertNotIn("mirrors reject it", self.apply({"m": "a"}))
+
+    def test_a_hold_that_names_no_key_is_due_to_the_change_that_began_it(self):
+        self.serve()
+        self.fill()
+        self.reader(policy="fail-static")
+        self.assertIn("(guard): it grows", self.apply({"large": LARGE}, NOT_SERVED))
+        self.assertIn("none of its keys", self.apply({"a": "off"}))
+        self.assertNotIn("held", self.apply({"large": LARGE}, 0, "--accept"))
+
+    def test_many_keys_and_batches(self):
+        self.serve()
+        self.reader()
+        around = {f"{letter}{i}": "1" for letter in "az" for i in range(100)}
+        self.ctl("put /c/n typo --wait-served", NOT_SERVED)
+        for _ in ("changes the keys", "finds them unchanged"):
+            self.assertIn("none of its keys", self.apply(around))
+        large = {key: "x" * 8000 for key in around} | {"n": "other typo"}
+        self.write("c.json", json.dumps(large).encode())
+        self.assertIn("batches, from revision", self.ctl("apply /c/ c.json --yes --in-batches", NOT_SERVED))
+        self.apply(large, NOT_SERVED, "--in-batches")
+
+    def test_a_user_who_has_only_a_part_of_the_mirrored_prefix(self):
+        self.serve()
+        self.enable()
+        self.reader("ap", ROOT, live="app/n", client={"credentials": {"user": "root", "password": "sesame-r"}})
+        self.assertIn("1 mirror held this change back (validator) because of the key app/n\n",
+                      self.apply({"n": "typo"}, NOT_SERVED, ANN, "app/"))
+        revision = self.json(f"{ANN} get app/n")["header"]["revision"]
+        self.assertIn("served by 1 of 1", self.told(f"{ANN} undo {revision} --yes --wait-served"))
+        self.reader("ap", ROOT, live="apx", client={"credentials": {"user": "root", "password": "sesame-r"}, "disk_dir": "x"})
+        self.ctl(f"{ROOT} put apx typo --wait-served", NOT_SERVED)
+        self.assertIn("1 mirror held this change back (validator)\n", self.apply({"n": "2"}, 0, ANN, "app/"))
+
+    def test_a_staged_change_is_judged_after_its_commit(self):
+        self.serve()
+        self.ctl("put /c/n 1")
+        self.ctl("rule set /c/ --staged --steps check=any:1 --watch-time 1s")
+        self.spawn("holdfastctl canary /c/ --label check=any --check true", {"HOLDFAST_ENDPOINTS": self.endpoints})
+        service = self.service(policy="latest")
+        self.assertNotIn("warning", self.apply({"n": "2"}))
+        service.send_signal(signal.SIGSTOP)
+        self.assertIn("did not confirm", self.apply({"n": "3"}))
+        self.assertNotIn("warning", self.apply({"n": "4"}, 0, "--no-wait"))
+
+    def test_undo_and_rollback_report_a_rejection_and_succeed(self):
+        self.serve()
+        self.reader()
+        typo = self.put("/c/n", "typo")
+        fix = self.put("/c/n", "2")
+        self.assertIn("because of the key /c/n", self.told(f"undo {fix} --yes"))
+        self.assertIn("served by 0 of 1", self.told(f"rollback /c/ --to {typo} --yes --wait-served", NOT_SERVED))
+        self.assertNotIn("holdfastctl:", self.told(f"rollback /c/ --to {fix} --yes"))
+        self.assertIn("served by 0 of 0", self.told(f"undo {self.put('/other', '1')} --yes --wait-served"))
+        self.ctl("rollback /c/ --abandon --wait-served", USAGE)
+
+    def test_silent_mirrors_and_members_fail_nothing(self):
+        self.serve(3)
+        self.members.sort(key=lambda one: one.status()["leader"] == one.status()["header"]["member_id"])
+        self.endpoints = self.members[-1].url
+        self.reader().send_signal(signal.SIGSTOP)
+        self.members[0].signal(signal.SIGSTOP)
+        silent = f"member {self.members[0].name}: it did not respond"
+        self.assertRegex(self.apply({"n": "typo"}), f"(?s)did not confirm.*{silent}")
+        self.assertIn("did not confirm", self.told(f"undo {self.revision()} --yes"))
+        self.ctl("user add bob --no-password")
+        self.assertIn(silent, self.told("auth end-tokens bob"))
+        self.assertIn(silent, self.told("user delete bob --wait-served=1s", NOT_SERVED))
+        self.assertEqual(self.ctl("user list"), "")
+
+    def test_apply_through_an_agent(self):
+        self.serve()
+        agent = self.address()
+        self.write("agent.json", json.dumps({"endpoints": [self.endpoints], "listen": [{"address": agent}],
+                                             "disk_dir": "agent", "prefixes": [{"prefix": "/c/"}]}).encode())
+        self.spawn("holdfast-agent --config agent.json")
+        self.reader(client={"endpoints": [agent]})
+        eventually(lambda: "served by 2 of 2" in self.told("put /c/n 1 --wait-served"), "both mirrors")
+        self.assertIn("the key /c/n", self.apply({"n": "typo"}, NOT_SERVED, f"--endpoints {agent}"))
+
+    def test_revocations_of_accounts_wait_and_record_their_reason(self):
+        self.serve()
+        self.ctl("accounts add bob --no-password --scopes a")
+        key, signer = (self.json(f"accounts {words}")["id"] for words in ("key bob", "signer"))
+        service = self.service("/accounts/", policy="latest")
+        self.ctl("put /accounts/removed/users/nobody '' --wait-served")
+        for words in ("password bob --no-password", "scopes bob --scopes ''", "end-sessions bob", "disable bob",
+                      f"remove-key -- {key}", "signer --after 0 --keep 0", f"remove-signer -- {signer}", "remove bob"):
+            name, rest = words.split(maxsplit=1)
+            self.assertIn("served by 1 of 1", self.told(f"accounts {name} --wait-served --why 'for {name}' {rest}"))
+            self.assertIn(f"why: for {name}\n", self.ctl("history /accounts/ --limit 1"))
+        service.send_signal(signal.SIGSTOP)
+        self.ctl("accounts add cyd --no-password")
+        self.assertEqual(self.said, "")
+        self.assertIn("did not confirm", self.told("accounts disable cyd"))
+        self.ctl("accounts remove cyd --wait-served=1s", NOT_SERVED)
+
+    def test_revocations_of_users_wait_for_the_members_and_log_their_reason(self):
+        self.serve(3, program="holdfastd --audit-log audit")
+        self.enable()
+        commands = {"role grant-permission app read app/ --prefix": "RoleGrantPermission",
+                    "role revoke-permission app app/ --prefix": "RoleRevokePermission",
+                    "user revoke-role ann app": "UserRevokeRole", "role delete app": "RoleDelete",
+                    "auth end-tokens ann": "EndTokens", "user delete ann": "UserDelete",
+                    "user passwd root --new-user-password sesame-new": "UserChangePassword"}
+        for words, call in commands.items():
+            self.assertEqual(self.told(f"{ROOT} {words} --wait-served --why 'for {call}'"),
+                             "holdfastctl: enforced by 3 of 3 members\n")
+
+        def logged():
+            lines = (self.folder / "audit").read_text().split("\n")[:-1]
+            return {one["call"].split("/")[1]: one["why"] for one in map(json.loads, lines) if "why" in one}
+        eventually(lambda: logged() == {call: f"for {call}" for call in commands.values()}, "the reasons")
+
+    def test_a_reason_is_logged_without_an_audit_log(self):
+        member, = self.start_cluster("a")
+        self.endpoints = member.url
+        self.ctl("user add bob --no-password")
+        self.assertEqual(self.told("user delete bob --why 'has left'"), "")
+        member.await_log('name="bob" why="has left"')
+
+    def test_a_member_of_the_last_release_confirms_no_revocation(self):
+        old, new, _ = self.found(last_release(), NEW, NEW)
+        for member in (old, new):
+            self.endpoints = member.url
+            self.ctl("role add app")
+            self.assertRegex(self.told("role delete app --wait-served --why unused", NOT_SERVED),
+                             "(?s)may not be recorded.*unknown which members")
+
+    def test_revocations_at_etcd(self):
+        self.serve(program="etcd")
+        self.ctl("accounts add bob --no-password")
+        self.assertEqual(self.told("accounts disable bob"), "")
+        for role in "abc":
+            self.ctl(f"role add {role}")
+        self.assertEqual(self.told("role delete a"), "")
+        self.assertIn("the reason may not be recorded", self.told("role delete b --why unused"))
+        self.assertIn("the write is committed", self.told("role delete c --wait-served", NOT_SERVED))
 
 
 if __name__ == "__main__":

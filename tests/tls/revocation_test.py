@@ -86,7 +86,9 @@ class Revocations(Recipe):
         self.assertTrue(all(self.accepts(member, connection=one) for member, one in zip(members, opened)))
         watch = self.start(f"--service-dir p/clients/edge --endpoints {self.endpoints} watch /c/a --rev 1")
         self.assertEqual([watch.stdout.readline() for _ in range(3)], [b"PUT\n", b"/c/a\n", b"old\n"])
-        self.assertIn("rejects 1 certificate\n", self.certs("revoke p p/issued/clients/edge"))
+        self.assertIn("rejects 1 certificate\n", self.certs("revoke p p/issued/clients/edge --wait-served --why lost"))
+        self.assertIn("enforced by 3 of 3 members", self.said)
+        self.certs("revoke --offline p p/issued/clients/edge --why lost", USAGE)
         self.root("put /c/a new")
         self.settle()
         for member, connection in zip(members, opened):
