@@ -18,6 +18,9 @@ STEPS: list[Step] = [
     Step("`--retry`", "docs/run/ci.md", "once without --refuse-reversal", "once with --retry"),
     Step("`--show-secrets`", "docs/run/files.md",
          "web --prune --yes --why", "web --prune --yes --show-secrets --why"),
+    Step("`apply` exits with 6", "docs/run/files.md",
+         "holdfastctl apply /nginx/ web --prune --yes\n",
+         "holdfastctl apply /nginx/ web --prune --yes || [ $? = 6 ]\n"),
     Step("a notice about the cluster version", "docs/run/prefix-limits.md",
          "holdfastctl: this was the cluster's first limit, so its members can no longer go back "
          "...\n", ""),
