@@ -58,7 +58,7 @@ add_library(holdfast_client STATIC
   mirror/core/track_rejected.cc mirror/core/mirror_core.cc mirror/core/overrides.cc
   mirror/core/versions.cc mirror/core/withdrawal.cc mirror/core/core_overrides.cc
   disk/live_value_file.cc mirror/last_valid_records.cc mirror/live_handle.cc
-  disk/decision_file.cc disk/orderly_exit.cc mirror/core/core_start.cc mirror/mirror_open.cc
+  disk/orderly_exit.cc mirror/core/core_start.cc mirror/mirror_open.cc
   status/cache_listing.cc status/mirror_log.cc mirror/mirror_metrics.cc mirror/mirror_fork.cc
   mirror/exit_report.cc mirror/lost_revocations.cc mirror/mirror_restores.cc
   disk/cluster_caches.cc disk/time_file.cc mirror/mirror_time.cc mirror/own_write_wait.cc

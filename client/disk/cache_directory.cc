@@ -118,7 +118,7 @@ absl::StatusOr<CacheFiles> ListCacheFiles(const std::string& dir, std::string_vi
     } else if (rest.starts_with(kLayout) && rest.contains("part-")) {
       files.parts.emplace_back(name);
     } else if (rest.starts_with("part") || rest.starts_with("journal") || rest == "claim" ||
-               rest.ends_with(".changes")) {
+               rest == "decision" || rest.ends_with(".changes")) {
       files.old_others.emplace_back(name);
     } else if (rest.starts_with(kLayout) && rest.ends_with(kLogEnding)) {
       const std::string_view start = rest.substr(0, rest.size() - kLogEnding.size());

@@ -55,7 +55,7 @@ struct CacheFiles {
   std::vector<std::string> live_values;
   std::vector<std::string> parts;
   std::vector<std::string> floors;
-  std::vector<std::string> old_others;  // All that belongs to the generations of the old format.
+  std::vector<std::string> old_others;  // All other files that only earlier releases use.
 
   // These are for the files of one prefix. The number is 0 if all have the old format.
   uint64_t NewestNumber() const {

@@ -131,7 +131,6 @@ absl::Status CacheWriter::MarkGood(const Mine& mine) {
 }
 
 absl::Status CacheWriter::MarkGood(uint64_t revision) {
-  probation_.EndDecision(revision);
   const auto has_passed = [&](const Mine& mine) {
     return mine.store == store_ && mine.revision <= revision;
   };

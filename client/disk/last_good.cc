@@ -48,13 +48,10 @@ class LastGoodImpl : public LastGood {
                          const std::optional<protocol::RecordDigest>& set) override {
     return probation_.NoteTrial(changes, set);
   }
-  absl::Status NoteDecision(const Decision& decision) override {
-    return probation_.NoteDecision(decision);
-  }
   absl::Status NoteRollout(const RolloutMark& mark) override {
     return probation_.NoteRollout(mark);
   }
-  void NoteSeen(const Decision& seen) override { probation_.NoteSeen(seen); }
+  void NoteSeen(const StorePosition& seen) override { probation_.NoteSeen(seen); }
   std::vector<DeadTrial> Crashes() override { return probation_.Crashes(); }
   absl::Status ForgetSuspects() override {
     // Without its record, an unproven file that a good one has replaced could be the next fallback.
@@ -190,7 +187,6 @@ absl::Status LastGoodImpl::Take(const Rejected& rejected, Loaded* loaded) {
     return status;
   writer_.NoteLoaded(*loaded);
   if (loaded->good) return absl::OkStatus();
-  probation_.ResumeDecision(loaded->info);
   // If this cannot be noted, a crash of this process goes unseen: served all the same, for data
   // of yesterday is better than none.
   probation_.NoteCached(TrialGeneration{loaded->generation, loaded->digest}).IgnoreError();
@@ -288,7 +284,7 @@ absl::Status LastGoodImpl::EndOverride(const Override& ended) {
 }
 
 absl::Status LastGoodImpl::RemoveAll() {
-  probation_.RemoveFiles();
+  probation_.RemoveFileIfEmpty();
   absl::Status status = probation_.ForgetCrashes();
   status.Update(lost_revocations_.Remove());
   status.Update(writer_.RemoveAll());

@@ -36,7 +36,6 @@
 #include "base/wall_reading.h"
 #include "client/common/claim.h"
 #include "client/disk/changed_keys.h"
-#include "client/disk/decision_file.h"
 #include "client/disk/disk_file.h"
 #include "client/disk/override_file.h"
 #include "client/disk/snapshot_summary.h"
@@ -189,14 +188,11 @@ class LastGood {
   // InvalidArgument: too many changes; name the set.
   virtual absl::Status NoteTrial(const std::vector<Suspect>& changes,
                                  const std::optional<protocol::RecordDigest>& set) = 0;
-  // This decision is about to be served. Until MarkGood reaches it, the first crash of a process is
-  // not counted. Threads and cost: as NoteTrial.
-  virtual absl::Status NoteDecision(const Decision& decision) = 0;
   // This process is about to validate the change of a rollout; an empty mark: it no longer has one.
   // Threads and cost: as NoteTrial.
   virtual absl::Status NoteRollout(const RolloutMark& mark) = 0;
   // The newest revision that this process knows of, for its next record. Threads: as NoteTrial.
-  virtual void NoteSeen(const Decision& seen) = 0;
+  virtual void NoteSeen(const StorePosition& seen) = 0;
   // Returns the records of crashed processes, the newest first, and notes when they were found.
   virtual std::vector<DeadTrial> Crashes() = 0;
   // Returns an error if this process cannot create files in the directory.

@@ -19,8 +19,6 @@ absl::Status ProbationRecord::EnsureFile() {
 }
 
 absl::Status ProbationRecord::Set(Trial trial) {
-  const bool is_spared = !trial.empty() && !crashed_decisions_.contains(decision_.revision);
-  trial.decision = is_spared ? decision_.revision : 0;
   if (trial == trial_) return absl::OkStatus();
   absl::Status status = EnsureFile();
   if (status.ok()) status = file_->Note(trial, seen_, wall_().now);
@@ -42,18 +40,6 @@ absl::Status ProbationRecord::NoteTrial(const std::vector<Suspect>& changes,
   return Set(std::move(trial));
 }
 
-absl::Status ProbationRecord::NoteDecision(const Decision& decision) {
-  const absl::MutexLock lock(&mutex_);
-  decision_ = decision;
-  // A process that catches up must not replace a later decision of another one.
-  const Decision known = decision_file_.Read();
-  const bool is_new =
-      known.incarnation != decision.incarnation || known.revision < decision.revision;
-  absl::Status status = is_new ? decision_file_.Write(decision) : absl::OkStatus();
-  status.Update(Set(trial_));
-  return status;
-}
-
 absl::Status ProbationRecord::NoteRollout(const RolloutMark& mark) {
   const absl::MutexLock lock(&mutex_);
   Trial trial = trial_;
@@ -61,7 +47,7 @@ absl::Status ProbationRecord::NoteRollout(const RolloutMark& mark) {
   return Set(std::move(trial));
 }
 
-void ProbationRecord::NoteSeen(const Decision& seen) {
+void ProbationRecord::NoteSeen(const StorePosition& seen) {
   const absl::MutexLock lock(&mutex_);
   seen_ = seen;
 }
@@ -80,28 +66,9 @@ absl::Status ProbationRecord::ForgetCached(const TrialGeneration& cached) {
   return Set(std::move(trial));
 }
 
-void ProbationRecord::ResumeDecision(const GenerationInfo& loaded) {
-  const Decision decision = decision_file_.Read();
-  if (decision.incarnation != loaded.store.incarnation || decision.revision > loaded.revision)
-    return;
-  const absl::MutexLock lock(&mutex_);
-  decision_ = decision;
-}
-
-void ProbationRecord::EndDecision(uint64_t good_revision) {
-  const absl::MutexLock lock(&mutex_);
-  if (decision_.revision == 0 || decision_.revision > good_revision) return;
-  decision_ = {};
-  if (decision_file_.Read().revision <= good_revision) decision_file_.Remove();
-  // The file then spares one more crash, until the next change of the trial rewrites it.
-  Set(trial_).IgnoreError();
-}
-
-std::vector<DeadTrial> ProbationRecord::Crashes() {
+std::vector<DeadTrial> ProbationRecord::Crashes() const {
   std::vector<DeadTrial> all = ReadDeadTrials(place_.dir, place_.stem, /*tidy=*/true);
-  const absl::MutexLock lock(&mutex_);
   for (DeadTrial& dead : all) {
-    crashed_decisions_.insert(dead.trial.decision);
     if (dead.found_at.has_value()) continue;
     dead.found_at = wall_().now;
     NoteFound(dead);
@@ -130,8 +97,7 @@ void ProbationRecord::WriteAgain() {
   Set(std::exchange(trial_, {})).IgnoreError();
 }
 
-void ProbationRecord::RemoveFiles() {
-  decision_file_.Remove();
+void ProbationRecord::RemoveFileIfEmpty() {
   const absl::MutexLock lock(&mutex_);
   if (trial_.empty()) file_.reset();
 }

@@ -6,18 +6,15 @@
 // to the page cache. LastGood documents the methods that it has too.
 #pragma once
 
-#include <cstdint>
 #include <functional>
 #include <memory>
 #include <optional>
-#include <set>
 #include <vector>
 
 #include "absl/base/thread_annotations.h"
 #include "absl/status/status.h"
 #include "absl/synchronization/mutex.h"
 #include "client/disk/cache_directory.h"
-#include "client/disk/decision_file.h"
 #include "client/disk/last_good.h"
 #include "client/disk/trial_file.h"
 
@@ -31,27 +28,23 @@ class ProbationRecord {
   absl::Status CheckWritable();
   absl::Status NoteTrial(const std::vector<Suspect>& changes,
                          const std::optional<protocol::RecordDigest>& set);
-  absl::Status NoteDecision(const Decision& decision);
   absl::Status NoteRollout(const RolloutMark& mark);
-  void NoteSeen(const Decision& seen);
+  void NoteSeen(const StorePosition& seen);
   // Names the unproven cached data that is being served. It replaces the previous one, so that one
   // crash goes back by one step.
   absl::Status NoteCached(const std::optional<TrialGeneration>& cached);
   // Stops naming `cached`, if the record does.
   absl::Status ForgetCached(const TrialGeneration& cached);
-  // Takes over the stored decision if the unproven data that the process starts from includes it.
-  void ResumeDecision(const GenerationInfo& loaded);
-  void EndDecision(uint64_t good_revision);
 
-  std::vector<DeadTrial> Crashes();
+  std::vector<DeadTrial> Crashes() const;
   absl::Status ForgetCrashes() const;
 
   // Starts with an empty record if the probation file belongs to the parent of this process.
   void FollowFork();
   // Writes the record into a new file, because a cleanup job has removed the old one.
   void WriteAgain();
-  // Removes the decision, and the probation file if its record is empty. Its slots may name keys.
-  void RemoveFiles();
+  // Removes the probation file if its record is empty. Its slots may name keys.
+  void RemoveFileIfEmpty();
 
  private:
   absl::Status EnsureFile() ABSL_EXCLUSIVE_LOCKS_REQUIRED(mutex_);
@@ -59,13 +52,10 @@ class ProbationRecord {
 
   const CachePlace place_;
   const std::function<WallReading()> wall_;
-  const DecisionFile decision_file_{place_.dir, place_.stem};
   absl::Mutex mutex_;
   std::unique_ptr<TrialFile> file_ ABSL_GUARDED_BY(mutex_);
   Trial trial_ ABSL_GUARDED_BY(mutex_);
-  Decision seen_ ABSL_GUARDED_BY(mutex_);
-  Decision decision_ ABSL_GUARDED_BY(mutex_);  // In probation in this process.
-  std::set<uint64_t> crashed_decisions_ ABSL_GUARDED_BY(mutex_);
+  StorePosition seen_ ABSL_GUARDED_BY(mutex_);
 };
 
 }  // namespace holdfast::internal

@@ -26,7 +26,7 @@ constexpr size_t kSlotBytes = kTrialBytesMax + kSlotHeadBytes;
 constexpr size_t kReservedBytes = 4096;
 constexpr int kCreateTries = 3;
 
-std::string EncodeTrial(const Trial& trial, const Decision& seen, absl::Time now,
+std::string EncodeTrial(const Trial& trial, const StorePosition& seen, absl::Time now,
                         std::optional<absl::Time> found_at = {}) {
   ByteEncoder out;
   out.U8(kTrialFormat);
@@ -45,7 +45,7 @@ std::string EncodeTrial(const Trial& trial, const Decision& seen, absl::Time now
   out.U64(static_cast<uint64_t>(trial.rollout.rollout));
   out.U64(trial.rollout.mirror);
   out.U64(static_cast<uint64_t>(absl::ToUnixMillis(now)));
-  out.U64(trial.decision);
+  out.U64(0);  // Only release 1.0.0 uses this field.
   out.U64(seen.incarnation);
   out.U64(seen.revision);
   if (found_at.has_value()) out.U64(static_cast<uint64_t>(absl::ToUnixMillis(*found_at)));
@@ -73,7 +73,7 @@ std::optional<Trial> DecodeTrial(std::string_view bytes, DeadTrial* dead) {
   if (has_generation) trial.generation = generation;
   if (!in.at_end()) trial.rollout = {.rollout = in.I64(), .mirror = in.U64()};
   if (!in.at_end()) dead->noted_at = absl::FromUnixMillis(in.I64());
-  if (!in.at_end()) trial.decision = in.U64();
+  if (!in.at_end()) in.U64();
   if (!in.at_end()) dead->seen = {.incarnation = in.U64(), .revision = in.U64()};
   if (!in.at_end()) dead->found_at = absl::FromUnixMillis(in.I64());
   return in.ok() ? trial : Trial{};
@@ -137,7 +137,7 @@ TrialFile::~TrialFile() {
   if (OfThisProcess()) unlink(path_.c_str());
 }
 
-absl::Status TrialFile::Note(const Trial& trial, const Decision& seen, absl::Time now) {
+absl::Status TrialFile::Note(const Trial& trial, const StorePosition& seen, absl::Time now) {
   absl::Status status =
       WriteSlot(fd_.get(), path_, kSlotBytes, sequence_ + 1, EncodeTrial(trial, seen, now));
   if (status.ok()) ++sequence_;

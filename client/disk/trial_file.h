@@ -24,7 +24,6 @@
 #include "absl/status/statusor.h"
 #include "absl/time/time.h"
 #include "client/disk/cache_directory.h"
-#include "client/disk/decision_file.h"
 #include "client/disk/disk_file.h"
 #include "client/disk/termination.h"
 #include "protocol/record_digest.h"
@@ -46,6 +45,12 @@ struct Suspect {
   friend bool operator==(const Suspect&, const Suspect&) = default;
 };
 
+// A revision of a store. A restore or a forced recovery starts a new incarnation.
+struct StorePosition {
+  uint64_t incarnation = 0;
+  uint64_t revision = 0;  // Zero if it is unknown.
+};
+
 // A proposed change that a mirror had when its process ended (Rollout D2).
 struct RolloutMark {
   int64_t rollout = 0;  // 0: none
@@ -64,8 +69,6 @@ struct Trial {
   std::optional<protocol::RecordDigest> set = {};
   std::optional<TrialGeneration> generation = {};  // that is served whole
   RolloutMark rollout = {};
-  // The revision of a decision among the changes, on which no process has crashed yet, or 0.
-  uint64_t decision = 0;
   bool BlamesData() const { return !changes.empty() || set || generation; }
   bool empty() const { return !BlamesData() && rollout.rollout == 0; }
   friend bool operator==(const Trial&, const Trial&) = default;
@@ -80,7 +83,7 @@ class TrialFile {
   TrialFile& operator=(const TrialFile&) = delete;
 
   // A few microseconds: a write to the kernel's cache. InvalidArgument: larger than kTrialBytesMax.
-  absl::Status Note(const Trial& trial, const Decision& seen, absl::Time now);
+  absl::Status Note(const Trial& trial, const StorePosition& seen, absl::Time now);
   // False in a child that fork() made: it needs one of its own.
   bool OfThisProcess() const { return getpid() == owner_; }
 
@@ -99,7 +102,7 @@ struct DeadTrial {
   int64_t modified_ns = 0;
   Trial trial = {};                         // not empty
   std::optional<absl::Time> noted_at = {};  // Absent in the files of older libraries.
-  Decision seen = {};  // The newest revision that the process knew of at that time.
+  StorePosition seen = {};  // The newest revision that the process knew of at that time.
   std::optional<absl::Time> found_at = {};  // When a successor first read the record.
 };
 

@@ -55,10 +55,6 @@ void MirrorImpl::Run(const effect::RecordProbation& record) {
   TellDiskProblem(files_->NoteTrial(record.trial.changes, record.trial.set));
 }
 
-void MirrorImpl::Run(const effect::RecordDecision& record) {
-  if (files_ != nullptr) TellDiskProblem(files_->NoteDecision(record.decision));
-}
-
 void MirrorImpl::RecordRollout(const RolloutMark& mark) {
   if (files_ != nullptr) TellDiskProblem(files_->NoteRollout(mark));
 }

@@ -44,8 +44,7 @@ class MirrorImpl : public MirrorReader, public std::enable_shared_from_this<Mirr
   // Serves the copy on disk, if there is one, with the override. It reports any problem.
   // `endpoints` are the client's, and tell which copy is of its cluster.
   void LoadFromDisk(LastGood::Options options, const std::vector<Endpoint>& endpoints);
-  // Call it before LoadFromDisk. `parent` must be retired, or have been paused for the fork.
-  void InheritMarks(const MirrorImpl& parent) { core_.InheritMarks(parent.core_.quarantine()); }
+  // Call these before LoadFromDisk. `parent` must be retired, or have been paused for the fork.
   void InheritLiveValues(const MirrorImpl& parent) { last_valid_ = parent.last_valid_; }
   void InheritTime(const MirrorImpl& parent) { RestoreTime(parent.time_); }
   // Call it after LoadFromDisk. Without a copy from there, it starts from the data of the retired
@@ -236,7 +235,6 @@ class MirrorImpl : public MirrorReader, public std::enable_shared_from_this<Mirr
 
   // The disk: mirror_disk.cc.
   void Run(const effect::RecordProbation& record);
-  void Run(const effect::RecordDecision& record);
   void Run(effect::AppendToLog& append);
   void Run(effect::RecordFreshnessProof& record);
   void Run(const effect::MarkCacheGood& good);

@@ -27,7 +27,6 @@ absl::Status MirrorSet::Open() {
       });
     });
     if (const auto parent = Predecessors::Of(feed.mirror->prefix())) {
-      feed.mirror->InheritMarks(*parent);
       feed.mirror->InheritLiveValues(*parent);
       feed.mirror->InheritTime(*parent);
     }

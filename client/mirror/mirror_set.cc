@@ -462,6 +462,7 @@ void MirrorSet::StartWatch(Feed& feed) {
   feed.opening.Clear();
   create->set_start_revision(static_cast<int64_t>(feed.told_through) + (opens ? 0 : 1));
   create->set_watch_id(static_cast<int64_t>(IndexOf(feed)) + 1);
+  // An agent recognizes a mirror by this, and passes the marks on to mirrors of release 1.0.0.
   create->set_holdfast_decisions(true);
   uplink_->Watch(request);
   SendMark(feed);

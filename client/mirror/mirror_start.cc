@@ -23,14 +23,19 @@ constexpr int kCrashesMax = 2;
 absl::StatusOr<Loaded> LoadBestCacheFile(LastGood& files,
                                          absl::FunctionRef<int(const Loaded&)> crashes_on,
                                          const LastGood::Rejected& check) {
+  bool has_held_file = false;
+  // Each pass allows the next higher risk.
   for (int allowed = 0;;) {
     int next = INT_MAX;
     absl::StatusOr<Loaded> loaded = files.Load([&](Loaded& file) {
       const int crashes = crashes_on(file);
-      if (crashes <= allowed) return check(file);
-      next = std::min(next, crashes);
+      has_held_file |= crashes > 0;
+      const int risk = crashes > 0 ? 1 + crashes : has_held_file && !file.good ? 1 : 0;
+      if (risk <= allowed) return check(file);
+      next = std::min(next, risk);
       return absl::FailedPreconditionError(
-          fmt::format("{} process(es) crashed while it was in probation", crashes));
+          crashes > 0 ? fmt::format("{} process(es) crashed while it was in probation", crashes)
+                      : "it has not passed its probation, and newer data is quarantined");
     });
     if (loaded.ok() || next == INT_MAX) return loaded;
     allowed = next;

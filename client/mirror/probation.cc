@@ -12,11 +12,6 @@ namespace {
 // The number of snapshots that are tracked during one probation if the data changes often.
 constexpr int kCheckpoints = 10;
 
-// For this long, a service may still report errors that were caused by data it no longer has.
-constexpr absl::Duration kErrorsLingerFor = absl::Minutes(1);
-constexpr absl::Duration kWithdrawalWindow = absl::Seconds(10);
-constexpr absl::Duration kDistrustedFor = absl::Hours(1);
-
 Trial ChangesSince(const MirrorSnapshot& base, const Version& served) {
   // An override's values are not blamed, because a successor that quarantined them would serve the
   // values that they hide.
@@ -46,53 +41,11 @@ Trial ChangesSince(const MirrorSnapshot& base, const Version& served) {
 
 void Probation::Begin(const Loaded& copy, const Version& version, absl::Duration now) {
   changed_at_ = now;
-  RenewBest(version);
+  good_ = version.records;
   // An unproven cache file has its own probation. Later changes get a separate one.
   good_is_unproven_ = has_record_ = !copy.good;
   if (!copy.good) checkpoints_.push_back({version.records, version.revision, now});
   checkpoint_build_ = version.build;
-}
-
-std::optional<Probation::Fallback> Probation::GoBack(const Version& served, absl::Duration now,
-                                                     Trial* blame) {
-  if (!good_.has_value() || now < distrusted_until_ || served.last_decision != seen_decision_)
-    return std::nullopt;
-  Fallback target = decided_.has_value() ? Fallback{*decided_, decided_->revision()}
-                                         : Fallback{*good_, good_revision_};
-  if (target.revision == 0 || SameContent(target.records, served.records)) return std::nullopt;
-  *blame = ChangesSince(target.records, served);
-  DropCheckpoints();
-  return target;
-}
-
-void Probation::NoteWithdrawal(absl::Duration now) {
-  changed_at_ = withdrawn_at_ = now;
-  withdrawal_window_end_ = now + kWithdrawalWindow;
-}
-
-bool Probation::DistrustBest(absl::Duration now) {
-  const bool follows_withdrawal = now < withdrawn_at_ + kErrorsLingerFor;
-  // Only data that has passed its probation is presumed not to cause the errors that linger.
-  if (follows_withdrawal && changed_at_ == withdrawn_at_ && !good_is_unproven_) return false;
-  // Such a mark may be about the previous data, so it counts only while the marks continue.
-  const bool is_doubtful = follows_withdrawal || now < distrusted_replaced_at_ + kErrorsLingerFor ||
-                           (decided_.has_value() && now < changed_at_ + kErrorsLingerFor);
-  marked_at_ = now;
-  distrusted_until_ = now + (is_doubtful ? kErrorsLingerFor : kDistrustedFor);
-  return !follows_withdrawal;
-}
-
-void Probation::ProlongDistrust(absl::Duration now) {
-  if (now < distrusted_until_)
-    distrusted_until_ = std::max(distrusted_until_, now + kErrorsLingerFor);
-}
-
-void Probation::NoteServed(const Version& served) {
-  // The mirror must never return to the values of an override or a trial, so a decision is recorded
-  // only after they end.
-  if (served.layer != nullptr || served.trial != nullptr) return;
-  if (std::exchange(seen_decision_, served.last_decision) == served.last_decision) return;
-  decided_ = served.last_decision != 0 ? std::optional(served.records) : std::nullopt;
 }
 
 std::optional<Trial> Probation::NextRecord(const Version& served) {
@@ -122,12 +75,9 @@ bool Probation::NoteHang(const Version& served, bool hangs, absl::Duration last_
   return true;
 }
 
-void Probation::SetGood(MirrorSnapshot good, uint64_t revision) {
-  if (decided_.has_value() && decided_->revision() <= revision) decided_.reset();
-  good_is_unproven_ = false;
-  if (IsBest(good) && revision < good_revision_) return;  // RenewBest has seen it since.
+void Probation::SetGood(MirrorSnapshot good) {
   good_ = std::move(good);
-  good_revision_ = revision;
+  good_is_unproven_ = false;
 }
 
 std::optional<uint64_t> Probation::Advance(const Version& served, absl::Duration now) {
@@ -144,11 +94,7 @@ std::optional<uint64_t> Probation::Advance(const Version& served, absl::Duration
   }
   std::optional<uint64_t> passed;
   while (!checkpoints_.empty() && now - checkpoints_.front().at >= length_) {
-    if (now < distrusted_until_ && !IsBest(checkpoints_.front().records)) {
-      distrusted_until_ = marked_at_ + kErrorsLingerFor;
-      distrusted_replaced_at_ = now;
-    }
-    SetGood(std::move(checkpoints_.front().records), checkpoints_.front().revision);
+    SetGood(std::move(checkpoints_.front().records));
     passed = checkpoints_.front().revision;
     checkpoints_.pop_front();
   }
@@ -156,10 +102,9 @@ std::optional<uint64_t> Probation::Advance(const Version& served, absl::Duration
 }
 
 void Probation::PassNow(const Version& served) {
-  distrusted_until_ = -absl::InfiniteDuration();
   checkpoints_.clear();
   checkpoint_build_ = served.build;
-  SetGood(served.records, served.revision);
+  SetGood(served.records);
 }
 
 void Probation::DropCheckpoints() {
@@ -167,15 +112,9 @@ void Probation::DropCheckpoints() {
   checkpoint_build_ = 0;
 }
 
-void Probation::LeaveHistory() {
-  DropCheckpoints();
-  good_revision_ = 0;
-}
-
 void Probation::Clear() {
-  LeaveHistory();
+  DropCheckpoints();
   good_.reset();
-  decided_.reset();
   good_is_unproven_ = has_record_ = false;
 }
 
@@ -183,15 +122,8 @@ bool Probation::IsBest(const MirrorSnapshot& set) const {
   return good_.has_value() && SameContent(*good_, set);
 }
 
-void Probation::RenewBest(const Version& served) {
-  good_ = served.records;
-  // With an override or a trial, the store has other content at this revision.
-  if (served.layer == nullptr && served.trial == nullptr) good_revision_ = served.revision;
-}
-
 void Probation::ReplaceBest(const Version& copy) {
-  RenewBest(copy);
-  decided_.reset();
+  good_ = copy.records;
   DropCheckpoints();
 }
 

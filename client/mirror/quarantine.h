@@ -1,16 +1,18 @@
 // Decides which data a mirror (a client's in-memory copy of a prefix) holds back for a while,
-// because it may have crashed an earlier process or because the service has called MarkBad on it.
-// Each such incident blames all changes that were in probation, which means that they had been
-// served only briefly. One list of incidents and one table apply to cache files, updates and
-// trials.
+// because it may have crashed an earlier process. A crash blames all changes that were in
+// probation, which means that they had been served only briefly.
 //
-// A decision is a write that deliberately corrects the data: a push, a revert, a rollback or an
-// undo. Nothing here has a clock, a thread or a file, or is thread-safe.
+// One rule applies to cache files, updates and trials. Data with a blamed change is held for a
+// minute, and twice as long after each repeat of the crash, up to an hour. A later write of a
+// blamed key ends the hold, and so does an approval.
+//
+// Nothing here has a clock, a thread or a file, or is thread-safe.
 #pragma once
 
 #include <optional>
 #include <string>
 #include <string_view>
+#include <utility>
 #include <vector>
 
 #include "absl/time/time.h"
@@ -21,22 +23,6 @@
 
 namespace holdfast::internal {
 
-inline constexpr absl::Duration kFirstQuarantine = absl::Minutes(1);
-inline constexpr absl::Duration kLongQuarantine = absl::Hours(1);
-
-// The facts about one incident and one snapshot, as bits.
-enum QuarantineFact : unsigned {
-  kHasBlamedChange = 1U << 0U,  // The snapshot has a blamed change that is not being served.
-  kHasAllBlamedChanges = 1U << 1U,
-  kWasOverruled = 1U << 2U,  // An approval or a decision has followed the incident.
-  kIsFirstCrashOnDecision = 1U << 3U,
-  kIsMarkedBad = 1U << 4U,
-  kIsRepeat = 1U << 5U,  // The snapshot has all that this and an earlier incident blame in common.
-};
-
-// Returns how long the incident holds the snapshot back.
-absl::Duration QuarantineLength(unsigned facts);
-
 // Each `now` is from one monotonic clock. Methods that end incidents return the paths of the
 // records that the caller must remove.
 class Quarantine {
@@ -44,31 +30,18 @@ class Quarantine {
   // `policy` must outlive this object.
   explicit Quarantine(const Policy* policy) : policy_(policy) {}
 
-  // Adds the crashes of earlier processes, except those that are too old to matter. `wall` is `now`
-  // by the wall clock.
+  // Takes the crashes of earlier processes, which come newest first, except those that are too old
+  // to matter. Call it once. `wall` is `now` by the wall clock.
   std::vector<std::string> AddCrashes(const std::vector<DeadTrial>& crashes, absl::Time wall,
                                       absl::Duration now);
-  // Adds a MarkBad of `served`. `blame` is how that differs from the good data, and `seen` is the
-  // newest revision that the mirror knows of.
-  void AddMark(Trial blame, const MirrorSnapshot& served, Decision seen, std::string_view why,
-               absl::Duration now);
-  // Replaces the incidents by the marks of `other`, which are recorded nowhere else.
-  void CopyMarksOf(const Quarantine& other) {
-    incidents_ = other.incidents_;
-    std::erase_if(incidents_, [](const Incident& one) { return !one.marked_why.has_value(); });
-  }
-  // Call this when going back to the last good data has not helped. Each MarkBad added so far then
-  // blames only the exact snapshot that was marked. Returns false if that changes nothing.
-  bool NarrowMarks();
-  // Call this before a cache file is examined as an update. A crash that blames the file only by
-  // its number then blames its content too.
+  // Call this for a cache file that is skipped. A crash that blames the file only by its number
+  // then blames its content too, so that the same data is held as an update.
   void BlameContentOf(const Loaded& file);
-  // These overrule incidents that came before the revision `at`. An earlier write may have caused
-  // the incident. OnAccept takes an empty prefix for an approval of the whole mirror.
-  void OnDecision(std::string_view key, Decision at);
-  void OnAccept(std::string_view prefix, Decision at);
-  // Ends the incidents whose changes are all in `served`, if they were overruled or if `is_good`
-  // says that it has passed its probation.
+  // Ends the holds of the crashes that came before the approval `at`, and whose keys it covers.
+  // `prefix` is empty for an approval of the whole mirror.
+  void OnAccept(std::string_view prefix, StorePosition at);
+  // Call this for each version that is served. It ends the incidents whose changes are all in
+  // `served`, if their hold was ended or if `is_good` says that it has passed its probation.
   std::vector<std::string> Acquit(const Version& served, bool is_good);
   // Ends all incidents. Returns false if there were none.
   bool Clear() { return !std::exchange(incidents_, {}).empty(); }
@@ -82,19 +55,23 @@ class Quarantine {
  private:
   struct Incident {
     DeadTrial record;
-    absl::Duration recorded_at;  // When the process recorded the changes, before the incident.
+    absl::Duration recorded_at;  // When the process recorded the changes, before it crashed.
     absl::Duration began_at;
-    std::optional<std::string> marked_why = {};  // Absent for a crash.
-    protocol::RecordDigest marked_set = {};
-    bool was_overruled = false;
+    bool is_lifted = false;  // True once an approval or a served write has ended its hold.
+  };
+  // What all crashes together mean for some data.
+  struct Hold {
+    int crashes = 0;
+    absl::Duration until = -absl::InfiniteDuration();
+    absl::Duration length = {};
+    const DeadTrial* cause = nullptr;  // The crash whose hold ends last.
   };
   struct Candidate;
 
-  // `key` receives a blamed key, if there is one.
-  unsigned FactsOf(const Incident& incident, const Candidate& data, std::string* key) const;
+  Hold HoldOf(const Candidate& data) const;
 
   const Policy* const policy_;
-  std::vector<Incident> incidents_;
+  std::vector<Incident> incidents_;  // The oldest comes first.
 };
 
 }  // namespace holdfast::internal

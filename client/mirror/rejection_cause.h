@@ -1,7 +1,7 @@
 // Describes why a mirror (a client's in-memory copy of a prefix) rejects an update and keeps
 // serving its previous data, and until when. A guard is a built-in check against mass deletions and
 // sudden growth, and a validator is a check from the service. A quarantine rejects changes that may
-// have crashed an earlier process or that the service has marked as bad.
+// have crashed an earlier process.
 #pragma once
 
 #include <algorithm>
@@ -31,10 +31,10 @@ struct RejectionCause {
   // When the same update is checked again, by the scheduler's clock. If it is infinite, the
   // rejection lasts until the data changes or is approved.
   absl::Duration until = absl::InfiniteDuration();
-  // For a quarantine: a quarantined key, if any, and the id of the crash that caused it, or 0.
+  // For a quarantine: a quarantined key, if any, and the id of the crash that caused it.
   std::string key = {};
   uint64_t crash = 0;
-  bool is_short = false;  // For a quarantine: it lasts a minute, and not an hour.
+  bool is_short = false;  // For a quarantine: it lasts a minute, because the crash is no repeat.
 
   std::string_view ReasonName() const { return kReasonNames.at(static_cast<size_t>(reason)); }
   // Returns true if an operator's approval, such as `holdfastctl accept`, can end the rejection.

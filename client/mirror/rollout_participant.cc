@@ -100,7 +100,6 @@ void RolloutParticipant::NoteCrash(const RolloutMark& mark) {
 }
 
 void RolloutParticipant::ForgetFailuresWhileBroken() {
-  retry_fix_at_ = absl::InfiniteDuration();
   change_count_ +=
       std::erase_if(failures_, [](const Report& failure) { return failure.was_broken(); });
 }

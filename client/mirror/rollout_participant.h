@@ -111,10 +111,6 @@ class RolloutParticipant {
   // rejected together with that data. This forgets the failures of the trials for which WasBroken
   // was true.
   void ForgetFailuresWhileBroken();
-  // Records when a short quarantine ends that has rejected a proposed fix. The caller calls
-  // ForgetFailuresWhileBroken at that time, which resets it to infinity.
-  void RetryFixAt(absl::Duration time) { retry_fix_at_ = time; }
-  absl::Duration retry_fix_at() const { return retry_fix_at_; }
   // Returns true if the mirror has failed on this rollout. A single crash does not count, because
   // it may have been unrelated.
   bool HasFailed(int64_t rollout) const;
@@ -141,7 +137,6 @@ class RolloutParticipant {
   const uint64_t id_;
   std::optional<CurrentTrial> trial_;
   absl::Duration linger_until_;
-  absl::Duration retry_fix_at_ = absl::InfiniteDuration();
   bool has_left_ = false;
   int64_t timed_out_rollout_ = 0;
   int timeouts_ = 0;

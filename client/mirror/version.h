@@ -46,9 +46,6 @@ struct Version {
   // The revisions of the last two changes. After a full sync, both are its revision.
   uint64_t last_change = 0;
   uint64_t change_before_last = 0;
-  // The revision of the last emergency push, revert, rollback or undo that it is known to include,
-  // or 0.
-  uint64_t last_decision = 0;
 
   // Returns the records as the store has them, without `layer` or `trial`.
   StoreRecords store_records() const { return {records, hidden}; }

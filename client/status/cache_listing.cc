@@ -62,10 +62,7 @@ absl::StatusOr<std::vector<GenerationListing>> ListGenerations(const std::string
   for (const auto& [stem, names] : by_stem) {
     std::vector<DeadTrial> crashes = ReadDeadTrials(dir, stem, /*tidy=*/false);
     // The service's policy is unknown, so every crash counts as if it had just happened.
-    for (DeadTrial& crash : crashes) {
-      crash.trial.decision = 0;
-      crash.noted_at = crash.found_at = std::nullopt;
-    }
+    for (DeadTrial& crash : crashes) crash.noted_at = crash.found_at = std::nullopt;
     Quarantine quarantine(&with_probation);
     quarantine.AddCrashes(crashes, surroundings.wall().now, {});
     CacheReader reader(dir, names, surroundings, base::kDefaultMaxClockSlow);

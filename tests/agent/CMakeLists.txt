@@ -9,7 +9,7 @@ add_library(kill_at_step MODULE kill_at_step.cc)
 target_link_libraries(kill_at_step PRIVATE holdfast_warnings)
 
 # Debian's Python: they need its grpcio.
-foreach(test access_test decisions_test files_test life_test log_test reads_test revocation_test
+foreach(test access_test files_test life_test log_test reads_test revocation_test
     languages_test plain_clients_test process_test rights_test silence_test watch_test
     bad_member_test proxies_test reports_test files_crash_test files_proxies_test following_test
     site_test)

@@ -60,7 +60,6 @@ class GuardedTest : public MirrorSetTest {
     response.set_watch_id(1);
     for (const auto& [key, value] : changes) {
       mvccpb::Event* event = response.add_events();
-      event->set_holdfast_decision(is_decision_);
       event->mutable_kv()->set_key(key);
       event->mutable_kv()->set_mod_revision(static_cast<int64_t>(revision_));
       if (value.empty()) {
@@ -68,18 +67,12 @@ class GuardedTest : public MirrorSetTest {
         store_.erase(key);
       } else {
         event->mutable_kv()->set_value(value);
+        if (keeps_revisions_) extra_fields_[key].set_mod_revision(event->kv().mod_revision());
         AddExtraFields(event->mutable_kv());
         store_[key] = value;
       }
     }
     line().sink.lock()->OnWatch(line().number, response);
-  }
-  // Commits `changes` as a decision, which means a push (an operator's emergency write), a revert,
-  // a rollback or an undo.
-  void CommitDecision(const Records& changes) {
-    is_decision_ = true;
-    Commit(changes);
-    is_decision_ = false;
   }
   // Returns a record with `value` for each number in [from, to). Number 0 has the key "/a/1000".
   static Records Keys(int from, int to, const std::string& value) {
@@ -99,7 +92,8 @@ class GuardedTest : public MirrorSetTest {
   }
 
   std::map<std::string, std::string> store_;  // The keys and values of the fake store.
-  bool is_decision_ = false;                  // Whether Commit marks its events as a decision.
+  // If true, a full sync has the revision at which each key was last sent, and not its own.
+  bool keeps_revisions_ = false;
 };
 
 }  // namespace holdfast::test

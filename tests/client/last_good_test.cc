@@ -887,15 +887,11 @@ TEST_F(TrialTest, EndingAtAnyStepOfWritingOnTrialIsACrashOnTrial) {
   }
 }
 
-TEST_F(TrialTest, TwoCrashesGoBackTwiceOnlyIfTheSecondWasUnprovenToo) {
+TEST_F(TrialTest, ACrashGoesBackToTheLastGoodFileAndNoFurther) {
   ASSERT_TRUE(Write(*Open(), kOld, InfoAt(10)).ok());
   // An orderly end leaves this one unproven, and not suspect.
   ASSERT_TRUE(Write(*Open(), kNew, InfoAt(20), true).ok());
   Crash([&](LastGood& it) { Write(it, {{"/config/z", "z"}}, InfoAt(30), true).IgnoreError(); });
-  auto loaded = Load();
-  EXPECT_EQ(RecordsOf(*loaded), kNew);
-  EXPECT_FALSE(loaded->good);
-  Crash([](LastGood&) {});  // it loaded what was unproven
   EXPECT_EQ(RecordsOf(*Load()), kOld);
   Crash([](LastGood&) {});  // and this was good
   EXPECT_EQ(RecordsOf(*Load()), kOld);

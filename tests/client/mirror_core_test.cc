@@ -7,7 +7,6 @@
 
 #include <map>
 #include <optional>
-#include <set>
 #include <string>
 #include <variant>
 
@@ -48,7 +47,7 @@ class RandomRun {
     switch (rng_.Below(12)) {
       case 0:
       case 1:
-        Write(AnyKey(), AnyValue(), /*is_decision=*/rng_.Below(4) == 0);
+        Write(AnyKey(), AnyValue());
         break;
       case 2:
         AdvanceTime(absl::Seconds(rng_.Below(4) == 0 ? 70 : 1));
@@ -72,10 +71,10 @@ class RandomRun {
     Drain();
   }
 
-  // Once the data is corrected and the quarantines are over, the mirror serves the store's data.
+  // Once the data is corrected, the mirror serves the store's data.
   void Finish() {
     core_.OnOwnOverride({});
-    for (int i = 0; i < 4; ++i) Write(KeyOf(i), "last", /*is_decision=*/false);
+    for (int i = 0; i < 4; ++i) Write(KeyOf(i), "last");
     for (int i = 0; i < 4; ++i) {
       AdvanceTime(absl::Hours(1));
       Drain();
@@ -99,11 +98,9 @@ class RandomRun {
     return record;
   }
 
-  void Write(const std::string& key, const std::string& value, bool is_decision) {
+  void Write(const std::string& key, const std::string& value) {
     etcdserverpb::WatchResponse response;
     *response.add_events()->mutable_kv() = Store(key, value);
-    response.mutable_events(0)->set_holdfast_decision(is_decision);
-    if (is_decision) decisions_.insert(revision_);
     core_.Apply(response);
     core_.Review();
   }
@@ -204,17 +201,10 @@ class RandomRun {
     const protocol::RecordDigest digest =
         StoreRecords{publish.records, publish.info.hidden}.Digest();
     if (!std::exchange(has_published_, true)) logged_ = digest;
-    const uint64_t before = store_.info().revision;
     if (core_.KeepsRevocations()) {
       EXPECT_TRUE(digest == logged_) << "I5";
-      EXPECT_GE(publish.info.revision, before) << "I3";
     }
-    if (publish.info.revision < before) {
-      ++reached_["goes back"];
-      const auto decision = decisions_.upper_bound(publish.info.revision);
-      EXPECT_TRUE(decision == decisions_.end() || *decision > before) << "I6";
-      if (decisions_.contains(publish.info.revision)) ++reached_["goes back to a decision"];
-    }
+    EXPECT_GE(publish.info.revision, store_.info().revision) << "I6";
     if (publish.info.trial != nullptr) ++reached_["trial"];
     if (publish.info.layer != nullptr) ++reached_["override"];
     if (publish.info.withdrawn != nullptr) ++reached_["withdrawal"];
@@ -232,7 +222,6 @@ class RandomRun {
 
   std::map<std::string, mvccpb::KeyValue> records_;
   uint64_t revision_ = 1;
-  std::set<uint64_t> decisions_;
   int64_t rollouts_ = 0;
 
   std::optional<effect::Validate> validating_;
@@ -250,8 +239,7 @@ TEST(MirrorCore, KeepsItsInvariantsUnderRandomEvents) {
     for (int i = 0; i < kEvents && !HasFailure(); ++i) run.Step();
     run.Finish();
   }
-  for (const char* state :
-       {"goes back", "goes back to a decision", "trial", "override", "withdrawal"}) {
+  for (const char* state : {"trial", "override", "withdrawal"}) {
     EXPECT_GT(reached[state], 0) << state;
   }
 }

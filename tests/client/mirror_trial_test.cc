@@ -296,6 +296,7 @@ TEST_F(MirrorTrial, ASuccessorReportsACrashAndTriesTheChangeOnceMore) {
 }
 
 TEST_F(MirrorTrial, AMirrorReportsAShortQuarantineAndTriesTheChangeAfterwards) {
+  keeps_revisions_ = true;
   EnableDiskCache();
   Begin();
   Commit({{"/a/other", "in probation"}});
@@ -308,12 +309,13 @@ TEST_F(MirrorTrial, AMirrorReportsAShortQuarantineAndTriesTheChangeAfterwards) {
   EXPECT_EQ(Value("/a/k"), "new");
 }
 
-TEST_F(MirrorTrial, CrashesOnTrialRepeatAnAccidentOnlyInTheThirdRollout) {
+TEST_F(MirrorTrial, ACrashOnTrialDoesNotLengthenTheQuarantineOfStoredChanges) {
+  keeps_revisions_ = true;
   EnableDiskCache();
   Begin();
   Commit({{"/a/other", "in probation"}});
   CrashAndRestart();
-  for (int rollout = 1; rollout <= 3; ++rollout) {
+  for (int rollout = 1; rollout <= 4; ++rollout) {
     scheduler_->Advance(absl::Minutes(1));
     ASSERT_EQ(Value("/a/other"), "in probation") << rollout;
     Offer({{"/a/k", "deadly"}});
@@ -322,22 +324,18 @@ TEST_F(MirrorTrial, CrashesOnTrialRepeatAnAccidentOnlyInTheThirdRollout) {
     EndRollout();
     EXPECT_EQ(Value("/a/other"), "old") << rollout;
   }
-  scheduler_->Advance(absl::Minutes(50));
-  EXPECT_EQ(Value("/a/other"), "old");
 }
 
-TEST_F(MirrorTrial, AFixIsTestedAgainOnceTheHarmlessChangesLeaveTheirQuarantine) {
+TEST_F(MirrorTrial, AProposalForAHeldKeyLiftsTheQuarantineOnlyDuringItsTrial) {
+  keeps_revisions_ = true;
+  EnableDiskCache();
   Begin();
-  Commit({{"/a/k", "bad"}, {"/a/other", "harmless"}});
-  mirror().MarkBad("errors rose");
+  Commit({{"/a/k", "deadly"}, {"/a/other", "harmless"}});
+  CrashAndRestart();
   Offer({{"/a/k", "the fix"}});
-  EXPECT_EQ(last_check_in_.mirrors(0).trials_size(), 0) << "the service recovers first";
-  scheduler_->Advance(absl::Seconds(20));
-  ASSERT_EQ(ReportedTrial().state(), TrialState::REJECTED);
-  EXPECT_TRUE(last_check_in_.mirrors(0).rejection().is_short());
-  scheduler_->Advance(absl::Minutes(1) + absl::Seconds(10));
-  EXPECT_EQ(ReportedTrial().state(), TrialState::SERVING);
-  EXPECT_FALSE(last_check_in_.mirrors(0).rejection().is_short());
+  EXPECT_EQ(Value("/a/k") + ", " + Value("/a/other"), "the fix, harmless");
+  EndRollout();
+  EXPECT_EQ(Value("/a/k") + ", " + Value("/a/other"), "old, old");
 }
 
 TEST_F(MirrorTrial, AFixIsServedOverTheOldDataAndWithdrawnWithTheRejectedUpdates) {
@@ -553,37 +551,14 @@ TEST_F(MirrorTrial, MarkBadDropsTheTrial) {
   EXPECT_THAT(seen_, ElementsAre("old", "new", "old"));
 }
 
-TEST_F(MirrorTrial, MarkBadOfCommittedDataGoesBackToTheGoodVersionWithItsAge) {
+TEST_F(MirrorTrial, MarkBadOfCommittedDataOnlyObjects) {
   Begin();
   rollouts_ = 1;
   Commit({{"/a/k", "harmful"}}, absl::Seconds(20));
   for (int failures = 0; failures < 3; ++failures) mirror().MarkBad("errors rose");
   scheduler_->Advance(kCheckedIn);
   EXPECT_EQ(last_check_in_.mirrors(0).bad_revision(), revision_);
-  EXPECT_EQ(Value("/a/k"), "old");
-  EXPECT_TRUE(mirror().fresh().superseded());
-  EXPECT_GE(mirror().fresh().MaxAge(), absl::Seconds(22));
-  Commit({{"/a/k", "repaired"}});
   EXPECT_TRUE(ServesNewest());
-}
-
-TEST_F(MirrorTrial, AFailedTrialDoesNotRestoreTheTrustInABadDecision) {
-  const auto fail_for = [this](int seconds) {
-    for (; seconds > 0; --seconds) {
-      mirror().MarkBad("errors rose");
-      scheduler_->Advance(absl::Seconds(1));
-    }
-  };
-  Begin();
-  CommitDecision({{"/a/k", "bad push"}});
-  fail_for(5);
-  Offer({{"/a/other", "does not help"}});
-  fail_for(25);
-  EndRollout();
-  fail_for(40);
-  Commit({{"/a/k", "fixed"}});
-  fail_for(2);
-  EXPECT_EQ(Value("/a/k"), "fixed");
 }
 
 TEST_F(MirrorTrial, CredentialsAreNeverTriedAndNeverGoBack) {

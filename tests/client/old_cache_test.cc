@@ -180,6 +180,17 @@ TEST_F(OldCacheTest, ItsGoodStepIsTheFallbackUntilNewerDataIsGood) {
   EXPECT_THAT(Generations(), SizeIs(1));
 }
 
+TEST_F(OldCacheTest, ADecisionFileIsIgnoredAndRemoved) {
+  const std::unique_ptr<LastGood> files = Open();
+  ASSERT_TRUE(files->Load(nullptr).ok());
+  ASSERT_EQ(Commit(*files, "first"), absl::OkStatus());
+  ASSERT_TRUE(internal::OpenFile(Path("decision"), O_RDWR | O_CREAT).ok());
+  EXPECT_EQ(FirstValue(Cached()), "first");
+  machine_.Advance(absl::Seconds(1));
+  ASSERT_EQ(Commit(*files, "second"), absl::OkStatus());
+  EXPECT_FALSE(fs::exists(Path("decision")));
+}
+
 TEST_F(OldCacheTest, AFullDiskLeavesItUsable) {
   mirror_ = Changed(file_, 201, "revoked");
   mirror_.may_revoke = true;

@@ -230,16 +230,6 @@ asyncio.run(run())""")
 async def run(): in_child(lambda: (write("/c/a", "1"), print(value.value)))
 asyncio.run(run())"""), ["1"])
 
-    def test_parent_and_child_keep_a_mark(self):
-        self.assertEqual(self.python(self.preamble() + """
-mirror.mark_good(mirror.get("/c/a").freshness().revision); write("/c/a", "1")
-mirror.mark_bad("errors")
-def look():
-    client.put("/other", "")
-    while not mirror.status()["refused_revision"]: time.sleep(0.01)
-    print(value.value, flush=True)
-look(); in_child(look); look()"""), ["0"] * 3)
-
     def test_a_fork_waits_for_a_callback_or_the_child_repeats_it(self):
         for wait, event in ((PATIENCE, "before"), (0, "after_in_child")):
             self.assertEqual(self.python(self.preamble() + f"""

@@ -1,4 +1,4 @@
-// Tests which changes a mirror quarantines after crashes and after MarkBad, and for how long.
+// Tests which changes a mirror quarantines after a crash, and for how long.
 #include <gmock/gmock.h>
 #include <gtest/gtest.h>
 
@@ -16,6 +16,7 @@ class QuarantineTest : public AcceptTest {
  protected:
   QuarantineTest() {
     EnableDiskCache();
+    keeps_revisions_ = true;
     store_ = {{"/a/k", "good"}, {"/a/other", "1"}};
   }
 
@@ -57,6 +58,17 @@ class QuarantineTest : public AcceptTest {
     fs::copy(left, dir_, fs::copy_options::overwrite_existing | fs::copy_options::recursive);
     fs::remove_all(left);
     Begin(policy_);
+  }
+  // Expects that the quarantine which Crash has begun lasts for `length`, and waits for its end.
+  void ExpectHoldOf(absl::Duration length) {
+    SCOPED_TRACE(absl::FormatDuration(length));
+    ASSERT_TRUE(mirror().rejection_cause().has_value());
+    EXPECT_EQ(mirror().rejection_cause()->is_short, length == absl::Minutes(1));
+    AdvanceAndSave(length - absl::Seconds(13));
+    EXPECT_FALSE(ServesNewest());
+    EXPECT_EQ(Value("/a/k"), "good");
+    AdvanceAndSave(absl::Seconds(2));
+    EXPECT_TRUE(ServesNewest());
   }
   void MarkBadFor(absl::Duration time) {
     for (; time > absl::ZeroDuration(); time -= absl::Seconds(1)) {
@@ -109,18 +121,46 @@ TEST_F(QuarantineTest, AQuarantineEndsOnTimeInAnOutage) {
   EXPECT_TRUE(ServesNewest());
 }
 
-TEST_F(QuarantineTest, ASecondCrashInAnOutageQuarantinesTheChangeForAnHour) {
+TEST_F(QuarantineTest, EachRepeatDoublesTheQuarantineUpToAnHour) {
   Start();
-  Commit({{"/a/k", "new"}});
+  Commit({{"/a/k", "deadly"}});
+  for (const int minutes : {1, 2, 4, 8, 16, 32, 60, 60, 60}) {
+    Crash(/*processes=*/5);
+    ExpectHoldOf(absl::Minutes(minutes));
+  }
+}
+
+TEST_F(QuarantineTest, RepeatsDoubleTheQuarantineInAnOutageToo) {
+  Start();
+  Commit({{"/a/k", "deadly"}});
   RefuseAll();
+  for (const int minutes : {1, 2, 4}) {
+    Crash();
+    ExpectHoldOf(absl::Minutes(minutes));
+  }
+}
+
+TEST_F(QuarantineTest, ACrashRightAfterAStartFromTheSameDataIsARepeat) {
+  Start();
+  Commit({{"/a/k", "deadly"}});
   Crash();
-  AdvanceAndSave(absl::Seconds(50));
-  ASSERT_TRUE(ServesNewest());
+  ExpectHoldOf(absl::Minutes(1));
+  Restart();
   Crash();
-  AdvanceAndSave(absl::Minutes(59));
-  EXPECT_EQ(Value("/a/k"), "good");
-  AdvanceAndSave(absl::Minutes(1));
-  EXPECT_TRUE(ServesNewest());
+  ExpectHoldOf(absl::Minutes(2));
+}
+
+TEST_F(QuarantineTest, ManyChangesAreHeldAsAWholeUntilAnyOfThemChanges) {
+  Start(Policy::Latest().Probation(absl::Minutes(1)));
+  Commit(Keys(0, 100, "deadly"));
+  Crash();
+  ExpectHoldOf(absl::Minutes(1));
+  Crash();
+  ASSERT_FALSE(ServesNewest());
+  for (const char* value : {"corrected", "deadly"}) {
+    Commit(Keys(0, 1, value));
+    EXPECT_TRUE(ServesNewest()) << value;
+  }
 }
 
 TEST_F(QuarantineTest, AnApprovedChangeNeedsNoSecondApprovalInAnOutage) {
@@ -187,18 +227,6 @@ TEST_F(QuarantineTest, ASkippedFileDoesNotReturnAfterTheClusterHasCorrectedIt) {
   EXPECT_EQ(line().loads.back().request.revision(), revision_);
 }
 
-TEST(QuarantineTable, EveryCombinationOfFactsHasTheDocumentedLength) {
-  for (unsigned facts = 0; facts < 2 * internal::kIsRepeat; ++facts) {
-    const auto is = [facts](unsigned fact) { return (facts & fact) != 0; };
-    int minutes = 1;
-    if (is(internal::kIsRepeat)) minutes = 60;
-    if (is(internal::kIsMarkedBad) && is(internal::kHasAllBlamedChanges)) minutes = 60;
-    if (is(internal::kWasOverruled) || is(internal::kIsFirstCrashOnDecision)) minutes = 0;
-    if (!is(internal::kHasBlamedChange)) minutes = 0;
-    EXPECT_EQ(internal::QuarantineLength(facts), absl::Minutes(minutes)) << facts;
-  }
-}
-
 TEST_F(QuarantineTest, RestartsDoNotMoveTheAnnouncedEnd) {
   Start();
   Commit({{"/a/k", "new"}});
@@ -224,17 +252,6 @@ TEST_F(QuarantineTest, OnlyALaterApprovalOfItsKeysEndsAQuarantine) {
   uplinks_->on_load = nullptr;
   Restart();
   EXPECT_TRUE(ServesNewest()) << "also after a restart in an outage";
-}
-
-TEST_F(QuarantineTest, APushOfAnyKeyEndsTheQuarantineAfterTwoKills) {
-  Start();
-  Commit({{"/a/k", "new"}});
-  Crash();
-  AdvanceAndSave(absl::Seconds(50));
-  Crash();
-  ASSERT_FALSE(ServesNewest());
-  CommitDecision({{"/a/other", "off"}});
-  EXPECT_TRUE(ServesNewest());
 }
 
 TEST_F(QuarantineTest, LatestIgnoresTheCrashesOfOtherPolicies) {
@@ -265,31 +282,6 @@ TEST_F(QuarantineTest, ShortLivedProcessesGetTheChangeToo) {
   EXPECT_TRUE(ServesNewest()) << "so much later, another accident is no repeat";
 }
 
-TEST_F(QuarantineTest, ASecondCrashQuarantinesTheCommonChangesForAnHour) {
-  Start();
-  Commit({{"/a/k", "bad"}, {"/a/other", "2"}});
-  Crash(/*processes=*/20);
-  Commit({{"/a/other", "3"}}, absl::Seconds(50));
-  ASSERT_TRUE(ServesNewest());
-  Crash(/*processes=*/20);
-  Commit({{"/a/other", "4"}}, absl::Minutes(59));
-  EXPECT_EQ(Value("/a/k"), "good");
-  AdvanceAndSave(absl::Minutes(1));
-  EXPECT_TRUE(ServesNewest());
-}
-
-TEST_F(QuarantineTest, AFixAlsoReleasesTheHarmlessChanges) {
-  Start();
-  Commit({{"/a/k", "bad"}, {"/a/other", "2"}});
-  Crash();
-  AdvanceAndSave(absl::Seconds(50));
-  Crash();
-  AdvanceAndSave(absl::Minutes(2));
-  EXPECT_FALSE(ServesNewest());
-  Commit({{"/a/k", "repaired"}});
-  EXPECT_TRUE(ServesNewest());
-}
-
 TEST_F(QuarantineTest, ACrashedCacheFileStaysUnusedAfterItsKeyIsDeleted) {
   Start(Policy::FailStatic().Probation(absl::Seconds(5)));
   Commit({{"/a/added", "deadly"}});
@@ -301,213 +293,98 @@ TEST_F(QuarantineTest, ACrashedCacheFileStaysUnusedAfterItsKeyIsDeleted) {
   EXPECT_EQ(Value("/a/added"), "none");
 }
 
-TEST_F(QuarantineTest, MarkBadDoesNotLeadBackToDataThatWasMarkedBad) {
+TEST_F(QuarantineTest, OnlyAWriteOfAHeldKeyEndsTheHoldOfAllChanges) {
   Start();
-  Commit({{"/a/k", "bad"}});
-  AdvanceAndSave(kPastProbation);
-  MarkBadFor(absl::Seconds(3));
-  Commit({{"/a/k", "good"}});
-  MarkBadFor(absl::Seconds(30));
-  EXPECT_TRUE(ServesNewest());
-  // The fixed data becomes the fallback.
-  AdvanceAndSave(kPastProbation);
-  Commit({{"/a/k", "bad again"}});
-  MarkBadFor(absl::Seconds(1));
-  EXPECT_EQ(Value("/a/k"), "good");
+  // A correction, the same value again, a deletion and a revert.
+  for (const char* value : {"corrected", "deadly", "", "good"}) {
+    Commit({{"/a/k", "good"}, {"/a/other", "1"}, {"/a/unrelated", "1"}});
+    AdvanceAndSave(kPastProbation);
+    Commit({{"/a/k", "deadly"}, {"/a/other", "2"}});
+    Crash();
+    Commit({{"/a/unrelated", "2"}});
+    EXPECT_EQ(Value("/a/other"), "1") << value;
+    Commit({{"/a/k", value}});
+    EXPECT_TRUE(ServesNewest()) << value;
+  }
 }
 
-TEST_F(QuarantineTest, AMistakenMarkBadKeepsTheProtectionAgainstCrashes) {
+TEST_F(QuarantineTest, AWriteEndsTheHoldAlsoIfItArrivesInAFullSync) {
   Start();
-  MarkBadFor(absl::Seconds(1));
   Commit({{"/a/k", "deadly"}});
   Crash();
-  EXPECT_EQ(Value("/a/k"), "good");
-}
-
-TEST_F(QuarantineTest, LateErrorsDoNotDiscardTheFallback) {
-  Start();
-  Commit({{"/a/k", "bad"}});
-  MarkBadFor(absl::Seconds(30));
-  Commit({{"/a/other", "2"}}, absl::Minutes(5));
-  EXPECT_EQ(Value("/a/k"), "good");
-  Commit({{"/a/k", "worse"}});
-  EXPECT_TRUE(ServesNewest());
-  MarkBadFor(absl::Seconds(1));
-  EXPECT_EQ(Value("/a/k"), "good");
-}
-
-TEST_F(QuarantineTest, WronglyBlamedChangesDoNotBlockTheFix) {
-  Start();
-  Commit({{"/a/k", "bad"}});
-  AdvanceAndSave(kPastProbation);
-  Commit({{"/a/other", "2"}});
-  MarkBadFor(absl::Seconds(65));
-  EXPECT_EQ(Value("/a/other"), "1");
-  Commit({{"/a/k", "good"}});
-  EXPECT_TRUE(ServesNewest());
-}
-
-TEST_F(QuarantineTest, MarkBadOfNewerDataAppliesInTheMinuteAfterGoingBack) {
-  Start(Policy::FailStatic().Probation(absl::Seconds(5)));
-  Commit({{"/a/k", "bad"}});
-  MarkBadFor(absl::Seconds(1));
-  Commit({{"/a/k", "also bad"}});
-  MarkBadFor(absl::Seconds(20));
-  ASSERT_TRUE(ServesNewest()) << "the first marks were taken to be about the earlier value";
-  Commit({{"/a/k", "repaired"}});
-  MarkBadFor(absl::Seconds(2));
-  EXPECT_TRUE(ServesNewest());
-}
-
-TEST_F(QuarantineTest, MarkBadDoesNotGoBackToDataThatOnlyAReplacedStoreHad) {
-  Start();
-  Commit({{"/a/k", "earlier"}}, absl::Seconds(40));
-  Commit({{"/a/k", "restored"}});
-  ++incarnation_;
-  uplinks_->on_load = [this](Line& to, const Line::Load& load) {
-    RespondToLoad(to, load, v1::LoadHead::UNCHANGED, Records());
-  };
-  FailWatch(line(), absl::UnavailableError("restored"));
-  scheduler_->Advance(absl::Seconds(30));  // The probation of the earlier value would be over now.
-  MarkBadFor(absl::Seconds(1));
-  EXPECT_EQ(Value("/a/k"), "restored");
-  scheduler_->Advance(kPastProbation);
-  Commit({{"/a/k", "bad"}});
-  MarkBadFor(absl::Seconds(1));
-  EXPECT_EQ(Value("/a/k"), "restored") << "data that is good in the new store is a fallback again";
-}
-
-TEST_F(QuarantineTest, MarkBadGoesBackToTheRevisionAtWhichANewStoreHadTheGoodData) {
-  Start();
-  ++incarnation_;
-  store_["/a/k"] = "restored";
   Reload();
-  ASSERT_TRUE(ServesNewest());
-  Commit({{"/a/k", "good"}});
-  const uint64_t good_revision = revision_;
-  Commit({{"/a/k", "bad"}});
-  MarkBadFor(absl::Seconds(1));
-  ASSERT_EQ(Value("/a/k"), "good");
-  EXPECT_EQ(mirror().fresh().revision(), good_revision);
-  EXPECT_EQ(mirror().Get("/a/k")->value->mod_revision, good_revision);
+  EXPECT_EQ(Value("/a/k"), "good");
+  extra_fields_["/a/k"].set_mod_revision(static_cast<int64_t>(++revision_));
+  Reload();
+  EXPECT_TRUE(ServesNewest());
 }
 
-TEST_F(QuarantineTest, MarkBadReportsARevisionOfANewStoreWhoseRevisionsAreLower) {
+TEST_F(QuarantineTest, AReplayOfTheHeldWritesDoesNotEndTheHold) {
   Start();
+  const uint64_t good_revision = revision_;
+  const auto write = [this] {
+    Commit({{"/a/k", "deadly"}, {"/a/other", "2"}});
+    Commit({{"/a/other", "3"}});
+  };
+  write();
+  revision_ = good_revision;  // The successor resumes from there.
+  Crash();
+  write();
+  EXPECT_EQ(Value("/a/k"), "good");
+}
+
+TEST_F(QuarantineTest, ARestoreKeepsTheHoldOnlyIfItKeepsTheChanges) {
+  Start();
+  Commit({{"/a/k", "deadly"}, {"/a/other", "2"}});
+  ++incarnation_;
+  extra_fields_.clear();
+  revision_ += 100;
+  Crash();
+  EXPECT_EQ(Value("/a/k"), "good");
   ++incarnation_;
   revision_ = 5;
-  uplinks_->on_load = [this](Line& to, const Line::Load& load) {
-    RespondToLoad(to, load, v1::LoadHead::UNCHANGED, Records());
-  };
-  FailWatch(line(), absl::UnavailableError("replaced"));
-  scheduler_->Advance(absl::Seconds(3));
-  Commit({{"/a/k", "bad"}});
-  ASSERT_TRUE(ServesNewest());
-  MarkBadFor(absl::Seconds(1));
-  ASSERT_EQ(Value("/a/k"), "good");
-  EXPECT_EQ(mirror().fresh().revision(), 5U);
-  EXPECT_EQ(mirror().Snapshot()->value.revision(), 5U);
-}
-
-TEST_F(QuarantineTest, MarkBadDoesNotGiveOlderDataTheAgeOfALaterVersion) {
-  Start();
-  Commit({{"/a/k", "reverted"}}, absl::Seconds(40));
-  Commit({{"/a/k", "good"}}, absl::Seconds(10));
-  Commit({{"/a/k", "bad"}}, absl::Seconds(15));
-  MarkBadFor(absl::Seconds(1));
-  ASSERT_EQ(Value("/a/k"), "reverted") << "it is the newest data whose probation is over";
-  EXPECT_GE(mirror().fresh().MaxAge(), absl::Seconds(26));
-}
-
-TEST_F(QuarantineTest, MarkBadGoesBackToADecisionAndNoFurther) {
-  Start();
-  CommitDecision({{"/a/k", "pushed"}});
-  Commit({{"/a/other", "bad"}});
-  MarkBadFor(absl::Seconds(30));
-  EXPECT_EQ(Value("/a/k"), "pushed");
-  EXPECT_EQ(Value("/a/other"), "1");
-  CommitDecision({{"/a/other", "2"}});
-  MarkBadFor(absl::Seconds(30));
+  store_["/a/k"] = "restored";
+  Reload();
   EXPECT_TRUE(ServesNewest());
 }
 
-TEST_F(QuarantineTest, ALateMarkDoesNotLeadFromTheFixBackToABadDecision) {
+TEST_F(QuarantineTest, ACrashDuringAFixCostsAMinute) {
   Start();
-  Commit({{"/a/k", "bad"}});
-  MarkBadFor(absl::Seconds(1));
-  CommitDecision({{"/a/k", "bad push"}});
-  MarkBadFor(absl::Seconds(2));
-  ASSERT_EQ(Value("/a/k"), "bad push");
-  Commit({{"/a/k", "fixed"}});
-  MarkBadFor(absl::Seconds(12));
-  EXPECT_EQ(Value("/a/k"), "fixed");
-}
-
-TEST_F(QuarantineTest, OneCrashDoesNotUndoADecision) {
-  Start();
-  for (const char* value : {"pushed", "pushed later"}) {
-    CommitDecision({{"/a/k", value}});
-    const auto serve = std::exchange(uplinks_->on_load, nullptr);
-    Crash(/*processes=*/3);
-    EXPECT_EQ(Value("/a/k"), value) << "from the disk";
-    uplinks_->on_load = serve;
-    Restart();
-    Commit({{"/a/other", value}}, kPastProbation);
-    ASSERT_TRUE(ServesNewest());
-  }
-}
-
-TEST_F(QuarantineTest, ADecisionThatCrashesEveryProcessIsQuarantinedAfterTheSecond) {
-  Start();
-  CommitDecision({{"/a/k", "deadly"}});
+  Commit({{"/a/k", "deadly"}, {"/a/other", "2"}});
   Crash();
-  ASSERT_EQ(Value("/a/k"), "deadly");
+  ExpectHoldOf(absl::Minutes(1));
   Crash();
-  EXPECT_EQ(Value("/a/k"), "good");
+  Commit({{"/a/k", "corrected"}}, absl::Seconds(50));
+  ASSERT_TRUE(ServesNewest());
+  Crash();
+  ExpectHoldOf(absl::Minutes(1));
 }
 
-TEST_F(QuarantineTest, ADecisionSurvivesACrashAfterWritesRestartsAndCrashes) {
-  Start();
-  for (const char* value : {"pushed", "pushed again", "pushed once more"}) {
-    Commit({{"/a/other", "before"}});
-    CommitDecision({{"/a/k", value}});
-    Commit({{"/a/other", value}});
-    if (value == std::string("pushed again")) Restart();
-    Crash();
-    ASSERT_TRUE(ServesNewest()) << value;
-  }
-  // Once these changes have passed their probation, a crash causes a quarantine again.
-  AdvanceAndSave(kPastProbation);
-  Commit({{"/a/other", "deadly"}});
-  Crash();
-  EXPECT_EQ(Value("/a/k"), "pushed once more");
-  EXPECT_EQ(Value("/a/other"), "pushed once more");
-}
-
-TEST_F(QuarantineTest, ARejectedDecisionDoesNotClearTheRecordOfACrash) {
+TEST_F(QuarantineTest, ARejectedWriteDoesNotClearTheRecordOfACrash) {
   Start();
   Commit({{"/a/k", "deadly"}});
   Crash();
-  CommitDecision({{"/a/k", ValueOfSize(100'000)}});
+  Commit({{"/a/k", ValueOfSize(100'000)}});
   ASSERT_FALSE(ServesNewest());
   Restart();
   EXPECT_EQ(Value("/a/k"), "good");
 }
 
-TEST_F(QuarantineTest, ADecisionAboutAQuarantinedKeyEndsItsQuarantine) {
+TEST_F(QuarantineTest, MarkBadDoesNotGoBack) {
   Start();
-  Commit({{"/a/k", "new"}});
-  MarkBadFor(absl::Seconds(1));
-  CommitDecision({{"/a/other", "2"}});
-  EXPECT_EQ(Value("/a/k"), "good");
-  CommitDecision({{"/a/k", "new"}});
+  Commit({{"/a/k", "harmful"}});
+  MarkBadFor(absl::Seconds(30));
   EXPECT_TRUE(ServesNewest());
-  AdvanceAndSave(kPastProbation);
-  Commit({{"/a/k", "newer"}});
+}
+
+TEST_F(QuarantineTest, ACrashDoesNotLeadBackToDataThatWasMarkedBadInProbation) {
+  Start();
+  Commit({{"/a/k", "harmful"}});
+  MarkBadFor(kPastProbation);
+  WriteCopies();
+  Commit({{"/a/k", "corrected"}});
   Crash();
-  ASSERT_EQ(Value("/a/k"), "new");
-  CommitDecision({{"/a/k", "newer"}});
-  EXPECT_TRUE(ServesNewest());
+  EXPECT_EQ(Value("/a/k"), "good");
 }
 
 }  // namespace

@@ -224,7 +224,6 @@ void ChangeBadly(World& world, Dice dice) {
     Sleep(dice.OneIn(2) ? dice.Seconds(0, 3) : dice.Seconds(3, 20));
     return RevertChange(world, command, revision_before, dice);
   }
-  // An approval does not lift a quarantine.
   if (dice.OneIn(2)) {
     Sleep(dice.Seconds(3, 10));
     world.has_approved = true;

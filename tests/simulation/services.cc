@@ -7,6 +7,7 @@
 #include <unistd.h>
 
 #include <algorithm>
+#include <ranges>
 #include <utility>
 
 #include "base/strings.h"
@@ -37,7 +38,7 @@ constexpr absl::Duration kFarewellTime = absl::Milliseconds(250);
 // The number of cache files that the services ask for.
 constexpr int kCacheFiles = 3;
 // An operator would call it a crash loop if a value crashes a service again within this time, or
-// more than kRetriesMax more times in all.
+// more than kRetriesMax more times without ever longer pauses.
 constexpr absl::Duration kCrashLoopTime = absl::Seconds(55);
 constexpr int kRetriesMax = 3;
 constexpr int kCrashed = 134;
@@ -48,8 +49,25 @@ const State kOverrideServed("a mirror serves an override");
 const State kStartsFromChangeLog("a service starts from a disk cache with a change log");
 const State kStartsFromDisk("a service starts from its disk cache");
 const State kUpdateRejected("a mirror holds back an update");
-const State kGoesBack("a mirror goes back after MarkBad");
 const State kGatewayFailsClosed("a fail-closed mirror refuses a read");
+
+// Returns how many retries fit into `time` if the pause before each is doubled, up to an hour.
+int RetriesWithin(absl::Duration time) {
+  int retries = 0;
+  for (absl::Duration pause = kCrashLoopTime; time >= pause; ++retries) {
+    time -= pause;
+    pause = std::min(2 * pause, absl::Hours(1));
+  }
+  return retries;
+}
+
+// Returns true if a key that had changed by the revision `from` was written again by `to`.
+bool IsConfigRewritten(const Timeline& timeline, int64_t from, int64_t to) {
+  return std::ranges::any_of(std::views::keys(timeline.keys()), [&](const std::string& key) {
+    const Version* const before = timeline.Find(key, from);
+    return key.starts_with(kConfig) && before != nullptr && timeline.Find(key, to) != before;
+  });
+}
 
 class ServiceProcess {
  public:
@@ -156,7 +174,6 @@ class ServiceProcess {
         service_.has_data || (harmed_by_.empty() && Now() - first_read_at_ > kCachingTime);
     if (first_read_at_ == kNever) {
       first_read_at_ = Now();
-      loads_at_first_read_ = mirror.status().loads;
       const internal::CachePlace place = {name_ + "/cache", internal::CacheStem(kConfig)};
       const auto files = internal::ListCacheFiles(place.dir, place.stem);
       if (read->fresh.source() == Source::kDisk && files.ok()) {
@@ -234,8 +251,8 @@ class ServiceProcess {
     }
   }
 
-  // Checks the read against the previous one. Within one process and one store, only MarkBad may
-  // make a mirror return to older data (G5).
+  // Checks the read against the previous one. Within one process and one store, a mirror must
+  // not return to older data (G5).
   void CheckDirection(const ObservedRead& reading) const {
     // After a full sync, an approval also covers the later changes that were compacted with it.
     const bool may_be_approved = world_.has_approved && world_.compactions.Overlap(-kNever, Now());
@@ -252,50 +269,10 @@ class ServiceProcess {
           .Expect(!reading.values.contains(kLargeKey) || previous_->values.contains(kLargeKey),
                   "it served {}", kLargeKey);
     }
-    const bool goes_on =
-        Judge<"G5/mirror-goes-back">()
-            .Unless(!is_one_store, kBetweenStores)
-            .Unless(!marked_bad_.empty(), "the service has marked data as bad")
-            .Expect(reading.revision >= previous_->revision, "it went from revision {} to {}",
-                    previous_->revision, reading.revision);
-    if (is_one_store && !marked_bad_.empty()) CheckPushesStay(reading);
-    if (goes_on || !is_one_store) return;
-    kGoesBack.Reach();
-    for (const auto& [key, value] : reading.values) {
-      if (previous_->values.contains(key) && previous_->values.at(key) == value) continue;
-      // MarkBad does not override the operator's rollback, so the mirror may return to the
-      // rollback's data.
-      const Version* const version = world_.cluster.store().timeline.Find(key, reading.revision);
-      bool is_rolled_back = false;
-      for (const Command& command : world_.seen.commands) {
-        if (version == nullptr || version->seen_at < command.began ||
-            version->seen_at > command.ended + kRequestInterval)
-          continue;
-        is_rolled_back = is_rolled_back || command.kind == Command::Kind::kRollback;
-      }
-      Judge<"G5/mirror-returns-to-bad-data">()
-          .Unless(is_rolled_back, "the operator has rolled back to it")
-          .Expect(!marked_bad_.contains(value), "it went back to {}", value);
-    }
-  }
-
-  // Checks that the mirror has not gone back past a push.
-  void CheckPushesStay(const ObservedRead& reading) const {
-    const bool had_full_sync = client_->mirror(kConfig)->status().loads > loads_at_first_read_;
-    for (const Command& command : world_.seen.commands) {
-      if (command.began < first_read_at_ || !command.IsPush()) continue;
-      for (const auto& [key, desired_value] : command.desired) {
-        const Version* const version =
-            world_.cluster.store().timeline.Find(key, previous_->revision);
-        if (version != nullptr && version->value == desired_value &&
-            version->seen_at >= command.began && version->seen_at <= command.ended) {
-          Judge<"G5/mirror-goes-back-past-push">()
-              .When(had_full_sync, "after-full-sync")
-              .Expect(version->revision <= reading.revision, "it dropped revision {}",
-                      version->revision);
-        }
-      }
-    }
+    Judge<"G5/mirror-goes-back">()
+        .Unless(!is_one_store, kBetweenStores)
+        .Expect(reading.revision >= previous_->revision, "it went from revision {} to {}",
+                previous_->revision, reading.revision);
   }
 
   void UseConfiguration(const ObservedRead& reading) {
@@ -312,7 +289,6 @@ class ServiceProcess {
           Sleep(kHangNoticedAfter);
           _exit(kKilled);
         case HarmKind::kErrors:
-          marked_bad_.insert(value);
           errors_until_ = Now() + kErrorMemory;
           break;
         case HarmKind::kInvalid:
@@ -333,23 +309,25 @@ class ServiceProcess {
   // serve. Before any data has passed its probation, it may try each of its cache files.
   void CheckCrashLoop(const std::string& key, const ObservedRead& reading) const {
     const std::string& value = reading.values.at(key);
-    const Version* const version = world_.cluster.store().timeline.Find(key, reading.revision);
+    const Timeline& timeline = world_.cluster.store().timeline;
+    const Version* const version = timeline.Find(key, reading.revision);
     if (version == nullptr || version->value != value) return;
-    std::vector<Moment>& crashes = service_.crashes[version->revision];
-    crashes.push_back(Now());
-    const auto recent =
-        std::ranges::count_if(crashes, [](Moment at) { return Now() - at < kCrashLoopTime; });
-    // The first crash on a push, a revert or a rollback does not count.
-    const bool may_be_decided = std::ranges::any_of(world_.seen.commands, [](const Command& one) {
-      return one.IsPush() || one.kind == Command::Kind::kRollback ||
-             one.kind == Command::Kind::kHurry;
+    std::vector<Service::Crash>& crashes = service_.crashes[version->revision];
+    // A later write of a held key ends a hold, and so does an approval.
+    std::erase_if(crashes, [&](const Service::Crash& crash) {
+      return IsConfigRewritten(timeline, crash.revision, reading.revision);
     });
-    const int at_once = (service_.has_good_data ? 1 : kCacheFiles + 1) + (may_be_decided ? 1 : 0);
+    const int at_once =
+        (service_.has_good_data ? 1 : kCacheFiles + 1) + (world_.has_approved ? 1 : 0);
+    crashes.push_back({Now(), reading.revision});
+    const auto recent = std::ranges::count_if(
+        crashes, [](const Service::Crash& crash) { return Now() - crash.at < kCrashLoopTime; });
+    const int retries = std::max(kRetriesMax, RetriesWithin(Now() - crashes.front().at));
     Judge<"G9/service-crashes-again">()
         .Unless(!service_.has_data, "it has never had valid data")
         .Unless(world_.StoreDuring(version->seen_at - world_.settings.probation, Now()) == nullptr,
                 kBetweenStores)
-        .Expect(recent <= at_once && std::ssize(crashes) <= at_once + kRetriesMax,
+        .Expect(recent <= at_once && std::ssize(crashes) <= at_once + retries,
                 "it crashed on {} again", value);
   }
 
@@ -409,9 +387,7 @@ class ServiceProcess {
   const Proof min_proof_ = dice_.Pick({Proof::kProven, Proof::kEstimated, Proof::kEstimated});
   const ObservedRead* previous_ = nullptr;
   std::set<std::string> harmed_by_;
-  std::set<std::string> marked_bad_;
   Moment first_read_at_ = kNever;
-  uint64_t loads_at_first_read_ = 0;
   Moment errors_until_;
   Moment trial_since_ = kNever;
   Moment last_trial_at_ = -kNever;
@@ -559,7 +535,7 @@ void SettleServices(World& world) {
     const bool hangs = world.settings.harm_kind == HarmKind::kHang && !service.harmed_by.empty();
     const Moment deadline = began + kRecoveryTime + kHangNoticedAfter * (hangs ? kCacheFiles : 0);
     while (!is_current() && Now() < deadline) Sleep(absl::Seconds(1));
-    // A second failure makes the probation that its owner has chosen hold a change for an hour.
+    // A second failure makes the probation that its owner has chosen hold a change for longer.
     const auto accidents = std::ranges::count_if(world.seen.incidents, [&](const Incident& one) {
       return one.kind == Incident::Kind::kAccident && one.service == service.host->name;
     });

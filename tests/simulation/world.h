@@ -102,8 +102,12 @@ struct Service {
   std::set<std::string> harmed_by;  // The harmful values that it has used.
   bool has_data = false;            // Whether its disk cache has data without a harmful value.
   bool has_good_data = false;       // Whether that data has also passed its probation.
-  // The times of its crashes, by the revision of the value that caused them.
-  std::map<int64_t, std::vector<Moment>> crashes;
+  struct Crash {
+    Moment at;
+    int64_t revision = 0;  // The revision that its mirror was serving.
+  };
+  // Its crashes, by the revision of the value that caused them.
+  std::map<int64_t, std::vector<Crash>> crashes;
   // The data that its mirror served last, in this process or an earlier one.
   const ObservedRead* last_read = nullptr;
   // For a gateway, the newest read of any of its processes, by revision.

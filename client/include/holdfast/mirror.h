@@ -87,12 +87,12 @@ class Mirror {
   // deletion, growth) is to be served. What a validator refuses stays refused.
   void MarkAccepted(uint64_t revision);
   // The data that is served now harms this service. A change on trial is dropped, and its rollout
-  // is halted. One that a rollout has just committed is reverted for everyone. Data in probation is
-  // quarantined as after a crash, and the last good data is served again, with its own age.
+  // is halted. One that a rollout has just committed is reverted for everyone. Any other data stays
+  // until somebody changes it, for example with `holdfastctl undo`, and its probation starts again.
   void MarkBad(std::string_view why);
   // Says whether the service could put the newest data to use, for example by a reload. A failure
-  // halts a trial, and reverts a commit if it follows a success. Unlike MarkBad, it never takes the
-  // mirror back to older data by itself.
+  // halts a trial, and reverts a commit if it follows a success. Unlike MarkBad, a failure lasts
+  // until the next report of a success.
   void ReportHealth(const absl::Status& health);
   // The service is making progress, and will call this again within the given time. If it does not,
   // it hangs: its trial and its probation stop, and a rollout counts it as silent. An infinite time

@@ -26,6 +26,7 @@ void MirrorCore::RemoveCrashRecords(std::vector<std::string> paths) {
 }
 
 void MirrorCore::NoteSkippedCacheFile(const Loaded& file) {
+  quarantine_.BlameContentOf(file);
   if (!skipped_file_.has_value() || file.WasWrittenAfter(*skipped_file_)) skipped_file_ = file;
 }
 
@@ -34,7 +35,6 @@ void MirrorCore::OnClusterUnavailable() {
   // A mirror without data accepts any update, so it has to wait here.
   if (!has_records() && CrashesOn(*skipped_file_) > 0) return;
   Loaded file = *std::move(skipped_file_);
-  quarantine_.BlameContentOf(file);
   v1::LoadHead load;
   load.set_revision(file.info.revision);
   load.set_cluster_id(file.info.store.cluster_id);
@@ -102,13 +102,7 @@ void MirrorCore::RecordProbation() {
     Emit(effect::RecordProbation{*std::move(trial), Seen()});
 }
 
-void MirrorCore::RecordDecision() {
-  if (!has_cache_ || SkipsProbation()) return;
-  Emit(effect::RecordDecision{{served().store.incarnation, served().last_decision}});
-}
-
 void MirrorCore::OnGood(uint64_t revision) {
-  if (served().SameHistory(head())) proofs_.NoteGoodVersion();
   RecordProbation();
   if (has_cache_) Emit(effect::MarkCacheGood{revision});
   // The quarantined changes, or those that have replaced them, have proven good.

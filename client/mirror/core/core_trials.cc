@@ -52,7 +52,7 @@ void MirrorCore::FillCheckIn(v1::MirrorCheckIn* out) const {
       base::EscapeForMessage(base::Message(hold.why), RolloutParticipant::kReasonBytesMax));
   rejection->set_key(hold.key);
   rejection->set_crash(hold.crash);
-  rejection->set_is_short(hold.is_short || rollouts_.retry_fix_at() != absl::InfiniteDuration());
+  rejection->set_is_short(hold.is_short);
   if (AwaitsApproval()) rejection->set_kind(Kind::GUARD);
   if (hold.reason == RejectionCause::Reason::kQuarantine) rejection->set_kind(Kind::QUARANTINE);
 }
@@ -89,7 +89,7 @@ void MirrorCore::BeginTrial(const v1::CheckInResponse::Offer& offer, absl::Durat
     return;
   // The marks of withdrawn data have to end first, or they would hide the harm of this change.
   if (health_.IsBroken(env_.now) && !health_.IsFailing() &&
-      env_.now < probation_.withdrawn_at() + kRecoveryTime)
+      env_.now < health_.withdrawn_at() + kRecoveryTime)
     return;
   Build();
   const std::shared_ptr<const ProposedChange> change = ChangeOf(offer, options_.prefix, head());
@@ -134,12 +134,11 @@ void MirrorCore::ServeFix() {
   Build();
   const Version before = served();
   const uint64_t head_build = head().build;
-  RememberReplaced(head());
+  RememberReplaced();
   versions_.ServeHeadAsTrial();
   proofs_.RenumberHead(head_build, head().build);
   cache_.Renumber(before.build, served().build);
   validation_.NoteExamined(head());
-  probation_.NoteServed(served());
   const bool changes_content = !SameContent(before.records, served().records);
   if (changes_content) {
     ++counts_.updates;
@@ -162,7 +161,7 @@ void MirrorCore::NoteTrialServed() {
   const CurrentTrial* const trial = rollouts_.trial();
   if (!ServesCurrentTrial() || trial->serving_since.has_value()) return;
   rollouts_.NoteServing(env_.now);
-  probation_.EndWithdrawalWindow();
+  health_.EndWithdrawalWindow();
   Emit(effect::ReportTrial{static_cast<uint64_t>(trial->change->rollout)});
 }
 
@@ -234,8 +233,8 @@ bool MirrorCore::BlameTrial(const Version& version, const absl::Status& why) {
 // Publishes the served version after it has gone back from `before` to older data.
 void MirrorCore::PublishOlder(const MirrorSnapshot& before) {
   validation_.Discard();
-  probation_.NoteWithdrawal(env_.now);
-  probation_.NoteServed(served());
+  health_.NoteWithdrawal(env_.now);
+  probation_.Restart(env_.now);
   RecordProbation();
   Publish(effect::LiveSource::kParseAgain);
   const bool changes_content = !SameContent(before, served().records);
@@ -268,16 +267,11 @@ bool MirrorCore::RejectTrial(std::string_view key, const absl::Status& why) {
 
 void MirrorCore::MarkBad(std::string_view why) {
   const bool is_new = health_.OnMarkBad(env_.now);
-  if (!is_new) probation_.ProlongDistrust(env_.now);
   if (!FailTrial(why) && has_records()) {
     if (is_new) health_.SetPendingFailure(why);
-    if (!probation_.IsJustAfterWithdrawal(env_.now)) {
-      ReportFailure();
-      GoBackToGood(why);
-    } else if (probation_.IsDecision(served().records)) {
-      // A decision becomes the fallback without a probation, so even a doubtful mark must count.
-      probation_.DistrustBest(env_.now);
-    }
+    ReportFailure();
+    // Data that harms the service must not become what a process starts from after a crash (G5).
+    probation_.Restart(env_.now);
   }
   Review();
 }
@@ -295,32 +289,9 @@ void MirrorCore::ReportHealth(const absl::Status& health) {
 
 // A failure that begins just after a withdrawal is reported only if it outlasts that window.
 void MirrorCore::ReportFailure() {
-  if (!has_records() || probation_.IsJustAfterWithdrawal(env_.now)) return;
+  if (!has_records() || health_.IsJustAfterWithdrawal(env_.now)) return;
   if (const std::optional<std::string> why = health_.TakePendingFailure())
     rollouts_.NoteBad(served().revision, *why);
-}
-
-void MirrorCore::GoBackToGood(std::string_view why) {
-  // The clients of an agent must never see the revision decrease. Older credentials could restore a
-  // revoked permission, and an operator has reviewed an override.
-  if (options_.serves_other_programs || KeepsRevocations() || HasOverride()) return;
-  Trial blame;
-  const std::optional<Probation::Fallback> good =
-      proofs_.CanGoBack() ? probation_.GoBack(served(), env_.now, &blame) : std::nullopt;
-  if (!good.has_value()) {
-    if (probation_.DistrustBest(env_.now) && quarantine_.NarrowMarks()) ExamineAgain();
-    return;
-  }
-  const MirrorSnapshot before = served().records;
-  quarantine_.AddMark(std::move(blame), before, Seen(), why, env_.now);
-  RemoveTrialFromHead(absl::OkStatus());
-  Build();
-  proofs_.GoBack();
-  // The proof may be that of a later version, with which the store had returned to good content.
-  if (proofs_.served().revision > good->revision) proofs_.ForgetServed();
-  versions_.GoBackTo(good->records, good->revision);
-  PublishOlder(before);
-  cache_.RequestWrite();
 }
 
 }  // namespace holdfast::internal

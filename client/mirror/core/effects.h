@@ -5,8 +5,7 @@
 //
 // A validator is the service's own check of an update. A trial is the time in which a mirror serves
 // the uncommitted change of a staged rollout. A live value is a key that the mirror keeps parsed.
-// New data is in probation until the process has survived serving it for a while. A decision is a
-// write that deliberately corrects the data, such as a rollback.
+// New data is in probation until the process has survived serving it for a while.
 #pragma once
 
 #include <cstdint>
@@ -93,16 +92,12 @@ struct RequestBookmarks {
   uint64_t revision = 0;
 };
 
-// These four effects must be written to disk before the next effect begins.
+// These three effects must be written to disk before the next effect begins.
 struct RecordProbation {
   // The changes that are in probation, and are blamed if the process crashes. Despite its name,
   // this type is the probation record. An empty one clears the record.
   Trial trial = {};
-  Decision seen = {};  // The newest revision that the mirror knows of.
-};
-// Record the newest decision, so that the next process does not blame it for a single crash.
-struct RecordDecision {
-  Decision decision;
+  StorePosition seen = {};  // The newest revision that the mirror knows of.
 };
 // Remove these records of earlier crashes.
 struct RemoveCrashRecords {
@@ -131,9 +126,9 @@ struct RemoveCache {};
 using Effect =
     std::variant<effect::Validate, effect::Publish, effect::Notify, effect::ReportRejection,
                  effect::ReportRejectedRecords, effect::ReportForgotten, effect::ReportTrial,
-                 effect::RequestBookmarks, effect::RecordProbation, effect::RecordDecision,
-                 effect::BeginTrial, effect::EndTrial, effect::AppendToLog,
-                 effect::RecordFreshnessProof, effect::MarkCacheGood, effect::ForgetCrashes,
-                 effect::RemoveCrashRecords, effect::RemoveCache>;
+                 effect::RequestBookmarks, effect::RecordProbation, effect::BeginTrial,
+                 effect::EndTrial, effect::AppendToLog, effect::RecordFreshnessProof,
+                 effect::MarkCacheGood, effect::ForgetCrashes, effect::RemoveCrashRecords,
+                 effect::RemoveCache>;
 
 }  // namespace holdfast::internal

@@ -4,12 +4,11 @@
 // older data or another history.
 //
 // There is one proof each for the head (the newest data received), the candidate (the version that
-// is being validated), the served version, and the last good version.
+// is being validated) and the served version.
 //
 // A mirror is a client's in-memory copy of a prefix. A history is one sequence of revisions, which
-// ends when the store is replaced or rolled back. A version is good once it has been served for a
-// while without a crash, and its build number grows with each version that the mirror builds. The
-// class is not thread-safe.
+// ends when the store is replaced or rolled back. A version's build number grows with each version
+// that the mirror builds. The class is not thread-safe.
 #pragma once
 
 #include <cstdint>
@@ -61,10 +60,7 @@ class FreshnessProofs {
     if (head_build_ == old_build) head_build_ = new_build;
   }
   // Call this when the head has moved to another history.
-  void ForgetHead() {
-    head_.reset();
-    good_.reset();
-  }
+  void ForgetHead() { head_.reset(); }
 
   // Keeps the better of the two proofs. A newer one can be worse: for example, a member that has
   // just started reports no age.
@@ -87,22 +83,6 @@ class FreshnessProofs {
   // the wall clock may be synchronized only after the process has started.
   bool AwaitsEstimate() const { return is_from_disk_ && served_.proof == Proof::kUnknown; }
 
-  // These manage the proof of the last good version. When the service reports bad data, MarkBad can
-  // return to that version only if there is a proof from the current history.
-  bool CanGoBack() const { return good_.has_value(); }
-  // Call this before a good served version is replaced.
-  void KeepForGood() { good_ = served_; }
-  // Call this when a version of the head's history has become good. Its age counts as unknown until
-  // KeepForGood.
-  void NoteGoodVersion() {
-    if (!good_.has_value()) good_ = Claim();
-  }
-  // Call this when the good version is served again.
-  void GoBack() {
-    served_ = good_.value_or(Claim());
-    is_from_disk_ = false;
-  }
-
  private:
   const double max_clock_slow_;
   Claim served_;
@@ -110,7 +90,6 @@ class FreshnessProofs {
   std::optional<Claim> head_;
   uint64_t head_build_ = 0;  // The build number of the head for which `head_` arrived.
   std::optional<Claim> candidate_;
-  std::optional<Claim> good_;
 };
 
 }  // namespace holdfast::internal

@@ -106,11 +106,10 @@ void MirrorCore::OnUnchanged(const v1::LoadHead& load) {
   ConfirmServed();
 }
 
-// The new history may never have had the snapshots that are still in probation, so none of them may
-// become the one that MarkBad returns to.
+// The revisions of the snapshots that are still in probation mean nothing in the new history.
 void MirrorCore::LeaveServedHistory() {
   proofs_.ForgetServed();
-  probation_.LeaveHistory();
+  probation_.DropCheckpoints();
 }
 
 // The served records equal the head's, so they take over its revision and history.
@@ -125,8 +124,6 @@ void MirrorCore::Apply(const etcdserverpb::WatchResponse& response) {
   for (const mvccpb::Event& event : response.events()) {
     guards_.OnEvent(event, versions_.Apply(event));
     override_ends_.OnEvent(event, head());
-    if (event.holdfast_decision())
-      quarantine_.OnDecision(event.kv().key(), {head().store.incarnation, head().revision});
     if (trial != nullptr && (trial->tests_fix || trial->change->keys.Names(event.kv().key())))
       trial->touched = true;
   }
@@ -164,8 +161,6 @@ void MirrorCore::Review() {
   const std::optional<RejectionCause> cause =
       CheckHead(is_same || guards_.IsWaived(head().records.revision()));
   if (!cause.has_value()) return BeginValidation(is_same);
-  // The harmless changes that were quarantined with a bad one must not block its fix for the hour.
-  if (IsTestingFix() && cause->is_short) rollouts_.RetryFixAt(cause->until);
   if (BlameTrial(head(), cause->why)) return Review();
   Reject(head(), *cause);
 }
@@ -287,9 +282,8 @@ void MirrorCore::Accept(const Version& version) {
   MirrorSnapshot before = has_records() ? served().records : MirrorSnapshot();
   const bool changes_content = !has_records() || !SameContent(before, version.records);
   const bool is_another_history = !version.SameHistory(served());
-  const bool is_new_decision = version.last_decision != served().last_decision;
   const bool ends_trial = served().trial != nullptr && version.trial == nullptr;
-  if (changes_content) RememberReplaced(version);
+  if (changes_content) RememberReplaced();
   if (changes_content && startup_.is_in_grace && !startup_.cached.has_value()) {
     startup_.cached = served();
     startup_.cached_claim = proofs_.served();
@@ -317,8 +311,6 @@ void MirrorCore::Accept(const Version& version) {
   }
   if (version.revision > 0) state_ = State::kServing;
   EndRejection();
-  probation_.NoteServed(served());
-  if (is_new_decision) RecordDecision();
   RemoveCrashRecords(quarantine_.Acquit(served(), /*is_good=*/false));
   if (changes_content) {
     ++counts_.updates;
@@ -333,15 +325,10 @@ void MirrorCore::Accept(const Version& version) {
   if (changes_content || is_logged || ends_trial) cache_.RequestWrite();
 }
 
-// A revert or MarkBad may lead back to the version that `next` replaces.
-void MirrorCore::RememberReplaced(const Version& next) {
+// A revert may lead back to the served version, which is about to be replaced.
+void MirrorCore::RememberReplaced() {
   if (!has_records() || served().layer != nullptr || served().trial != nullptr) return;
   const MirrorSnapshot& records = served().records;
-  if (next.SameHistory(served()) && probation_.IsBest(records)) {
-    // The records, the revision and the proof that MarkBad returns to are those of one version.
-    probation_.RenewBest(served());
-    proofs_.KeepForGood();
-  }
   const bool is_trusted = probation_.IsGood(records) || guards_.IsWaived(records.revision());
   guards_.snapshot_history().Remember(env_.now, records, is_trusted);
 }
@@ -479,7 +466,6 @@ void MirrorCore::Tick() {
   const RejectionCause& cause = rejection_.cause();
   const bool keeps_trial = cause.reason == RejectionCause::Reason::kValidator && IsTestingFix();
   if (env_.now >= cause.until && !env_.validator_is_busy && !keeps_trial) ExamineAgain();
-  if (env_.now >= rollouts_.retry_fix_at()) rollouts_.ForgetFailuresWhileBroken();
   Review();
   if (has_records()) {
     if (health_.IsFailing()) ReportFailure();

@@ -134,11 +134,9 @@ class MirrorCore {
   void UseCache(Override own_file, const v1::LoadHead::Override& of_agent);
   // Adds the records of crashed processes. `wall` is the present time by the wall clock.
   void NoteCrashes(const std::vector<DeadTrial>& crashes, absl::Time wall);
-  void InheritMarks(const Quarantine& parent) { quarantine_.CopyMarksOf(parent); }
   void InheritOverride(const MirrorCore& parent) { overrides_.SetOwn(parent.overrides_.own()); }
   // Returns the keys of the served data that a rejected update has revoked.
   Withdrawals DescribeWithdrawals() const;
-  const Quarantine& quarantine() const { return quarantine_; }
   int CrashesOn(const Loaded& file) const { return quarantine_.CrashesOn(file, env_.now); }
   // Keeps the newest of the files that the start skips because of a quarantine.
   void NoteSkippedCacheFile(const Loaded& file);
@@ -249,15 +247,13 @@ class MirrorCore {
   void NoteServedIsInvalid() { served_is_invalid_ = true; }
   // Ends the probation of the served version, if it has reached `revision`.
   void MarkGood(uint64_t revision);
-  // Lets changes up to `revision` pass the guards, and any rejection that is due to a crash or
-  // MarkBad. Validators still apply.
+  // Lets changes up to `revision` pass the guards, and any rejection that is due to a crash.
+  // Validators still apply.
   void MarkAccepted(uint64_t revision);
   // Reports that the served data harms the service. It fails a trial that is being served.
-  // Otherwise the mirror goes back to the last good version, if it may, and rejects the change for
-  // a while.
+  // Otherwise the next check-in reports it, and the probation of the data begins again.
   void MarkBad(std::string_view why);
-  // Reports whether the service works. A failure fails a trial, but never goes back to the last
-  // good version.
+  // Reports whether the service works. A failure fails a trial, or is reported likewise.
   void ReportHealth(const absl::Status& health);
   // Reports that a live value cannot be opened with the trial's change of `key`. Returns true if
   // that has ended the trial.
@@ -352,7 +348,7 @@ class MirrorCore {
   bool HasOverride() const { return head().layer != nullptr || served().layer != nullptr; }
   absl::Duration AliveAt() const { return std::min(env_.now, env_.heartbeat); }
   bool IsTestingFix() const { return rollouts_.trial() != nullptr && rollouts_.trial()->tests_fix; }
-  Decision Seen() const {
+  StorePosition Seen() const {
     return {head().store.incarnation, std::max(head().revision, guards_.newest_approval())};
   }
   const Version* CachedAlternative() const;
@@ -369,7 +365,7 @@ class MirrorCore {
   std::optional<RejectionCause> CheckHead(bool is_approved) const;
   void BeginValidation(bool is_same);
   void Accept(const Version& version);
-  void RememberReplaced(const Version& next);
+  void RememberReplaced();
   void ExamineAgain();
   void Reject(const Version& version, const RejectionCause& cause);
   void Reject(uint64_t revision, const RejectionCause& cause);
@@ -382,7 +378,8 @@ class MirrorCore {
   std::shared_ptr<const WithdrawnKeys> BlockedOverride() const;
   void DropRecords();
 
-  // Trials and going back, in core_trials.cc. None of these reviews the head afterwards.
+  // Trials and the service's failures, in core_trials.cc. None of these reviews the head
+  // afterwards.
   std::string WhyNoTrial() const;  // Empty if it can begin a trial, or can test a fix.
   void BeginTrial(const v1::CheckInResponse::Offer& offer, absl::Duration until);
   void ApplyTrial(std::shared_ptr<const ProposedChange> change);
@@ -398,12 +395,10 @@ class MirrorCore {
   void ReportFailure();
   // Blames a failure of the service on the trial. Returns false if no trial is being served.
   bool FailTrial(std::string_view why);
-  void GoBackToGood(std::string_view why);
   void PublishOlder(const MirrorSnapshot& before);
 
   // Probation and the disk cache, in core_cache.cc.
   void RecordProbation();
-  void RecordDecision();
   void RemoveCrashRecords(std::vector<std::string> paths);
   void EndProbation();
   void OnGood(uint64_t revision);

@@ -26,6 +26,19 @@ class ServiceHealth {
     return report_ == Report::kFails || now < marked_at_ + kSameFailureWithin;
   }
 
+  // Records that the mirror has stopped serving a proposed change, or has returned to its cached
+  // data. Both are called a withdrawal.
+  void NoteWithdrawal(absl::Duration now) {
+    withdrawn_at_ = now;
+    withdrawal_window_end_ = now + kSameFailureWithin;
+  }
+  absl::Duration withdrawn_at() const { return withdrawn_at_; }
+  // Returns true if a failure is assumed to be about the withdrawn data, because requests that used
+  // it are still failing.
+  bool IsJustAfterWithdrawal(absl::Duration now) const { return now < withdrawal_window_end_; }
+  // Makes IsJustAfterWithdrawal false. Call it when the mirror begins to serve a proposed change.
+  void EndWithdrawalWindow() { withdrawal_window_end_ = -absl::InfiniteDuration(); }
+
   // These record a MarkBad and a ReportHealth. They return true if the failure is new: for MarkBad,
   // if IsBroken was false, and for a report, if the previous one said that the service works. A
   // first report is therefore never a new failure.
@@ -55,6 +68,8 @@ class ServiceHealth {
 
   Report report_ = Report::kNone;
   absl::Duration marked_at_ = -absl::InfiniteDuration();
+  absl::Duration withdrawn_at_ = -absl::InfiniteDuration();
+  absl::Duration withdrawal_window_end_ = -absl::InfiniteDuration();
   std::optional<std::string> pending_failure_;
 };
 

@@ -52,7 +52,6 @@ bool Versions::UpdatePosition(const v1::LoadHead& load) {
   head_.revision = load.revision();
   head_.store = StoreOf(load);
   head_.epoch = load.epoch();
-  if (is_another) head_.last_decision = 0;
   if (load.forked()) ++forks_;
   head_.forks = forks_;
   return is_another;
@@ -64,7 +63,6 @@ std::optional<EntryView> Versions::Apply(const mvccpb::Event& event) {
   if (revision != head_.last_change) {
     head_.change_before_last = std::exchange(head_.last_change, revision);
   }
-  if (event.holdfast_decision()) head_.last_decision = revision;
   has_unbuilt_changes_ = true;
   if (event.type() == mvccpb::Event::DELETE) {
     overlay_.Delete(event.kv().key());
@@ -161,12 +159,6 @@ void Versions::ServeHeadAsTrial() {
   served_.trial = change;
   head_.records = store_->Build(head_.records.revision());
   ++head_.build;
-}
-
-void Versions::GoBackTo(const MirrorSnapshot& older, uint64_t revision) {
-  served_.revision = revision;
-  served_.epoch = 0;
-  ServeInstead({older}, revision);
 }
 
 void Versions::ServeAgain(const Version& earlier) {

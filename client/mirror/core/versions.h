@@ -96,8 +96,6 @@ class Versions {
   void ServeHeadAsTrial();
   // Serves the cluster's records without the trial. REQUIRES: the head is built.
   void WithdrawTrial() { ServeInstead(served_.store_records(), served_.records.revision()); }
-  // Serves `older`, which the served history had at `revision`. REQUIRES: the head is built.
-  void GoBackTo(const MirrorSnapshot& older, uint64_t revision);
   // Serves an earlier served version that has no trial. REQUIRES: the head is built.
   void ServeAgain(const Version& earlier);
 
