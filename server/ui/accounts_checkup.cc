@@ -62,7 +62,7 @@ Problems FindUnguardedAccounts(const MemberContext& member,
     AddProblem({"unguarded-accounts", shown,
                 fmt::format("one mistaken write can delete all accounts under {}", shown),
                 "Set the guard against a mass deletion",
-                base::ShellLine("holdfastctl rule limit", shown == prefix ? prefix : "PREFIX",
+                base::ShellLine("holdfastctl rule set", shown == prefix ? prefix : "PREFIX",
                                 fmt::format("--max-delete {}%", protocol::kAccountsDeletePercent)),
                 v1::Diagnosis::Problem::NONE, prefix},
                &problems);

@@ -133,7 +133,7 @@ class MemberExaminer {
           fmt::format("has compacted recent history for lack of space, so a rollback reaches back "
                       "only {}",
                       RoughDuration(history)),
-          "Grow the disks, or limit the rate of the busiest writer (docs/run/prefix-limits.md). "
+          "Grow the disks, or limit the rate of the busiest writer (docs/run/rules.md). "
           "This lists the latest writes",
           "holdfastctl history", v1::Diagnosis::Problem::WRITERS);
     }
@@ -154,7 +154,7 @@ class MemberExaminer {
           {"prefix-limit", prefix,
            fmt::format("{} has {:.0f} of at most {:.0f} {}", prefix, use.value, limit, resource),
            "Stop its writer, or delete the keys that nobody needs. Only if the growth is intended "
-           "and the store has room, raise the limit with `rule limit`. This lists its latest "
+           "and the store has room, raise the limit with `rule set`. This lists its latest "
            "writes",
            base::ShellLine("holdfastctl history", is_exact ? prefix : "PREFIX", ""),
            is_exact ? v1::Diagnosis::Problem::PREFIX_WRITERS : v1::Diagnosis::Problem::NONE,

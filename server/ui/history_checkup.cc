@@ -42,7 +42,7 @@ bool IsInsideRate(const LimitRules::Rule& rule) {
 
 std::string LimitCommand(const std::string& prefix, std::string_view rate) {
   // An escaped prefix would name other keys.
-  return base::ShellLine("holdfastctl rule limit",
+  return base::ShellLine("holdfastctl rule set",
                          base::EscapeForMessage(prefix) == prefix ? prefix : "PREFIX",
                          fmt::format("--max-byte-rate {}", rate));
 }

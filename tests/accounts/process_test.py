@@ -269,18 +269,18 @@ class Guard(Store):
         self.ctl("del /people-signing/ --prefix", REFUSED)
 
     def test_the_limits_of_an_operator_stay(self) -> None:
-        self.ctl("rule limit /accounts/ --max-keys 7")
+        self.ctl("rule set /accounts/ --max-keys 7")
         self.run_accounts("add ann --no-password")
         self.assertEqual([(one["max_keys"], one["max_delete_percent"]) for one in self.json("rule list")["limits"]], [(7, 30)])
         for share, stored in (("5%", 5), ("off", 100)):
-            self.ctl(f"rule limit /accounts/ --max-delete {share}")
+            self.ctl(f"rule set /accounts/ --max-delete {share}")
             self.run_accounts("key ann")
             self.assertEqual((self.guards(), self.unguarded()), ({"/accounts/": stored}, []))
 
     def test_it_blocks_no_revocation(self) -> None:
         self.add_signer_and_user()
         for prefix in ("/accounts/", "/accounts-signing/"):
-            self.ctl(f"rule limit {prefix} --max-delete 0%")
+            self.ctl(f"rule set {prefix} --max-delete 0%")
         key = self.run_accounts("key ann")["id"]
         for number in range(150):
             self.ctl(f"put /accounts/keys/{number}", given=json.dumps({"user": "ann", "sha256": "0" * 64}).encode())
@@ -295,9 +295,9 @@ class Guard(Store):
         self.enable()
         self.ctl(f"{ROOT} role grant-permission app readwrite /accounts/ --prefix")
         self.ctl(f"{ANN} accounts add bob --no-password")
-        self.assertRegex(self.said, "could not be set .* rule limit /accounts/ --max-delete 30%")
+        self.assertRegex(self.said, "could not be set .* rule set /accounts/ --max-delete 30%")
         self.assertEqual(self.guards(ROOT), {})
-        self.ctl(f"{ROOT} rule limit /accounts/ --max-delete 30%")
+        self.ctl(f"{ROOT} rule set /accounts/ --max-delete 30%")
         self.ctl(f"{ANN} accounts add eve --no-password")
         self.assertEqual(self.said, "")
 
@@ -308,7 +308,7 @@ class Guard(Store):
         self.ctl("put /tokens/users/ann other")
         self.open([FAIL_CLOSED[0] | {"prefix": prefix} for prefix in ("/accounts/", "/people/", "/tokens/")])
         eventually(lambda: len(self.unguarded()) > 1)
-        commands = [f"rule limit {prefix} --max-delete 30%" for prefix in ("/accounts/", "/people/")]
+        commands = [f"rule set {prefix} --max-delete 30%" for prefix in ("/accounts/", "/people/")]
         self.assertEqual([one[one.index("rule"):] for one in self.unguarded()], commands)
         for command in commands:
             self.ctl(command)

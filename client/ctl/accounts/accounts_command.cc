@@ -107,7 +107,7 @@ void GuardAccounts(const std::string& command, const Common& common, const Accou
         "holdfastctl: warning: the guard against a mass deletion could not be set ({}). Run "
         "this as a user who may set limits: {}\n",
         base::Message(status),
-        base::ShellLine(common.program + " rule limit", prefix,
+        base::ShellLine(common.program + " rule set", prefix,
                         fmt::format("--max-delete {}%", protocol::kAccountsDeletePercent)));
   }
 }

@@ -42,19 +42,6 @@ void AddDuration(CLI::App& command, const char* name, const char* help,
   command.add_option_function<std::string>(name, parse, help)->type_name("DURATION");
 }
 
-// It is a flag, so that it never takes the key that follows it for its duration.
-void AddWaitServed(CLI::App& write, Common& common) {
-  write.add_flag("--wait-served{1m}")
-      ->description(
-          "Wait until all connected mirrors serve the write, or exit with 6; "
-          "--wait-served=DURATION sets the time limit (default: 1m)")
-      ->each([&common](const std::string& text) {
-        absl::Duration& wait = common.wait_served.emplace();
-        if (!base::ParseDuration(text, &wait) || wait <= absl::ZeroDuration())
-          throw CLI::ValidationError("it needs a duration above zero, such as 30s");
-      });
-}
-
 void AddStagedPrefix(CLI::App& command, RolloutArgs& args, const char* help) {
   const auto check_not_empty = [](const std::string& text) {
     return text.empty() ? "it is empty" : "";
@@ -84,7 +71,7 @@ void AddStepOptions(CLI::App& set, RolloutArgs& args) {
   set.add_flag_callback(
       "--staged", [&rule] { rule.set_staged(true); },
       "Changes under the prefix reach a few mirrors first, and are then committed for everyone; "
-      "the other options of this group imply it");
+      "--steps and the options below it imply this");
   set.add_option(
          "--steps", *rule.mutable_steps(),
          "How many mirrors serve a change by the end of each step, optionally with a "
@@ -234,11 +221,8 @@ void AddRuleSet(CLI::App& rules, CommandLine& line) {
   AddStagedPrefix(set, line.rollouts,
                   "The prefix; a schema applies to this one key unless it ends with a slash");
   AddWhy(set, line.common);
-  set.option_defaults()->group("Schema");
   AddSchemaOptions(set, line.rollouts);
-  set.option_defaults()->group("Limits and guards");
   AddLimitOptions(set, line.rollouts);
-  set.option_defaults()->group("Steps");
   AddStepOptions(set, line.rollouts);
 }
 
@@ -359,7 +343,7 @@ void DeclareRollouts(CLI::App& app, CommandLine& line) {
     AddStagedWrite(*app.get_subcommand(name), line.common.staging);
   }
   for (const char* name : {"put", "del", "txn", "apply"})
-    AddWaitServed(*app.get_subcommand(name), line.common);
+    AddWaitServedFlag(*app.get_subcommand(name), line.common);
   AddRule(app, line);
   AddRollout(app, line);
   AddCanary(app, line.rollouts);

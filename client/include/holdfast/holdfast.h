@@ -483,7 +483,7 @@ HF_API hf_code hf_propose_with(hf_client* client, const hf_change* changes, size
  * waits. */
 HF_API hf_code hf_push(hf_client* client, const hf_change* changes, size_t size, const char* why,
                        uint64_t deadline_ms, hf_write_result* result, hf_error** error);
-/* Writes the changes in one transaction that passes the guards of `holdfastctl rule limit`. `why`
+/* Writes the changes in one transaction that passes the guards of `holdfastctl rule set`. `why`
  * may be NULL. It waits. */
 HF_API hf_code hf_write_accepted(hf_client* client, const hf_change* changes, size_t size,
                                  const char* why, uint64_t deadline_ms, hf_write_result* result,

@@ -244,7 +244,7 @@ struct WriteOptions {
   // Not empty: the write takes effect at once even under a staged prefix, and the history keeps
   // this reason for it. It is limited as `why` is.
   std::string push = {};
-  // The write is meant to delete or add much, so it passes the guards that `holdfastctl rule limit`
+  // The write is meant to delete or add much, so it passes the guards that `holdfastctl rule set`
   // has set. It does not pass limits on sizes.
   bool accept = false;
 
