@@ -30,8 +30,7 @@ class ProbationRecord {
                          const std::optional<protocol::RecordDigest>& set);
   absl::Status NoteRollout(const RolloutMark& mark);
   void NoteSeen(const StorePosition& seen);
-  // Names the unproven cached data that is being served. It replaces the previous one, so that one
-  // crash goes back by one step.
+  // Names the unproven cached data that is being served. It replaces the previous one.
   absl::Status NoteCached(const std::optional<TrialGeneration>& cached);
   // Stops naming `cached`, if the record does.
   absl::Status ForgetCached(const TrialGeneration& cached);

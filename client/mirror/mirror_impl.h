@@ -28,8 +28,9 @@
 
 namespace holdfast::internal {
 
-// Loads the newest cache file that passes `check` and is not in quarantine. If there is none, it
-// takes one with the fewest crashes, so that a service that crashes on one file tries the next.
+// Loads the newest cache file that passes `check` and is not in quarantine. Behind a file that is,
+// it prefers a good one to any unproven one. If all are in quarantine, it takes one with the fewest
+// crashes, so that a service that crashes on one file tries the next.
 absl::StatusOr<Loaded> LoadBestCacheFile(LastGood& files,
                                          absl::FunctionRef<int(const Loaded&)> crashes_on,
                                          const LastGood::Rejected& check);

@@ -69,7 +69,7 @@ class CacheProgress {
     changed_.Extend(std::move(change));
   }
   // Returns the keys that have changed since the last call. If the mirror has come to `served` in
-  // another way than NoteChange, as by going back, the result begins at `served`.
+  // another way than NoteChange, the result begins at `served`.
   ChangedKeys TakeChangedKeys(const Version& served) {
     const ChangedKeys none(served.store_records().Digest(), served.revision);
     changed_.Extend(none);
