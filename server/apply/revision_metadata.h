@@ -17,8 +17,8 @@ absl::StatusOr<std::optional<command::v1::Note>> RevisionMetadataAt(
     const storage::MvccStore::View& view, int64_t revision);
 
 // Returns whether the revision is a "decision": a deliberate correction by a push (an emergency
-// write), a revert, a rollback or an undo. A mirror (a client's local copy of a prefix) never falls
-// back to data from before a decision.
+// write), a revert, a rollback or an undo. A mirror of release 1.0.0 never falls back to data from
+// before a decision. Later ones do not use the mark.
 bool IsDecision(const command::v1::Note& note);
 
 // Finds out which revisions are decisions during a scan of events. It caches the last result, so
