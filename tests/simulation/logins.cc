@@ -115,7 +115,14 @@ void DisableAccount(World& world, Dice /*dice*/) {
   if (!world.settings.accounts || world.logins.disabled_at != kNever) return;
   const Moment began = world.logins.disabling_at = Now();
   const CommandResult result = world.Run({"accounts", "disable", "leaver"});
-  if (result.ok()) world.logins.disabled_at = Now();
+  if (result.ok()) {
+    // The command waits for mirrors, and their deadlines run from the commit.
+    const auto& versions = world.cluster.store().timeline.VersionsOf("/accounts/users/leaver");
+    const bool is_seen = !versions.empty() && !versions.back().loaded &&
+                         versions.back().seen_at >= began &&
+                         world.StoreDuring(began, Now()) != nullptr;
+    world.logins.disabled_at = is_seen ? versions.back().seen_at : Now();
+  }
   Judge<"G19/revocation-is-refused">()
       .Unless(!world.IsHealthy(began, Now()), kDuringFault)
       .When(world.MayLackSpace(Now() - kHealingTime, Now()), "store-is-full")
