@@ -58,9 +58,13 @@ std::string FeatureFile(const std::string& id, Poison poison) {
                      poison == Poison::kNone ? "" : kPoisonMark, id, fmt::join(features, ",\n"));
 }
 
-bool IsPoisoned(std::string_view file) {
-  return file.starts_with(kFileStart) && file.substr(kFileStart.size()).starts_with(kPoisonMark);
+std::string_view IdOrText(std::string_view file) {
+  if (!file.starts_with(kFileStart)) return file;
+  file.remove_prefix(kFileStart.size());
+  return file.substr(0, file.find('"'));
 }
+
+bool IsPoisoned(std::string_view file) { return IdOrText(file).starts_with(kPoisonMark); }
 
 std::string FeatureSchema() {
   return fmt::format(R"({{"mustExist": true, "type": "object", "required": ["id", "features"],

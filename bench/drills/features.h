@@ -36,6 +36,8 @@ enum class Poison {
   kCrashing,    // parses, passes the validator, and ends the process once it is used
 };
 std::string FeatureFile(const std::string& id, Poison poison);
+// Returns the id of a feature file, even if the rest is broken, or any other text unchanged.
+std::string_view IdOrText(std::string_view file);
 bool IsPoisoned(std::string_view file);
 // The JSON Schema of what the consumer's parser accepts. It knows nothing of the weight 0.
 std::string FeatureSchema();

@@ -170,7 +170,7 @@ class ReaderService {
                      reader_->unproven(), std::string(ToString(fresh_.proof())),
                      std::string(ToString(fresh_.source())), std::string(ToString(status.link)),
                      revision_, status.rejections, fresh_.superseded() ? 1 : 0,
-                     ReadOwnUsage().cpu_seconds, FirstWord(file_)));
+                     ReadOwnUsage().cpu_seconds, FirstWord(IdOrText(file_))));
     tally_ = {};
     if (!error_.ok()) Tell(fmt::format("E {}", OneLine(error_.ToString())));
     error_ = absl::OkStatus();
@@ -208,7 +208,7 @@ class ReaderService {
     }
     Tell(fmt::format("S {} {} 0 0 {} {} -1 0 unknown leader live {} 0 0 0 {}", BootNs(),
                      tally.served, tally.failed, tally.poisoned,
-                     answer.ok() ? answer->mod_revision : 0, FirstWord(obeyed)));
+                     answer.ok() ? answer->mod_revision : 0, FirstWord(IdOrText(obeyed))));
     if (answer.ok()) {
       auto parsed = ParseFeatures(obeyed);
       if (!parsed.ok()) {
