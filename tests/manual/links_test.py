@@ -62,8 +62,9 @@ class ManualTest(unittest.TestCase):
                           for path, anchor in links(page) if not exists(path, anchor)])
 
     def test_paths_in_code_alerts_and_text_exist(self):
+        of_last_release = ROOT / "tests/last_release/upgrade_steps.py"  # It names that manual's pages.
         self.assert_none([
-            f"{name(file)}: {path}#{anchor}" for file in FILES
+            f"{name(file)}: {path}#{anchor}" for file in FILES if file != of_last_release
             for path, anchor in re.findall(r"(?<![\w/.])(docs/[\w/.-]+\.(?:md|svg|png))#?([\w-]*)",
                                            file.read_text("utf-8", "replace"))
             if not exists(ROOT / path, anchor)])
