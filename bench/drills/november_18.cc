@@ -169,11 +169,7 @@ class Replay {
     v1::Schema schema;
     schema.set_key(kFeatureKey);
     schema.set_json(FeatureSchema());
-    // A new cluster takes a moment to reach the version that has schemas.
-    if (status.ok()) {
-      status = run_.Await("the schema is set", absl::Seconds(20),
-                          [&] { return SetSchema(checked_store_->direct(), schema).ok(); });
-    }
+    if (status.ok()) status = SetSchema(checked_store_->direct(), schema);
     for (int i = 0; i < kServices && status.ok(); ++i) {
       status = AddService(checked_plain_, ServiceRole::kPlain, *checked_store_, i);
       status.Update(AddService(checked_mirrors_, ServiceRole::kFeatures, *checked_store_, i));

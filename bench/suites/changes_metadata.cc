@@ -11,7 +11,6 @@
 #include <memory>
 #include <span>
 #include <string>
-#include <thread>
 #include <utility>
 
 #include "bench/cluster/connect.h"
@@ -86,21 +85,15 @@ class PutCostCluster {
     session_ = *std::move(session);
     return session_->Load(load_.key_space).status();
   }
-  // A new cluster takes a moment to reach the version that has schemas.
   absl::Status SetSchema(const std::string& prefix) const {
-    constexpr int kAttempts = 100;
-    constexpr std::chrono::milliseconds kPause{200};
     v1::SetSchemasRequest request;
     request.add_schemas()->set_key(prefix);
     request.mutable_schemas(0)->set_json(kRoutesSchema);
     v1::Rollouts::Stub stub(ConnectChannel(servers_.endpoints.front()));
-    for (int attempt = 1;; ++attempt, std::this_thread::sleep_for(kPause)) {
-      grpc::ClientContext context;
-      v1::SetSchemasResponse response;
-      const grpc::Status status = stub.SetSchemas(&context, request, &response);
-      if (status.ok()) return absl::OkStatus();
-      if (attempt == kAttempts) return absl::UnavailableError(status.error_message());
-    }
+    grpc::ClientContext context;
+    v1::SetSchemasResponse response;
+    const grpc::Status status = stub.SetSchemas(&context, request, &response);
+    return status.ok() ? absl::OkStatus() : absl::UnavailableError(status.error_message());
   }
   const std::string& version() const { return servers_.version; }
 

@@ -209,8 +209,14 @@ void AddSchemaRecords(const SchemaList& changes, const SchemaRules* before,
   command->mutable_schema_check()->set_revision(before != nullptr ? before->revision() : 0);
 }
 
-absl::Status CheckSchemasAvailable(const KvStateMachine& machine) {
-  if (VersionRules::Of(machine.level()).enforces_schemas) return absl::OkStatus();
+// A new or just upgraded cluster takes a moment to raise its version (version_raiser.h).
+absl::Status AwaitSchemaVersion(const KvStateMachine& machine, base::Runtime& runtime) {
+  constexpr absl::Duration kWaitMax = absl::Seconds(3);
+  constexpr absl::Duration kPoll = absl::Milliseconds(20);
+  for (const absl::Duration end = runtime.Now() + kWaitMax; runtime.Now() < end;
+       runtime.Sleep(kPoll)) {
+    if (VersionRules::Of(machine.level()).enforces_schemas) return absl::OkStatus();
+  }
   return absl::FailedPreconditionError(
       fmt::format("holdfast: schemas need cluster version 11, and this cluster has {}; nothing was "
                   "changed: upgrade and start all members",
@@ -242,7 +248,7 @@ absl::Status RolloutsService::SetSchemas(CallContext& context, const v1::SetSche
   for (const v1::Schema& one : request.schemas())
     if (status.ok()) status = MaySetRule(permissions, SchemaKey(one.key()));
   if (status.ok()) status = permissions.CheckRequest(txn);
-  if (status.ok()) status = CheckSchemasAvailable(*parts_.machine);
+  if (status.ok()) status = AwaitSchemaVersion(*parts_.machine, *parts_.runtime);
   if (status.ok()) status = parts_.admission->CheckRevocations(command);
   if (!status.ok()) return status;
 
@@ -298,11 +304,11 @@ absl::Status RolloutsService::CheckStored(CallContext& context,
                                           const v1::CheckStoredRequest& request,
                                           v1::CheckStoredResponse* response) {
   absl::Status status = parts_.writer->CatchUp();
+  if (status.ok()) status = PermissionsOf(context).CheckUser();
+  if (status.ok()) status = AwaitSchemaVersion(*parts_.machine, *parts_.runtime);
+  if (!status.ok()) return status;
   const Admission::Reading reading =
       parts_.admission->BeginReading(context.caller(), *parts_.machine);
-  if (status.ok()) status = reading.rights.CheckUser();
-  if (status.ok()) status = CheckSchemasAvailable(*parts_.machine);
-  if (!status.ok()) return status;
   response->mutable_header()->set_revision(reading.view->applied().revision);
   StepBudget page(kStepsPerPage);
   for (const v1::Schema& one : request.schemas()) {

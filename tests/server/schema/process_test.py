@@ -13,7 +13,6 @@ import json
 from agent.agents import await_result, main, refusal_of
 from agent.calls import base64_of, connect, fetch, put_op
 from harness.programs import NEW, last_release
-from harness.waiting import eventually
 from server.rollouts.staged import Staged, holdfast
 
 DIFFERS, USAGE, REFUSED = 1, 2, 5
@@ -24,13 +23,6 @@ INTEGER = {"type": "integer"}
 
 
 class Typed(Staged):
-    def start(self, size=1):
-        self.start_store(size)
-        self.await_schemas()
-
-    def await_schemas(self):
-        eventually(lambda: fetch(self.member.client, "/v3/holdfast/rollout/check-stored", {}).status == 200)
-
     def rule(self, key, *options, code=0, given=""):
         return self.ctl("rule", "set", key, *options, code=code, given=given)
 
@@ -47,7 +39,7 @@ class Typed(Staged):
 
 class Writes(Typed):
     def test_every_way_in_gets_the_same_error(self):
-        self.start(3)
+        self.start_store(3)
         self.store.put(LIMIT, "2000")
         self.rule(LIMIT, "--type=integer")
         revision = self.store.put("/other", "before")
@@ -63,7 +55,7 @@ class Writes(Typed):
         self.assertEqual(self.store.put("/config/limits", "another key"), revision + 1)
 
     def test_only_the_branch_that_runs_counts(self):
-        self.start()
+        self.start_store()
         self.rule("/config/", "--type=integer")
         holds, fails = ({"key": b"/absent", "target": "VERSION", "version": version} for version in (0, 1))
         good, bad = put_op(LIMIT, "1"), put_op(LIMIT, "x")
@@ -73,7 +65,7 @@ class Writes(Typed):
             self.store.ask("Txn", compare=[fails], success=[good], failure=[{"request_txn": {"success": [bad]}}])
 
     def test_a_value_must_fit_each_schema_above_it_whatever_its_size(self):
-        self.start()
+        self.start_store()
         self.rule("/config/", "--type=json")
         self.rule("/config/lists/", "--schema=-", given='{"items": {"maximum": 9}}')
         with holdfast.Client(endpoints=[self.member.client]) as library:
@@ -85,7 +77,7 @@ class Writes(Typed):
             self.store.put("/config/lists/a", "[1,")
 
     def test_a_required_key_ends_only_with_its_lease_or_an_undo(self):
-        self.start()
+        self.start_store()
         self.assertIn(f"{LIMIT}: it must exist", self.rule(LIMIT, "--must-exist", code=REFUSED))
         self.rule("/config/", "--must-exist", code=USAGE)
         created = self.store.put(LIMIT, "anything")
@@ -99,7 +91,7 @@ class Writes(Typed):
         self.assertIsNone(self.value())
 
     def test_a_rollback_returns_to_a_value_that_no_longer_fits(self):
-        self.start()
+        self.start_store()
         before = self.store.put(LIMIT, "2,500")
         self.store.put(LIMIT, "2500")
         self.rule(LIMIT, "--type=integer")
@@ -107,7 +99,7 @@ class Writes(Typed):
         self.assertEqual((self.value(), self.schemas()), ("2,500", {LIMIT: INTEGER}))
 
     def test_writes_of_a_session_take_effect_once_while_the_schema_changes(self):
-        self.start(3)
+        self.start_store(3)
         self.rule("/config/", "--type=integer")
         library = self.enterContext(holdfast.Client(endpoints=[member.client for member in self.members]))
         with concurrent.futures.ThreadPoolExecutor(9) as pool:
@@ -126,7 +118,7 @@ class Writes(Typed):
         self.assertEqual([self.store.get(key).body.kvs[0].version for key in keys], counts)
 
     def test_workers_kv_answers_400(self):
-        self.start()
+        self.start_store()
         spaces = "/client/v4/accounts/a/storage/kv/namespaces"
         space = json.loads(fetch(self.member.client, spaces, {"title": "site"}).text)["result"]["id"]
         self.rule(f"/kv/data/{space}/", "--type=string")
@@ -139,7 +131,7 @@ class Writes(Typed):
 
 class Rollouts(Typed):
     def test_a_proposal_is_checked_when_it_is_made_and_when_it_is_committed(self):
-        self.start()
+        self.start_store()
         self.store.put("/config/a", "1")
         self.rule("/config/", "--type=integer", "--steps=1", "--step-time=200ms", "--plain-writes=propose")
         self.rule("/config/a", "--must-exist")
@@ -155,7 +147,6 @@ class Rollouts(Typed):
 
     def test_a_revert_returns_to_a_value_that_no_longer_fits(self):
         self.stage("--steps=1", "--watch-time=1h")
-        self.await_schemas()
         self.rule("/config/a", "--one-of=new,newer", "--accept")
         self.mirror()
         self.propose("new")
@@ -166,7 +157,7 @@ class Rollouts(Typed):
 
 class Rules(Typed):
     def test_a_command_changes_only_what_it_names(self):
-        self.start()
+        self.start_store()
         self.store.put(LIMIT, "5")
         self.rule(LIMIT, "--type=integer", "--min=1", "--max=10", "--must-exist")
         self.rule(LIMIT, "--max=20")
@@ -184,7 +175,7 @@ class Rules(Typed):
         self.store.delete(LIMIT)
 
     def test_one_command_sets_all_parts_or_none_if_values_do_not_fit(self):
-        self.start()
+        self.start_store()
         for first in range(0, 2500, 125):
             self.store.put_all({f"/config/{number:04}": "x" if number % 2 else "1" for number in range(first, first + 125)})
         parts = "/config/", "--type=integer", "--max-keys=3000", "--max-delete=30%", "--steps=1"
@@ -197,7 +188,7 @@ class Rules(Typed):
         self.assertIn("No prefix", self.ctl("rule", "list"))
 
     def test_only_a_rule_command_with_its_permission_changes_a_schema(self):
-        self.start()
+        self.start_store()
         self.rule("/config/", "--type=integer")
         record = "holdfast/rules/holdfast/schemas//config/"
         self.assertIn("reserved", self.ctl("del", record, code=REFUSED))
@@ -218,7 +209,7 @@ class Rules(Typed):
         self.assertEqual(self.schemas(), {})
 
     def test_a_restart_and_a_restore_keep_the_schemas(self):
-        self.start()
+        self.start_store()
         self.rule(LIMIT, "--type=integer")
         self.ctl("snapshot", "save", "backup")
         for restores in False, True:
@@ -238,7 +229,6 @@ class Rules(Typed):
         self.assertIn("upgrade and start all members", self.rule(LIMIT, "--type=integer", code=REFUSED))
         self.members[2].stop()
         self.members[2].start(NEW)
-        self.await_schemas()
         self.rule(LIMIT, "--type=integer")
         self.endpoints = self.members[2].client
         self.assertIn(TYPO, self.ctl("put", LIMIT, "2,500", code=REFUSED))
@@ -247,7 +237,7 @@ class Rules(Typed):
 class Apply(Typed):
     def setUp(self):
         super().setUp()
-        self.start()
+        self.start_store()
         (self.folder / "source").mkdir()
 
     def apply(self, values, schemas, *options, code=0):
