@@ -117,8 +117,11 @@ void CacheWriter::SyncLoaded() {
   const std::vector<uint64_t> chain = tip_.chain();
   if (chain.size() == 1 && tip_.log()->synced_changes() >= tip_.log()->changes()) return;
   lock.unlock();
-  // No sync record is added, so the next write syncs again, and reports a failure.
-  for (const uint64_t number : chain) RecordLog(place_.PathOfLog(number)).Sync().IgnoreError();
+  absl::Status status;
+  for (const uint64_t number : chain) status.Update(RecordLog(place_.PathOfLog(number)).Sync());
+  lock.lock();
+  // As in SyncLogs, a second fsync would prove nothing, so the next write makes a new file.
+  if (!status.ok()) skipped_file_ = chain.back();
 }
 
 void CacheWriter::FollowFork() {
