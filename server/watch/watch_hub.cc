@@ -115,8 +115,8 @@ bool WatchHubImpl::DispatchHere(const storage::AppliedState& state) {
 
 bool WatchHubImpl::IsLight() {
   // Auth P6: changed rights have every audience reviewed first.
-  if (collecting_.size() >= limits().light_deliveries || !progress_owed_.empty() || closed_ ||
-      reviewed_ != member_.machine->auth()->valid_from) {
+  if (collecting_.size() >= limits().light_deliveries || !progress_owed_.empty() ||
+      !bookmarks_owed_.empty() || closed_ || reviewed_ != member_.machine->auth()->valid_from) {
     return false;
   }
   found_.clear();
@@ -217,6 +217,7 @@ void WatchHubImpl::Close(StreamState& stream) {
     if (it == streams_.end()) return;
     while (!stream.watches.empty()) Forget(stream, stream.watches.begin()->first);
     if (progress_owed_.erase(&stream) > 0) progress_waiting_.fetch_sub(1);
+    bookmarks_owed_.erase(&stream);
     progress_plan_.erase({stream.next_progress_ns, &stream});
     LeaveAudience(stream);
     last = std::move(it->second);

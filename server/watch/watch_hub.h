@@ -135,6 +135,7 @@ class WatchStream {
  public:
   virtual ~WatchStream() = default;
   // One message of the client. Its answer, if it has one, comes by Next; unknown kinds have none.
+  // The bookmark of a linearizable mark follows all events that have been applied by now.
   virtual void Handle(const etcdserverpb::WatchRequest& request) = 0;
   // Whether the caller has the right as things stand; Handle asks for itself.
   virtual absl::Status MayWatch(const etcdserverpb::WatchCreateRequest& request) const = 0;
@@ -148,6 +149,9 @@ class WatchStream {
   // Ends all watches; the sink may hear of it no more soon after. Idempotent.
   virtual void Close() = 0;
 };
+
+// Beyond so many linearizable marks that wait in one stream, a mark is answered as an ordinary one.
+inline constexpr size_t kWaitingMarksMax = 64;
 
 class WatchHub : public ApplyListener {
  public:

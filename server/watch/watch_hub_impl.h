@@ -123,6 +123,8 @@ class WatchHubImpl : public WatchHub {
       ABSL_EXCLUSIVE_LOCKS_REQUIRED(mutex_);
   // True: nothing is owed any more.
   bool TryProgress(StreamState& stream) ABSL_EXCLUSIVE_LOCKS_REQUIRED(mutex_);
+  bool TryBookmarks(StreamState& stream) ABSL_EXCLUSIVE_LOCKS_REQUIRED(mutex_);
+  void PushBookmark(Watch& watch, const OwedBookmark& owed) ABSL_EXCLUSIVE_LOCKS_REQUIRED(mutex_);
   void PlanProgress(StreamState& stream) ABSL_EXCLUSIVE_LOCKS_REQUIRED(mutex_);
   void NotifyProgress(StreamState& stream) ABSL_EXCLUSIVE_LOCKS_REQUIRED(mutex_);
   // Returns the sinks of the streams that must be cut off.
@@ -202,6 +204,7 @@ class WatchHubImpl : public WatchHub {
   std::deque<StreamState*> lagging_streams_ ABSL_GUARDED_BY(mutex_);
   size_t lagging_ ABSL_GUARDED_BY(mutex_) = 0;
   std::set<StreamState*> progress_owed_ ABSL_GUARDED_BY(mutex_);
+  std::set<StreamState*> bookmarks_owed_ ABSL_GUARDED_BY(mutex_);
   std::set<std::pair<int64_t, StreamState*>> progress_plan_ ABSL_GUARDED_BY(mutex_);
   Sinks waking_ ABSL_GUARDED_BY(mutex_);
   std::vector<StreamState*> waking_streams_ ABSL_GUARDED_BY(mutex_);

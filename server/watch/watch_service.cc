@@ -7,6 +7,7 @@
 #include <grpcpp/support/byte_buffer.h>
 #include <grpcpp/support/slice.h>
 
+#include <atomic>
 #include <cstring>
 #include <mutex>
 #include <set>
@@ -122,6 +123,7 @@ class Reactor : public BidiReactor<ByteBuffer, ByteBuffer>,
   std::shared_ptr<Reactor> self_;        // until OnDone
   ByteBuffer in_;                        // of the read in flight
   ByteBuffer out_;                       // belongs to who holds writing_
+  std::atomic<size_t> waiting_marks_ = 0;
 
   absl::Mutex mutex_;
   bool writing_ ABSL_GUARDED_BY(mutex_) = false;
@@ -202,7 +204,14 @@ void Reactor::Take(const WatchRequest& request) {
     const absl::Status admitted = admission_->Admit(/*wants_leader=*/false, Admission::Call::kRead);
     if (!admitted.ok()) return stream_->Refuse(admitted);
   }
-  stream_->Handle(request);
+  if (!request.holdfast_mark().linearizable() || waiting_marks_ >= kWaitingMarksMax)
+    return stream_->Handle(request);
+  // Freshness W7. Other requests go on meanwhile, because a mirror's age depends on its marks.
+  ++waiting_marks_;
+  admission_->CatchUp([this, self = shared_from_this(), request](const absl::Status&) {
+    --waiting_marks_;
+    stream_->Handle(request);
+  });
 }
 
 void Reactor::Write() {

@@ -102,6 +102,15 @@ class Outbox {
   size_t taken_ ABSL_GUARDED_BY(mutex_) = 0;  // part of bytes_: given out, and not yet sent
 };
 
+// A bookmark that waits until its watch has got every event up to `revision`.
+struct OwedBookmark {
+  int64_t watch_id = 0;
+  int64_t revision = 0;
+  etcdserverpb::WatchBookmark bookmark = {};  // The fields that do not depend on the watch.
+  bool is_of_mirror = false;
+  std::optional<absl::Time> cluster_time = std::nullopt;
+};
+
 class StreamState : public WatchStream, public std::enable_shared_from_this<StreamState> {
  public:
   StreamState(WatchHubImpl* hub, std::shared_ptr<WatchSink> sink, bool needs_leader,
@@ -138,6 +147,7 @@ class StreamState : public WatchStream, public std::enable_shared_from_this<Stre
   size_t key_bytes = 0;
   // Progress was asked for, and is owed as soon as this is dispatched; 0: not.
   int64_t progress_owed = 0;
+  std::vector<OwedBookmark> bookmarks_owed;
   size_t notified_watches = 0;   // with progress_notify
   int64_t next_progress_ns = 0;  // on the member's clock; 0: none planned
 };

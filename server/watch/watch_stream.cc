@@ -294,6 +294,8 @@ void WatchHubImpl::RequestProgress(StreamState& stream) {
 }
 
 void WatchHubImpl::AnswerProgress() {
+  for (auto it = bookmarks_owed_.begin(); it != bookmarks_owed_.end();)
+    it = TryBookmarks(**it) ? bookmarks_owed_.erase(it) : std::next(it);
   for (auto it = progress_owed_.begin(); it != progress_owed_.end();) {
     StreamState& stream = **it;
     if (!TryProgress(stream)) {
@@ -321,50 +323,81 @@ bool WatchHubImpl::TryProgress(StreamState& stream) {
   return true;
 }
 
-// Freshness W1: behind every matching event up to its delivered revision, because it goes into the
-// same queue under the lock under which those did.
 void WatchHubImpl::Mark(StreamState& stream, const etcdserverpb::WatchMark& mark) {
   const int64_t since = mark.since_revision();
-  const bool behind = since > 0 && member_.machine->applied_state().revision < since;
+  const int64_t applied =
+      since > 0 || mark.linearizable() ? member_.machine->applied_state().revision : 0;
+  const bool behind = since > 0 && applied < since;
+  // Only a mirror sets since_revision, and it does so in its first mark.
+  OwedBookmark owed = {.watch_id = mark.watch_id(), .revision = applied, .is_of_mirror = since > 0};
+  owed.bookmark.set_nonce(mark.nonce());
+  owed.bookmark.set_behind(behind);
   // This may read from the store, so it is done before the lock is taken.
-  const uint64_t since_epoch =
-      since > 0 && !behind ? member_.machine->EpochOf(since).value_or(0) : 0;
+  if (since > 0 && !behind)
+    owed.bookmark.set_since_epoch(member_.machine->EpochOf(since).value_or(0));
   const AttributeGate* const gate =
       member_.admission != nullptr ? member_.admission->attribute_gate() : nullptr;
   const std::optional<ClusterTime> time = gate != nullptr ? gate->Now() : std::nullopt;
+  if (time.has_value() && time->IsAgreed()) owed.cluster_time = time->latest;
   Sinks sinks;
+  bool waits = false;
   {
     absl::MutexLock lock(&mutex_);
     const auto it = stream.watches.find(mark.watch_id());
     if (it == stream.watches.end()) return;
-    const int64_t delivered = Delivered(*it->second);
-    WatchResponse response;
-    etcdserverpb::WatchBookmark* bookmark = response.mutable_holdfast_bookmark();
-    bookmark->set_nonce(mark.nonce());
-    bookmark->set_delivered_revision(delivered);
-    bookmark->set_incarnation(member_.machine->incarnation());
-    bookmark->set_epoch(member_.machine->RecentEpochOf(delivered));
-    bookmark->set_behind(behind);
-    bookmark->set_since_epoch(since_epoch);
-    if (options_.rollouts) bookmark->set_rollouts(options_.rollouts(it->second->range.span()));
-    // Only a mirror sets since_revision, and it does so in its first mark.
-    std::shared_ptr<void>& mirror = it->second->mirror;
-    if (options_.mirrors != nullptr && stream.sink != nullptr && (since > 0 || mirror != nullptr)) {
-      std::string prefix = it->second->range.begin.substr(0, ClientTable::kPrefixBytesMax);
-      if (prefix == storage::KeySpan::kZero) prefix.clear();
-      if (mirror == nullptr) mirror = options_.mirrors->Add(prefix, stream.sink->peer_address);
-      v1::BookmarkExtension extension;
-      extension.set_report_revision(
-          options_.mirrors->ReportRevision(prefix, member_.runtime->Now()));
-      if (time.has_value() && time->IsAgreed())
-        extension.set_time_ms(absl::ToUnixMillis(time->latest));
-      bookmark->MergeFromString(extension.SerializeAsString());
+    waits = mark.linearizable() && Delivered(*it->second) < applied &&
+            stream.bookmarks_owed.size() < kWaitingMarksMax;
+    if (waits) {
+      stream.bookmarks_owed.push_back(std::move(owed));
+      bookmarks_owed_.insert(&stream);
+    } else {
+      PushBookmark(*it->second, owed);
     }
-    if (const auto index = IndexFor(delivered)) SetBookmarkAge(member_, *index, bookmark);
-    PushControl(stream, mark.watch_id(), delivered, response);
     sinks = TakeSinks();
   }
   Wake(sinks);
+  if (waits) WakeDispatch();
+}
+
+bool WatchHubImpl::TryBookmarks(StreamState& stream) {
+  for (OwedBookmark& owed : std::exchange(stream.bookmarks_owed, {})) {
+    const auto watch = stream.watches.find(owed.watch_id);
+    if (watch == stream.watches.end()) continue;
+    if (Delivered(*watch->second) >= owed.revision) {
+      PushBookmark(*watch->second, owed);
+    } else {
+      stream.bookmarks_owed.push_back(std::move(owed));
+    }
+  }
+  return stream.bookmarks_owed.empty();
+}
+
+// Freshness W1: behind every matching event up to its delivered revision, because it goes into the
+// same queue under the lock under which those did.
+void WatchHubImpl::PushBookmark(Watch& watch, const OwedBookmark& owed) {
+  StreamState& stream = *watch.stream;
+  const int64_t delivered = Delivered(watch);
+  WatchResponse response;
+  etcdserverpb::WatchBookmark* bookmark = response.mutable_holdfast_bookmark();
+  *bookmark = owed.bookmark;
+  bookmark->set_delivered_revision(delivered);
+  bookmark->set_incarnation(member_.machine->incarnation());
+  bookmark->set_epoch(member_.machine->RecentEpochOf(delivered));
+  if (options_.rollouts) bookmark->set_rollouts(options_.rollouts(watch.range.span()));
+  if (options_.mirrors != nullptr && stream.sink != nullptr &&
+      (owed.is_of_mirror || watch.mirror != nullptr)) {
+    std::string prefix = watch.range.begin.substr(0, ClientTable::kPrefixBytesMax);
+    if (prefix == storage::KeySpan::kZero) prefix.clear();
+    if (watch.mirror == nullptr)
+      watch.mirror = options_.mirrors->Add(prefix, stream.sink->peer_address);
+    v1::BookmarkExtension extension;
+    extension.set_report_revision(options_.mirrors->ReportRevision(prefix, member_.runtime->Now()));
+    if (owed.cluster_time.has_value())
+      extension.set_time_ms(absl::ToUnixMillis(*owed.cluster_time));
+    bookmark->MergeFromString(extension.SerializeAsString());
+  }
+  if (const auto index = IndexFor(delivered)) SetBookmarkAge(member_, *index, bookmark);
+  PushControl(stream, owed.watch_id, delivered, response);
 }
 
 std::optional<Index> WatchHubImpl::IndexFor(int64_t delivered) const {

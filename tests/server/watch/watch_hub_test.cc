@@ -363,6 +363,37 @@ TEST_F(WatchHubTest, ABookmarkStandsBehindItsEvents) {
   EXPECT_EQ(responses[1].header().revision(), 3);
 }
 
+TEST_F(WatchHubTest, ALinearizableMarkWaitsForAllThatIsApplied) {
+  for (int i = 0; i < 5; ++i) world_.Put("a");
+  world_.Settle();
+  const auto stream = world_.Open();
+  stream->Send("create_request { key: 'a' start_revision: 4 }");
+  stream->Send("create_request { key: 'b' start_revision: 4 }");
+  world_.Put("c");
+  stream->Send("holdfast_mark { watch_id: 0 nonce: 1 linearizable: true }");
+  stream->Send("holdfast_mark { watch_id: 1 nonce: 2 linearizable: true }");
+  stream->Send("holdfast_mark { watch_id: 0 nonce: 3 }");
+  stream->Send("cancel_request { watch_id: 1 }");
+  auto responses = stream->TakeAll();
+  ASSERT_THAT(responses, SizeIs(4));
+  EXPECT_EQ(responses[2].holdfast_bookmark().nonce(), 3U);
+  world_.Settle();
+  responses = stream->TakeAll();
+  ASSERT_THAT(Keys(responses), SizeIs(3));
+  EXPECT_EQ(responses.back().holdfast_bookmark().nonce(), 1U);
+  EXPECT_EQ(responses.back().holdfast_bookmark().delivered_revision(), 7);
+}
+
+TEST_F(WatchHubTest, OnlySoManyLinearizableMarksWait) {
+  world_.Put("a");
+  world_.Settle();
+  const auto stream = world_.Open();
+  stream->Send("create_request { key: 'a' start_revision: 1 }");
+  for (size_t i = 0; i < kWaitingMarksMax + 3; ++i)
+    stream->Send("holdfast_mark { watch_id: 0 nonce: 1 linearizable: true }");
+  EXPECT_THAT(stream->TakeAll(), SizeIs(1 + 3));
+}
+
 TEST_F(WatchHubTest, ALaggingWatchIsVouchedForAsFarAsItIs) {
   for (int i = 0; i < 5; ++i) world_.Put("a");
   world_.Settle();
