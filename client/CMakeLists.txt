@@ -7,7 +7,9 @@ include(CMakePackageConfigHelpers)
 add_library(holdfast_accounts OBJECT
   accounts/account_snapshot.cc accounts/digests.cc accounts/fields.cc accounts/grant.cc
   accounts/make_records.cc accounts/names.cc accounts/read_records.cc accounts/accounts.cc
-  accounts/c_accounts.cc accounts/verification_cache.cc accounts/signing.cc)
+  accounts/c_accounts.cc accounts/verification_cache.cc accounts/signing.cc
+  accounts/account_checker.cc accounts/account_store.cc accounts/user_changes.cc
+  accounts/c_account_writes.cc)
 target_include_directories(holdfast_accounts PRIVATE include)
 target_link_libraries(holdfast_accounts PRIVATE
   holdfast_base holdfast_messages OpenSSL::Crypto nlohmann_json::nlohmann_json)
@@ -62,6 +64,7 @@ add_library(holdfast_client STATIC
   status/cache_listing.cc status/mirror_log.cc mirror/mirror_metrics.cc mirror/mirror_fork.cc
   mirror/exit_report.cc mirror/lost_revocations.cc mirror/mirror_restores.cc
   disk/cluster_caches.cc disk/time_file.cc mirror/mirror_time.cc mirror/own_write_wait.cc
+  mirror/confirmations.cc
   mirror/core/override_ends.cc mirror/mirror_site.cc mirror/site_route.cc call/site_monitor.cc
   versions/block_heap.cc versions/expiry_index.cc versions/record_batch.cc versions/store_records.cc
   versions/key_tree.cc versions/pins.cc versions/shard_table.cc versions/snapshot.cc

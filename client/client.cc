@@ -131,7 +131,9 @@ absl::StatusOr<T> WaitFor(const internal::EventLoop& loop, StartFunction start) 
 
 class Client::Impl {
  public:
-  explicit Impl(const ClientOptions& options) : engine_(options) {}
+  explicit Impl(const ClientOptions& options)
+      : own_engine_(std::make_unique<internal::Engine>(options)), engine_(*own_engine_) {}
+  explicit Impl(internal::Engine& engine) : engine_(engine) {}
 
   absl::Status OpenMirrors(const ClientOptions& options) { return engine_.OpenMirrors(options); }
 
@@ -232,7 +234,9 @@ class Client::Impl {
   bool InOwnProcess() const { return dispatcher_.InOwnProcess(); }
   internal::Dispatcher& dispatcher() { return dispatcher_; }
   internal::Engine& engine() { return engine_; }
-  void Close() { engine_.Close(); }
+  void Close() {
+    if (own_engine_ != nullptr) own_engine_->Close();
+  }
 
   void Range(CallName what, const RangeQuery& query, const ReadOptions& options,
              Done<Read<RangeResult>> done) {
@@ -512,7 +516,8 @@ class Client::Impl {
     dispatcher_.Start(std::move(spec), std::move(tell));
   }
 
-  internal::Engine engine_;
+  const std::unique_ptr<internal::Engine> own_engine_;  // Null after ClientOn.
+  internal::Engine& engine_;
   internal::Dispatcher& dispatcher_ = engine_.dispatcher();
   internal::WriteSessions& sessions_ = engine_.sessions();
 };
@@ -536,6 +541,10 @@ absl::StatusOr<std::unique_ptr<Client>> Client::Open(Options options) {
 }
 
 internal::Engine& internal::EngineOf(Client& client) { return client.impl_->engine(); }
+
+std::unique_ptr<Client> internal::ClientOn(Engine& engine) {
+  return std::unique_ptr<Client>(new Client(std::make_unique<Client::Impl>(engine)));
+}
 
 Client::Client(std::unique_ptr<Impl> impl) : impl_(std::move(impl)) {}
 // Before any member goes: the callbacks that run now may still call this client.

@@ -29,6 +29,7 @@ constexpr RecordKind kUser = {
     nullptr,
     "hash",
     {"id", "hash", "scopes", "fresh_scopes", "disabled", "sessions_after", "note"}};
+constexpr RecordKind kUserFields = {"/fields/", "user_fields", nullptr, {"user_fields", "user_id"}};
 constexpr RecordKind kApiKey = {
     "/keys/", "sha256", "sha256", {"sha256", "user", "user_id", "scopes", "expires", "note"}};
 constexpr RecordKind kSigner = {
@@ -39,7 +40,7 @@ class AccountRecord {
  public:
   AccountRecord(std::string_view key, std::string_view value) {
     if (value.size() > kAccountRecordBytesMax) return;
-    for (const RecordKind* const kind : {&kUser, &kApiKey, &kSigner, &kSigningKey}) {
+    for (const RecordKind* const kind : {&kUser, &kUserFields, &kApiKey, &kSigner, &kSigningKey}) {
       if (!key.contains(kind->folder)) continue;
       if (fields_.is_null()) fields_ = json::parse(value, nullptr, /*allow_exceptions=*/false);
       if (!Fits(*kind)) continue;
@@ -113,7 +114,7 @@ AccessGain WhatUserRegains(const AccountRecord& now, const AccountRecord& then) 
 }
 
 AccessGain WhatRecordRegains(const AccountRecord& now, const AccountRecord& then) {
-  if (then.kind() == nullptr || then.IsDisabled()) return {};
+  if (then.kind() == nullptr || then.kind() == &kUserFields || then.IsDisabled()) return {};
   if (!IsSameAccount(now, then)) return {.removed = true};
   if (then.kind() == &kUser) return WhatUserRegains(now, then);
   if (then.Time("until", INT64_MAX) > now.Time("until", INT64_MAX))
@@ -162,12 +163,14 @@ std::vector<std::string> TombstonesOf(std::string_view key, std::string_view val
   std::vector<std::string> tombstones;
   if (record.kind() == nullptr) return tombstones;
   const std::string_view folder = record.kind()->folder;
+  const std::string_view removed_with = record.kind() == &kSigningKey   ? kSigner.folder
+                                        : record.kind() == &kUserFields ? kUser.folder
+                                                                        : folder;
   // The prefix and the name may contain the folder's name too.
   for (size_t at = key.find(folder); at != key.npos; at = key.find(folder, at + 1)) {
     const std::string_view prefix = key.substr(0, at);
-    tombstones.push_back(fmt::format("{}/removed{}{}", prefix,
-                                     record.kind() == &kSigningKey ? kSigner.folder : folder,
-                                     key.substr(at + folder.size())));
+    tombstones.push_back(
+        fmt::format("{}/removed{}{}", prefix, removed_with, key.substr(at + folder.size())));
     // The API keys that are removed with their user get no tombstones of their own.
     if (record.kind() == &kApiKey)
       tombstones.push_back(fmt::format("{}/removed/users/{}", prefix, record.Text("user")));
@@ -177,7 +180,11 @@ std::vector<std::string> TombstonesOf(std::string_view key, std::string_view val
 
 std::string AccessRegained(std::string_view key, std::string_view now, std::string_view then) {
   const AccountRecord old(key, then);
-  const AccessGain gain = WhatRecordRegains(AccountRecord(key, now), old);
+  const AccountRecord current(key, now);
+  // Only the service knows whether its own fields grant access.
+  if (old.kind() == &kUserFields)
+    return current.fields() != old.fields() ? "a user's earlier fields come back" : "";
+  const AccessGain gain = WhatRecordRegains(current, old);
   if (gain.empty()) return "";
   if (old.kind() == &kUser) return DescribeGainOfUser(gain);
   if (old.kind() == &kApiKey)

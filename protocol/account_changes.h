@@ -36,7 +36,8 @@ struct AccessGain {
   bool empty() const { return *this == AccessGain(); }
 };
 
-// Returns whether this is the record of a user, an API key, a signer or a signer's private key.
+// Returns whether this is the record of a user, a user's fields, an API key, a signer or a signer's
+// private key.
 bool IsAccountRecord(std::string_view key, std::string_view value);
 // Returns whether it is one of the last two, which only work together.
 bool IsSignerRecord(std::string_view key, std::string_view value);

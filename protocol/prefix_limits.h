@@ -8,7 +8,7 @@ namespace holdfast::protocol {
 
 // This trailer names the prefix whose rate a write has exceeded. The member is not overloaded.
 inline constexpr char kRateLimitKey[] = "holdfast-rate-limit";
-// `holdfastctl accounts` pushes its writes with this reason, by which members recognize them.
+// Changes of accounts are pushed with this reason, by which members recognize them.
 inline constexpr char kAccountPushReason[] = "accounts are never staged";
 
 // A rate in bytes counts this much for each put, beside its key, value and metadata.

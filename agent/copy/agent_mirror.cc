@@ -7,6 +7,7 @@
 #include "agent/config/check_program.h"
 #include "agent/messages.h"
 #include "agent/store/feeder_call.h"
+#include "base/check.h"
 #include "base/log.h"
 #include "base/strings.h"
 #include "base/user_text.h"
@@ -115,9 +116,12 @@ AgentMirror::AgentMirror(base::Runtime* runtime, const PrefixOptions& options,
 
 void AgentMirror::Attach(internal::MirrorImpl* impl) {
   impl_ = impl;
-  if (settings_.has_accounts)
-    accounts_ =
-        internal::AccountsOn(impl, absl::UnimplementedError("the agent issues no sessions"));
+  if (settings_.has_accounts) {
+    client_ = internal::ClientOn(engine_);
+    auto accounts = Accounts::Open(client_.get(), prefix());
+    CHECK(accounts.ok());  // The settings have been validated.
+    accounts_ = *std::move(accounts);
+  }
   if (impl->follows_crashed_trial()) hub_.InvalidateEarlierReads(topic_);
 }
 

@@ -31,6 +31,7 @@
 #include "base/runtime.h"
 #include "client/engine.h"
 #include "holdfast/accounts.h"
+#include "holdfast/client.h"
 
 namespace holdfast::agent {
 
@@ -164,6 +165,7 @@ class AgentMirror final : public internal::MirrorTap {
   PrefixSummaries summaries_{&hub_, topic_};
   const std::string served_path_;  // Empty if there is no disk cache directory.
   internal::MirrorImpl* impl_ = nullptr;
+  std::unique_ptr<Client> client_;  // For the writes of `accounts_`.
   std::unique_ptr<Accounts> accounts_;
   PendingWrites writes_;
   CatchUp catch_up_;

@@ -283,6 +283,11 @@ void WatchHub::Stream::RequestBookmark(const etcdserverpb::WatchMark& probe) {
   MakeReady(watch);
 }
 
+const WatchHub::Topic* WatchHub::Stream::TopicOf(int64_t id) const {
+  const auto watch = watches_.find(id);
+  return watch != watches_.end() ? watch->second->topic : nullptr;
+}
+
 void WatchHub::Stream::RequestProgress() {
   Release();
   progress_requested_ = true;

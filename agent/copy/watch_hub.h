@@ -181,6 +181,7 @@ class WatchHub {
     // responds with a bookmark, which carries its revision and the mirror's age (an upper bound on
     // its staleness).
     void RequestBookmark(const etcdserverpb::WatchMark& probe);
+    const Topic* TopicOf(int64_t id) const;  // Returns null if there is no such watch.
     // Makes the watches that are created from now on follow reads, on the topics that allow it. If
     // `is_by_token` is true, their permission holds for one incarnation of the cluster, and
     // must_resume() becomes true instead of sending them another's data.

@@ -37,6 +37,8 @@ constexpr absl::Duration kDifferenceDelay = absl::Milliseconds(500);
 // responses, respectively.
 constexpr size_t kQueuedForRequests = 64;
 constexpr size_t kQueuedForMember = 1;
+// Beyond so many linearizable probes that wait in one stream, a probe counts as an ordinary one.
+constexpr size_t kWaitingProbesMax = 64;
 
 bool FailsClosed(const AgentMirror& mirror) {
   return mirror.impl().policy().rule() == Policy::Rule::kFailClosed;
@@ -96,6 +98,8 @@ class WatchCall : public OnStrand<WatchCall> {
   void Pump();
   void OnWritten(bool ok);
   void OnRequest(const std::optional<grpc::ByteBuffer>& bytes);
+  void AnswerProbe(const etcdserverpb::WatchMark& probe);
+  void OnCurrent(const etcdserverpb::WatchMark& probe);
   void End(const grpc::Status& status);
   void OnCallerCancelled();
 
@@ -160,6 +164,7 @@ class WatchCall : public OnStrand<WatchCall> {
   ResumableWatches resumable_;
   bool awaits_member_ = false;  // A timer for Resume is set.
   uint64_t upstream_number_ = 0;
+  size_t waiting_probes_ = 0;
   bool reading_ = false;  // Also stays true once the caller has finished sending.
   bool writing_ = false;
   bool notifying_ = false;
@@ -267,7 +272,7 @@ void WatchCall::OnRequest(const std::optional<grpc::ByteBuffer>& bytes) {
     Cancel(request.cancel_request().watch_id());
   } else if (request.has_holdfast_mark()) {
     knows_age_ = true;
-    local_->RequestBookmark(request.holdfast_mark());
+    AnswerProbe(request.holdfast_mark());
     if (const auto it = upstream_.members_id.find(request.holdfast_mark().watch_id());
         it != upstream_.members_id.end()) {
       request.mutable_holdfast_mark()->set_watch_id(it->second);
@@ -277,6 +282,26 @@ void WatchCall::OnRequest(const std::optional<grpc::ByteBuffer>& bytes) {
     local_->RequestProgress();
     if (!upstream_.members_id.empty()) SendToMember(request);
   }
+  Pump();
+}
+
+// Freshness W7. The linearizable probes of all callers share the mirror's revision queries.
+void WatchCall::AnswerProbe(const etcdserverpb::WatchMark& probe) {
+  const auto mirror =
+      probe.linearizable() && waiting_probes_ < kWaitingProbesMax
+          ? std::ranges::find(mirrors_, local_->TopicOf(probe.watch_id()), &AgentMirror::topic)
+          : mirrors_.end();
+  if (mirror == mirrors_.end()) return local_->RequestBookmark(probe);
+  ++waiting_probes_;
+  (*mirror)->catch_up().AwaitCurrent(
+      internal::Confirmations::kWaitMax,
+      [step = WeakStep(&WatchCall::OnCurrent), probe](CatchUp::Verdict) { step(probe); });
+}
+
+void WatchCall::OnCurrent(const etcdserverpb::WatchMark& probe) {
+  --waiting_probes_;
+  if (ended()) return;
+  local_->RequestBookmark(probe);
   Pump();
 }
 

@@ -47,11 +47,15 @@ bool HasNewTombstone(const AccountSnapshot& snapshot, const std::string& key) {
          is->mod_revision != snapshot.records.Find(tombstone).value_or(EntryView()).mod_revision;
 }
 
-// Finds and parses a record. Errors do not quote an unknown name, because people type their
-// password in place of their name.
+bool IsChangedOnPurpose(const AccountSnapshot& snapshot, const std::string& key) {
+  return snapshot.newer.IsIntended(key) || HasNewTombstone(snapshot, key);
+}
+
+// Finds and parses a record. Returns nullopt if there is none.
 template <class Record>
-absl::StatusOr<Found<Record>> LookUp(const AccountSnapshot& snapshot, const std::string& key,
-                                     const char* what) {
+absl::StatusOr<std::optional<Found<Record>>> LookUpIfThere(const AccountSnapshot& snapshot,
+                                                           const std::string& key,
+                                                           const char* what) {
   if (snapshot.withdrawn != nullptr &&
       (snapshot.withdrawn->contains(key) || snapshot.withdrawn->contains(""))) {
     return absl::UnavailableError(
@@ -60,26 +64,36 @@ absl::StatusOr<Found<Record>> LookUp(const AccountSnapshot& snapshot, const std:
                     what));
   }
   std::optional<EntryView> entry = snapshot.newer.records.Find(key);
-  if (snapshot.newer.IsIntended(key) || HasNewTombstone(snapshot, key)) {
-    if (!entry.has_value()) return snapshot.Deny(fmt::format("the {} was removed", what));
-  } else if (!entry.has_value() || !RecordIn<Record>(snapshot, *entry).ok()) {
+  if (!IsChangedOnPurpose(snapshot, key) &&
+      (!entry.has_value() || !RecordIn<Record>(snapshot, *entry).ok())) {
     entry = snapshot.records.Find(key);
   }
-  if (!entry.has_value()) {
-    // A missing record is a definite denial only if the data is recent (Accounts U2).
-    if (snapshot.fresh.Within(kFreshWithin) && !snapshot.fresh.superseded()) {
-      return snapshot.Deny(fmt::format("there is no such {}", what));
-    }
-    return absl::UnavailableError(fmt::format(
-        "the {} is unknown, and may be newer than this mirror, which is {}: try again later", what,
-        DescribeMirrorAge(snapshot.fresh)));
-  }
+  if (!entry.has_value()) return std::nullopt;
   auto record = RecordIn<Record>(snapshot, *entry);
   if (record.ok()) return Found<Record>{*std::move(record), entry->create_revision};
   return absl::DataLossError(
       fmt::format("the record is invalid, so it admits no login (`holdfastctl accounts check` "
                   "lists all invalid records): {}",
                   base::Message(record.status())));
+}
+
+// The same for a record that must exist. Errors do not quote an unknown name, because people type
+// their password in place of their name.
+template <class Record>
+absl::StatusOr<Found<Record>> LookUp(const AccountSnapshot& snapshot, const std::string& key,
+                                     const char* what) {
+  auto found = LookUpIfThere<Record>(snapshot, key, what);
+  if (!found.ok()) return found.status();
+  if (std::optional<Found<Record>>& record = *found; record.has_value()) return *std::move(record);
+  if (IsChangedOnPurpose(snapshot, key))
+    return snapshot.Deny(fmt::format("the {} was removed", what));
+  // A missing record is a definite denial only if the data is recent (Accounts U2).
+  if (snapshot.fresh.Within(kFreshWithin) && !snapshot.fresh.superseded()) {
+    return snapshot.DenyForNow(fmt::format("there is no such {}", what));
+  }
+  return absl::UnavailableError(fmt::format(
+      "the {} is unknown, and may be newer than this mirror, which is {}: try again later", what,
+      DescribeMirrorAge(snapshot.fresh)));
 }
 
 // Everything that must end a login session goes into the stamp, so no clocks have to be compared
@@ -91,7 +105,7 @@ CredentialRecords MakeCredentialRecords(std::string name, Found<accounts::User> 
       Sha256Hex({user.id.empty() ? fmt::to_string(found.created) : user.id, user.hash,
                  fmt::to_string(user.sessions_after.value_or(0)), key ? key->sha256 : ""});
   stamp.resize(kStampChars);
-  return {std::move(name), std::move(user), std::move(key), std::move(stamp)};
+  return {std::move(name), std::move(user), std::move(key), std::move(stamp), found.created};
 }
 
 bool Among(const std::vector<std::string>& scopes, const std::string& scope) {
@@ -109,6 +123,12 @@ absl::Status AccountSnapshot::Deny(std::string_view why) const {
       fmt::format("{} (according to data that is {})", why, DescribeMirrorAge(fresh)));
 }
 
+absl::Status AccountSnapshot::DenyForNow(std::string_view why) const {
+  absl::Status status = Deny(why);
+  status.SetPayload(kProvisional, absl::Cord());
+  return status;
+}
+
 absl::StatusOr<CredentialRecords> AccountSnapshot::FindUser(std::string_view name) const {
   if (const std::string error = UserNameError(name); !error.empty()) {
     return absl::UnauthenticatedError("a user's name " + error);
@@ -124,14 +144,27 @@ absl::StatusOr<CredentialRecords> AccountSnapshot::FindApiKey(std::string_view i
   const std::string name = key->record.user;
   auto user = LookUp<accounts::User>(*this, accounts::UserPath(prefix, name), "user");
   if (!user.ok()) return user.status();
-  if (!KeyBelongsToUser(key->record, key->created, user->record, user->created)) {
-    return Deny("the API key belongs to an earlier user with that name");
+  if (!BelongsToUser(key->record, key->created, user->record, user->created)) {
+    return DenyForNow("the API key belongs to an earlier user with that name");
   }
   return MakeCredentialRecords(name, *std::move(user), std::move(key->record));
 }
 
 absl::StatusOr<CredentialRecords> AccountSnapshot::FindForGrant(const AccountGrant& grant) const {
   return grant.key.empty() ? FindUser(grant.name) : FindApiKey(grant.key);
+}
+
+absl::StatusOr<AccountFields> AccountSnapshot::FindFields(
+    const CredentialRecords& credential) const {
+  auto found = LookUpIfThere<accounts::UserFields>(
+      *this, accounts::FieldsPath(prefix, credential.name), "record of the user's fields");
+  if (!found.ok()) return found.status();
+  std::optional<Found<accounts::UserFields>>& own = *found;
+  if (!own.has_value() ||
+      !BelongsToUser(own->record, own->created, credential.user, credential.user_created)) {
+    return AccountFields();
+  }
+  return std::move(own->record.fields);
 }
 
 absl::StatusOr<accounts::Signer> AccountSnapshot::FindSigner(std::string_view id) const {
@@ -145,9 +178,9 @@ absl::StatusOr<Identity> AccountSnapshot::Admit(const AccountGrant& grant,
                                                 const CredentialRecords& credential,
                                                 bool is_fresh) const {
   const accounts::User& user = credential.user;
-  if (user.disabled) return Deny("the user is disabled");
+  if (user.disabled) return DenyForNow("the user is disabled");
   if (grant.stamp != credential.stamp || grant.name != credential.name) {
-    return Deny(
+    return DenyForNow(
         "the session was revoked: the user's password changed, the user was recreated, or its "
         "sessions were ended");
   }

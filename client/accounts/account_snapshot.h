@@ -34,11 +34,12 @@ struct CredentialRecords {
   // Set only if the credential is an API key, or derives from one.
   std::optional<accounts::ApiKey> key;
   std::string stamp;
+  uint64_t user_created = 0;  // The create revision of the user's record.
 };
 
 // Caches of parsed records, which the login checks share.
-using RecordMemos =
-    std::tuple<ParseMemo<accounts::User>, ParseMemo<accounts::ApiKey>, ParseMemo<accounts::Signer>>;
+using RecordMemos = std::tuple<ParseMemo<accounts::User>, ParseMemo<accounts::UserFields>,
+                               ParseMemo<accounts::ApiKey>, ParseMemo<accounts::Signer>>;
 
 // The methods return the errors that holdfast/accounts.h documents. A lookup returns
 // UNAUTHENTICATED if the record is missing from recent data, UNAVAILABLE if it is missing from
@@ -62,6 +63,8 @@ struct AccountSnapshot {
   // Looks up the API key that `grant` derives from, or its user if there is no key. A grant is what
   // a verified password, API key or login session has established.
   absl::StatusOr<CredentialRecords> FindForGrant(const AccountGrant& grant) const;
+  // Returns the service's own fields of the user, which most users lack.
+  absl::StatusOr<AccountFields> FindFields(const CredentialRecords& credential) const;
   // Returns the signer with this id, or UNAUTHENTICATED if it is retired (its `until` has passed).
   absl::StatusOr<accounts::Signer> FindSigner(std::string_view id) const;
 
@@ -79,14 +82,18 @@ struct AccountSnapshot {
   int UsualCost() const;
   // Returns an UNAUTHENTICATED error, whose message includes the age of the data.
   absl::Status Deny(std::string_view why) const;
+  // The same for a denial that a newer record could end. The status has the payload kProvisional.
+  absl::Status DenyForNow(std::string_view why) const;
+  static constexpr char kProvisional[] = "holdfast/provisional";
 };
 
-// Returns true if the API key was created for this user, and not for an earlier user with the same
-// name. Hand-written records may have no ids, and then their create revisions decide. Those are
-// `key_created` and `user_created`.
-inline bool KeyBelongsToUser(const accounts::ApiKey& key, uint64_t key_created,
-                             const accounts::User& user, uint64_t user_created) {
-  return key.user_id.empty() ? key_created >= user_created : key.user_id == user.id;
+// Returns true if an API key or a record of fields was created for this user, and not for an
+// earlier user with the same name. Hand-written records may have no ids, and then their create
+// revisions decide. Those are `record_created` and `user_created`.
+template <class Record>
+bool BelongsToUser(const Record& record, uint64_t record_created, const accounts::User& user,
+                   uint64_t user_created) {
+  return record.user_id.empty() ? record_created >= user_created : record.user_id == user.id;
 }
 
 // Converts an optional expiry time. Returns InfiniteFuture if there is none.

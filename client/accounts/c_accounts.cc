@@ -1,4 +1,7 @@
-// The C interface of Accounts. It only converts arguments and results.
+// The C interface of the checks of Accounts. It only converts arguments and results.
+#include "client/accounts/c_accounts.h"
+
+#include <iterator>
 #include <memory>
 #include <string>
 #include <utility>
@@ -9,10 +12,6 @@
 #include "holdfast/accounts.h"
 
 namespace bridge = holdfast::c_bridge;
-
-struct hf_accounts {
-  std::unique_ptr<holdfast::Accounts> accounts;
-};
 
 struct hf_identity {
   holdfast::Identity who;
@@ -47,7 +46,7 @@ hf_code hf_accounts_open(hf_client* client, hf_bytes prefix, hf_bytes signing_pr
       client == nullptr ? nullptr : client->client.get(), bridge::View(prefix),
       {.signing_prefix = std::string(bridge::View(signing_prefix))});
   if (!accounts.ok()) return bridge::Fail(accounts.status(), error);
-  *out = new hf_accounts{*std::move(accounts)};
+  *out = new hf_accounts{client, *std::move(accounts)};
   return HF_OK;
 }
 
@@ -86,10 +85,7 @@ hf_code hf_accounts_issue_session(const hf_accounts* accounts, const hf_identity
                                   uint64_t life_ms, const char* const* scopes, char** token,
                                   hf_error** error) {
   holdfast::Identity narrowed = who == nullptr ? holdfast::Identity() : who->who;
-  if (scopes != nullptr) {
-    narrowed.scopes.clear();
-    for (; *scopes != nullptr; ++scopes) narrowed.scopes.emplace_back(*scopes);
-  }
+  narrowed.scopes = bridge::ListOf(scopes).value_or(narrowed.scopes);
   return ReturnThroughOut(accounts->accounts->IssueSession(narrowed, bridge::FromMs(life_ms)),
                           token, error);
 }
@@ -109,6 +105,15 @@ const char* hf_identity_scope(const hf_identity* who, size_t index) {
 }
 const char* hf_identity_withheld_scope(const hf_identity* who, size_t index) {
   return ScopeAt(who->who.withheld_scopes, index);
+}
+const char* hf_identity_field(const hf_identity* who, hf_bytes name) {
+  const auto field = who->who.fields.find(bridge::View(name));
+  return field != who->who.fields.end() ? field->second.c_str() : nullptr;
+}
+const char* hf_identity_field_name(const hf_identity* who, size_t index) {
+  const holdfast::AccountFields& fields = who->who.fields;
+  if (index >= fields.size()) return nullptr;
+  return std::next(fields.begin(), static_cast<ptrdiff_t>(index))->first.c_str();
 }
 int64_t hf_identity_expires(const hf_identity* who) {
   return absl::ToUnixSeconds(who->who.expires);

@@ -74,6 +74,26 @@ std::vector<std::string> Fields::Texts(const char* name) {
   return {};
 }
 
+FieldChanges Fields::OptionalTextsByName(const char* name) {
+  FieldChanges texts;
+  const auto* object = FindTyped(name, JsonType::object, R"(an object, such as {"plan": "free"})");
+  if (object == nullptr) return texts;
+  for (const auto& [key, value] : object->items()) {
+    if (!value.is_string() && !value.is_null()) Fail(name, "must contain only strings");
+    texts[key] = value.is_string() ? std::optional(value.get<std::string>()) : std::nullopt;
+  }
+  return texts;
+}
+
+AccountFields Fields::TextsByName(const char* name) {
+  AccountFields texts;
+  for (auto& [key, value] : OptionalTextsByName(name)) {
+    if (!value.has_value()) Fail(name, "must contain only strings");
+    texts.emplace_hint(texts.end(), key, std::move(value).value_or(""));
+  }
+  return texts;
+}
+
 bool Fields::Flag(const char* name) {
   const auto* value = FindTyped(name, JsonType::boolean, "true or false, without quotes");
   return value != nullptr && value->get<bool>();

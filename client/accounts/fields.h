@@ -11,6 +11,8 @@
 #include <string_view>
 #include <vector>
 
+#include "holdfast/accounts.h"
+
 namespace holdfast::internal {
 
 // Remembers the first error. If error() is not empty, the values that were read must not be used.
@@ -27,6 +29,9 @@ class Fields {
   std::string Text(const char* name);
   std::vector<std::string> Texts(const char* name);
   bool Flag(const char* name);
+  // These read an object whose values are strings. The second also allows null.
+  AccountFields TextsByName(const char* name);
+  FieldChanges OptionalTextsByName(const char* name);
   // Reads a count, or Unix seconds. A negative number is an error, and so is one that is too large
   // for a time in seconds.
   std::optional<int64_t> Number(const char* name);

@@ -29,6 +29,14 @@ std::string WithoutDefaults(const nlohmann::json& fields) {
   return set.dump(-1, ' ', false, nlohmann::json::error_handler_t::replace);
 }
 
+// Each check builds several of these.
+std::string PathOf(std::string_view prefix, std::string_view folder, std::string_view name) {
+  std::string path;
+  path.reserve(prefix.size() + folder.size() + name.size());
+  path.append(prefix).append(folder).append(name);
+  return path;
+}
+
 nlohmann::json OrNull(std::optional<int64_t> time) {
   return time.has_value() ? nlohmann::json(*time) : nlohmann::json();
 }
@@ -36,13 +44,16 @@ nlohmann::json OrNull(std::optional<int64_t> time) {
 }  // namespace
 
 std::string UserPath(std::string_view prefix, std::string_view name) {
-  return fmt::format("{}users/{}", prefix, name);
+  return PathOf(prefix, "users/", name);
+}
+std::string FieldsPath(std::string_view prefix, std::string_view name) {
+  return PathOf(prefix, "fields/", name);
 }
 std::string ApiKeyPath(std::string_view prefix, std::string_view id) {
-  return fmt::format("{}keys/{}", prefix, id);
+  return PathOf(prefix, "keys/", id);
 }
 std::string SignerPath(std::string_view prefix, std::string_view id) {
-  return fmt::format("{}signers/{}", prefix, id);
+  return PathOf(prefix, "signers/", id);
 }
 std::string RemovalPath(std::string_view prefix, std::string_view path) {
   if (path.starts_with(prefix)) path.remove_prefix(prefix.size());
@@ -97,6 +108,12 @@ std::string ToJson(const User& user) {
                           {"disabled", user.disabled},
                           {"sessions_after", OrNull(user.sessions_after)},
                           {"note", user.note}});
+}
+
+std::string ToJson(const UserFields& fields) {
+  nlohmann::json record = {{"user_fields", fields.fields}};
+  if (!fields.user_id.empty()) record["user_id"] = fields.user_id;
+  return record.dump(-1, ' ', false, nlohmann::json::error_handler_t::replace);
 }
 
 std::string ToJson(const ApiKey& key) {

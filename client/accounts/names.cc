@@ -34,6 +34,20 @@ std::string UserNameError(std::string_view name) {
 std::string RecordIdError(std::string_view id) { return CharacterSetError(id, "-_"); }
 std::string ScopeError(std::string_view scope) { return CharacterSetError(scope, "-_.:/*@+="); }
 
+std::string AccountFieldsError(const AccountFields& fields) {
+  size_t bytes = 0;
+  for (const auto& [name, value] : fields) {
+    if (const std::string error = CharacterSetError(name, "-_."); !error.empty())
+      return "has an invalid name: each " + error;
+    if (!base::IsUtf8(value) || value.contains('\0'))
+      return fmt::format("has a value for {} that is not UTF-8, or contains a zero byte", name);
+    bytes += name.size() + value.size();
+  }
+  if (fields.size() <= accounts::kFieldsMax && bytes <= accounts::kFieldBytesMax) return "";
+  return fmt::format("has {} fields with {} bytes; the limits are {} and {}", fields.size(), bytes,
+                     accounts::kFieldsMax, accounts::kFieldBytesMax);
+}
+
 std::string AccountPrefixesError(std::string_view prefix, std::string_view signing_prefix) {
   for (const std::string_view one : {prefix, signing_prefix}) {
     if (one.ends_with('/') && UserNameError(one).empty()) continue;

@@ -6,6 +6,8 @@
 #include <string>
 #include <string_view>
 
+#include "holdfast/accounts.h"
+
 namespace holdfast::internal {
 
 // A user name is 1 to accounts::kNameBytesMax (256) bytes of UTF-8, without invisible characters
@@ -15,6 +17,8 @@ std::string UserNameError(std::string_view name);
 std::string RecordIdError(std::string_view id);
 // Checks a scope, which is the name of a permission.
 std::string ScopeError(std::string_view scope);
+// Checks the names, the values and the size of the service's own fields of one user.
+std::string AccountFieldsError(const AccountFields& fields);
 // Checks the key prefixes of the account records and of the private signing keys. Each must end
 // with '/', and they must not overlap. Unlike the others, it returns a complete sentence.
 std::string AccountPrefixesError(std::string_view prefix, std::string_view signing_prefix);

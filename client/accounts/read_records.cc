@@ -64,6 +64,14 @@ void ReadFields(Fields& fields, User& user) {
   user.note = fields.Text("note");
 }
 
+void ReadFields(Fields& fields, UserFields& record) {
+  fields.Require("user_fields");
+  record.user_id = CheckedText(fields, "user_id", internal::RecordIdError);
+  record.fields = fields.TextsByName("user_fields");
+  if (const std::string error = internal::AccountFieldsError(record.fields); !error.empty())
+    fields.Fail("user_fields", error);
+}
+
 void ReadFields(Fields& fields, ApiKey& key) {
   fields.Require("sha256");
   fields.Require("user");
@@ -117,6 +125,7 @@ absl::StatusOr<Record> Parse(const EntryView& entry) {
   return record;
 }
 template absl::StatusOr<User> Parse(const EntryView&);
+template absl::StatusOr<UserFields> Parse(const EntryView&);
 template absl::StatusOr<ApiKey> Parse(const EntryView&);
 template absl::StatusOr<Signer> Parse(const EntryView&);
 template absl::StatusOr<SigningKey> Parse(const EntryView&);
@@ -129,12 +138,15 @@ absl::Status CheckRecord(std::string_view prefix, const EntryView& entry) {
     return true;
   };
   if (in(UserPath(prefix, ""))) return CheckNamed<User>(entry, internal::UserNameError(name));
+  if (in(FieldsPath(prefix, "")))
+    return CheckNamed<UserFields>(entry, internal::UserNameError(name));
   if (in(ApiKeyPath(prefix, ""))) return CheckNamed<ApiKey>(entry, internal::RecordIdError(name));
   if (in(SignerPath(prefix, ""))) return CheckNamed<Signer>(entry, internal::RecordIdError(name));
   if (in(RemovalPath(prefix, ""))) return absl::OkStatus();
   // Releases up to 1.0.0 have stored this record, which has no effect.
   if (in(std::string(prefix)) && name == "approved") return absl::OkStatus();
-  return BadRecord(entry, "this key is not used: records belong under users/, keys/ and signers/");
+  return BadRecord(
+      entry, "this key is not used: records belong under users/, fields/, keys/ and signers/");
 }
 
 }  // namespace holdfast::accounts

@@ -97,7 +97,7 @@ add_library(holdfast_ctl STATIC
   migrate/user_plan.cc
   migrate/user_set.cc
   accounts/accounts_command.cc
-  accounts/accounts_handler.cc
+ 
   accounts/accounts_import.cc
   accounts/accounts_options.cc
   accounts/accounts_signers.cc

@@ -12,6 +12,7 @@ inline constexpr auto kRevokingCommands = std::to_array<std::string_view>({
     // The mirrors of services enforce these.
     "accounts disable",
     "accounts end-sessions",
+    "accounts fields",  // A service may grant access by them.
     "accounts password",
     "accounts remove",
     "accounts remove-key",

@@ -147,6 +147,7 @@ void MirrorImpl::Publish(const MirrorSnapshot& records, VersionInfo info) {
   store_.Publish(records, info);
   if (options_.tap != nullptr) options_.tap->OnPublished(records, info);
   if (info.usable && info.lives != nullptr) RememberLiveValues({records, info.hidden}, info.store);
+  confirmations_.OnPublished(info.revision, info.superseded, options_.scheduler->Now());
   WakeWaiters();
 }
 

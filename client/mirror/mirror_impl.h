@@ -59,9 +59,10 @@ class MirrorImpl : public MirrorReader, public std::enable_shared_from_this<Mirr
   const std::string& cache_dir() const { return cache_dir_; }
   // Call it after LoadFromDisk.
   void AttachDisk(DiskKeeper* keeper);
-  // Hurry calls this function, on its caller's thread.
-  void AttachFeed(std::function<void(uint64_t revision)> hurry) {
+  // RequestBookmarks and Confirm call these functions, on their caller's thread.
+  void AttachFeed(std::function<void(uint64_t revision)> hurry, std::function<void()> confirm) {
     request_bookmarks_ = std::move(hurry);
+    request_confirmation_ = std::move(confirm);
   }
 
   // For the service, on any thread.
@@ -127,6 +128,7 @@ class MirrorImpl : public MirrorReader, public std::enable_shared_from_this<Mirr
   void Apply(const etcdserverpb::WatchResponse& response);
   void Flush();
   void TakeClaim(uint64_t revision, uint64_t epoch, const Claim& claim);
+  void EndConfirmations() { confirmations_.EndAll(options_.scheduler->Now()); }
   // Receives the cluster's time, from a bookmark with this claim.
   void TakeTime(absl::Time time, const Claim& claim);
   void TakeAcceptances(const v1::ReportResponse& response);

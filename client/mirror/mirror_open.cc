@@ -1,5 +1,6 @@
 // The part of MirrorSet that opens and closes the mirrors.
 #include <algorithm>
+#include <functional>
 
 #include <fmt/format.h>
 
@@ -20,12 +21,14 @@ absl::Status MirrorSet::Open() {
   disk_ = std::make_unique<DiskKeeper>(scheduler_);
   bool any_disk = false;
   for (Feed& feed : feeds_) {
-    feed.mirror->AttachFeed([weak = weak_from_this(), scheduler = scheduler_,
-                             index = IndexOf(feed)](uint64_t revision) {
-      scheduler->Post([weak, index, revision] {
-        if (const auto self = weak.lock()) self->Hurry(self->feeds_[index], revision);
+    const auto post = [weak = weak_from_this(), scheduler = scheduler_, index = IndexOf(feed)](
+                          auto method, auto... arguments) {
+      scheduler->Post([weak, index, method, arguments...] {
+        if (const auto self = weak.lock()) ((*self).*method)(self->feeds_[index], arguments...);
       });
-    });
+    };
+    feed.mirror->AttachFeed(std::bind_front(post, &MirrorSet::Hurry),
+                            std::bind_front(post, &MirrorSet::SendConfirmation));
     if (const auto parent = Predecessors::Of(feed.mirror->prefix())) {
       feed.mirror->InheritLiveValues(*parent);
       feed.mirror->InheritTime(*parent);
@@ -190,7 +193,10 @@ void MirrorSet::Close() {
       const std::lock_guard lock(self->told_mutex_);
       self->feeder_ = {};
     }
-    for (Feed& feed : self->feeds_) feed.mirror->Close();
+    for (Feed& feed : self->feeds_) {
+      feed.mirror->EndConfirmations();
+      feed.mirror->Close();
+    }
     done->Notify();
   });
   done->WaitForNotification();

@@ -131,7 +131,8 @@ absl::Status MirrorReader::LeaseError(std::string_view key, const Freshness& fre
 
 absl::Status MirrorReader::CheckWithdrawn(std::string_view begin, std::string_view end,
                                           const VersionInfo& info) const {
-  if (info.withdrawn == nullptr || adopted_) return absl::OkStatus();
+  if (info.withdrawn == nullptr || (adopted_ && policy().rule() != Policy::Rule::kFailClosed))
+    return absl::OkStatus();
   const auto refuse = [&](std::string_view key, std::string_view state) {
     absl::Status status = absl::FailedPreconditionError(
         fmt::format("\"{}\" {} in the store, but the update is blocked by an earlier "
@@ -245,6 +246,11 @@ Result<MirrorSnapshot> MirrorReader::Snapshot(Lifetimes lifetimes) const {
 
 Result<MirrorSnapshot> MirrorReader::SnapshotFor(std::string_view begin, std::string_view end,
                                                  Lifetimes lifetimes) const {
+  return ReadRange(begin, end, lifetimes, /*checks_withdrawn=*/true);
+}
+
+Result<MirrorSnapshot> MirrorReader::ReadRange(std::string_view begin, std::string_view end,
+                                               Lifetimes lifetimes, bool checks_withdrawn) const {
   const bool one_key = end.size() == begin.size() + 1 && end.starts_with(begin) && end.back() == 0;
   absl::StatusOr<ReadRule> rule = ReadRule();
   MirrorSnapshot defaults;
@@ -255,7 +261,9 @@ Result<MirrorSnapshot> MirrorReader::SnapshotFor(std::string_view begin, std::st
     const bool overridden = info.layer != nullptr && info.layer->file.NamesAnyBetween(begin, end);
     if (!overridden || !one_key) rule = RuleFor(info, lifetimes);
     if (!rule.ok()) return;
-    if (absl::Status status = CheckWithdrawn(begin, end, info); !status.ok()) {
+    if (absl::Status status =
+            checks_withdrawn ? CheckWithdrawn(begin, end, info) : absl::OkStatus();
+        !status.ok()) {
       rule = std::move(status);
       return;
     }
@@ -347,6 +355,30 @@ absl::Status MirrorReader::WaitFresh(absl::Duration max_age, absl::Duration time
 void MirrorReader::RequestBookmarks(uint64_t revision) const {
   // A forked child has no engine.
   if (request_bookmarks_ != nullptr && !IsInForkedChild()) request_bookmarks_(revision);
+}
+
+bool MirrorReader::Confirm(Confirmations::Id first, Confirmations::Waiter waiter) const {
+  if (request_confirmation_ == nullptr || IsInForkedChild() || link() != Link::kLive) return false;
+  if (const VersionInfo info = Info(); info.superseded || !IsFresh(info.claim)) return false;
+  const Confirmations::Admission admission =
+      confirmations_.Await(first, options_.scheduler->Now(), std::move(waiter));
+  if (admission == Confirmations::Admission::kNeedsProbe) request_confirmation_();
+  return admission != Confirmations::Admission::kRefused;
+}
+
+std::optional<Confirmations::Id> MirrorReader::AwaitConfirmation(Confirmations::Id first) const {
+  if (IsLibraryThread()) return std::nullopt;
+  const auto ended = std::make_shared<std::atomic<Confirmations::Id>>(0);
+  const auto wake = [this, ended](Confirmations::Id id) {
+    *ended = id;
+    WakeWaiters();
+  };
+  const auto has_ended = [&] {
+    return *ended != 0 ? std::optional(absl::OkStatus()) : std::nullopt;
+  };
+  if (!Confirm(first, wake) || !WaitUntil(has_ended, Confirmations::kWaitMax, "a bookmark").ok())
+    return std::nullopt;
+  return ended->load();
 }
 
 absl::Status MirrorReader::WaitFor(const Token& token, absl::Duration timeout) const {

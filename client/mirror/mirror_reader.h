@@ -27,6 +27,7 @@
 #include "client/common/process.h"
 #include "client/disk/last_good.h"
 #include "client/disk/scheduler.h"
+#include "client/mirror/confirmations.h"
 #include "client/mirror/mirror_tap.h"
 #include "client/mirror/rejected_records.h"
 #include "client/mirror/rejection_cause.h"
@@ -81,6 +82,11 @@ class MirrorReader {
   // served regardless of the policy.
   Result<MirrorSnapshot> SnapshotFor(std::string_view begin, std::string_view end,
                                      Lifetimes lifetimes = Lifetimes::kApply) const;
+  // Returns all records of an adopted mirror, whatever their lifetimes. It does not fail for
+  // withdrawn keys, so the caller must consult GetRejectedRecords and WithdrawnFromAdopter.
+  Result<MirrorSnapshot> SnapshotForAdopter() const {
+    return ReadRange("", "", Lifetimes::kIgnore, /*checks_withdrawn=*/false);
+  }
   // The data for a mirror that is fed from this one: the store's own records and their age. The
   // override and the withdrawn keys are separate, in `info`. ExportRecords returns DATA_LOSS while
   // only defaults are served.
@@ -109,6 +115,12 @@ class MirrorReader {
   // `revision`. This is needed because a write to other keys causes no event. Zero requests one
   // bookmark.
   void RequestBookmarks(uint64_t revision) const;
+  // These let a reader make sure that the mirror is current (confirmations.h). `first` is a result
+  // of confirmations().next(). In an outage, and once the budget is spent, Confirm returns false
+  // and drops `waiter`, and AwaitConfirmation returns nullopt at once.
+  Confirmations& confirmations() const { return confirmations_; }
+  bool Confirm(Confirmations::Id first, Confirmations::Waiter waiter) const;
+  std::optional<Confirmations::Id> AwaitConfirmation(Confirmations::Id first) const;
 
   // Records that the service is making progress, and will call this again within `next_within`. If
   // it does not, it counts as hanging, and the time no longer counts as evidence that the data is
@@ -150,9 +162,11 @@ class MirrorReader {
   // For a mirror with a MirrorTap, returns the served keys that the store has deleted, except in a
   // rejected mass deletion, or null. The empty key stands for all keys.
   std::shared_ptr<const WithdrawnKeys> EnforcedKeys() const;
-  // Returns the keys that must not be served because a rejected update has changed them, or null.
-  // Reads of an adopted mirror do not fail for these keys, so its reader must check them itself.
-  std::shared_ptr<const WithdrawnKeys> Withdrawn() const { return Info().withdrawn; }
+  // For an adopted mirror, returns the keys that must not be used, because they have a change that
+  // GetRejectedRecords lacks too. Returns null if there are none.
+  std::shared_ptr<const WithdrawnKeys> WithdrawnFromAdopter() const {
+    return Info().withdrawn_from_adopter;
+  }
 
  private:
   friend class MirrorImpl;
@@ -211,6 +225,8 @@ class MirrorReader {
   // Reads one key of the version that `info` describes. `record` is null if that lacks the key.
   absl::StatusOr<KeyRead> ReadKey(std::string_view key, const EntryView* record,
                                   const VersionInfo& info) const;
+  Result<MirrorSnapshot> ReadRange(std::string_view begin, std::string_view end,
+                                   Lifetimes lifetimes, bool checks_withdrawn) const;
   using EntryVisitor = absl::FunctionRef<void(const EntryView* entry, uint64_t incarnation)>;
   absl::StatusOr<Freshness> VisitWith(std::string_view key, EntryVisitor visitor) const;
   absl::Status CheckUnderPrefix(std::string_view key) const;
@@ -239,8 +255,9 @@ class MirrorReader {
   bool IsInForkedChild() const { return process_ != ProcessGeneration(); }
 
   const Options options_;
-  // Constant after the start. May be null.
+  // These two are constant after the start, and may be null.
   std::function<void(uint64_t revision)> request_bookmarks_;
+  std::function<void()> request_confirmation_;
   VersionStore store_;
   const MirrorSnapshot defaults_;
   const uint64_t process_ = ProcessGeneration();
@@ -254,6 +271,7 @@ class MirrorReader {
   mutable Liveness liveness_;
   mutable ReportedState reported_;
   mutable Waiters waiters_;
+  mutable Confirmations confirmations_;
 };
 
 }  // namespace holdfast::internal

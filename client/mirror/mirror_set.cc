@@ -188,6 +188,7 @@ void MirrorSet::Feed::Idle() {
   last = false;
   bytes = 0;
   marks.clear();
+  mirror->EndConfirmations();
   unproven.clear();
   unproven_bytes = 0;
   live = false;
@@ -471,13 +472,29 @@ void MirrorSet::StartWatch(Feed& feed) {
 void MirrorSet::SendMark(Feed& feed) {
   if (feed.marks.size() >= kMarksMax) return;
   NoteAsked();
+  if (!etcd_) return WriteMark(feed, rng_.Next(), /*is_linearizable=*/false);
+  // etcd tells no age; but that it answers shows that the connection lives.
   WatchRequest request;
-  if (etcd_) {
-    // etcd tells no age; but that it answers shows that the connection lives.
-    request.mutable_progress_request();
-    return uplink_->Watch(request);
-  }
+  request.mutable_progress_request();
+  uplink_->Watch(request);
+}
+
+// Its response may wait for an election, so a late one is no sign of a silent member.
+void MirrorSet::SendConfirmation(Feed& feed) {
+  if (!feed.live || etcd_ || closed_ || feed.marks.size() >= kMarksMax)
+    return feed.mirror->EndConfirmations();
   const uint64_t nonce = rng_.Next();
+  if (!feed.mirror->confirmations().Send(nonce)) return;
+  WriteMark(feed, nonce, /*is_linearizable=*/true);
+  scheduler_->After(Confirmations::kWaitMax, [weak = weak_from_this(), index = IndexOf(feed)] {
+    if (const auto self = weak.lock())
+      self->feeds_[index].mirror->confirmations().ReleaseOverdue(self->scheduler_->Now());
+  });
+}
+
+void MirrorSet::WriteMark(Feed& feed, uint64_t nonce, bool is_linearizable) {
+  WatchRequest request;
+  request.mutable_holdfast_mark()->set_linearizable(is_linearizable);
   request.mutable_holdfast_mark()->set_watch_id(static_cast<int64_t>(IndexOf(feed)) + 1);
   request.mutable_holdfast_mark()->set_nonce(nonce);
   request.mutable_holdfast_mark()->set_since_revision(static_cast<int64_t>(feed.unconfirmed));
@@ -671,6 +688,9 @@ void MirrorSet::OnBookmark(Feed& feed, const etcdserverpb::WatchBookmark& bookma
     feed.mirror->TakeClaim(static_cast<uint64_t>(delivered), bookmark.epoch(), claim);
     if (feed.opening_at != 0) FinishOpening(feed, static_cast<uint64_t>(delivered));
   }
+  feed.mirror->confirmations().OnBookmark(
+      bookmark.nonce(), static_cast<uint64_t>(std::max<int64_t>(bookmark.delivered_revision(), 0)),
+      now);
   if (claim.extra > options_.timing.mark_every)
     next_mark_ = options_.timing.NextMarkWhileStale(feed.watching_since, now, next_mark_);
   feed.heard = now;

@@ -241,6 +241,8 @@ class MirrorSet : public UplinkSink, public std::enable_shared_from_this<MirrorS
   void StartWatch(Feed& feed);
   void FinishLoad(Feed& feed, std::optional<absl::Duration> age);
   void SendMark(Feed& feed);
+  void SendConfirmation(Feed& feed);
+  void WriteMark(Feed& feed, uint64_t nonce, bool is_linearizable);
   void Hurry(Feed& feed, uint64_t revision);
   void MarkIfWanted(Feed& feed);
   void MarkAgainIfWanted(Feed& feed);

@@ -61,6 +61,9 @@ struct VersionInfo {
   std::shared_ptr<const HiddenRecords> hidden = nullptr;  // Beneath `layer` or `trial`.
   // Keys whose records are known to be outdated, and are not served. Null: there are none.
   std::shared_ptr<const WithdrawnKeys> withdrawn = nullptr;
+  // Those of them whose changes the reader of an adopted mirror cannot get from the rejected
+  // update.
+  std::shared_ptr<const WithdrawnKeys> withdrawn_from_adopter = nullptr;
   // The change of a rollout that is part of the records; null: none is.
   std::shared_ptr<const ProposedChange> trial = nullptr;
   std::shared_ptr<TrialUse> trial_use = nullptr;  // Not null if `trial` is not.

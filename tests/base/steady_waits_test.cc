@@ -32,7 +32,7 @@ const std::map<std::string, std::string> kDates = {
     {"base/runtime.h", "the wall clock of members and agents"},
     {"base/steady_absl.cc", "turns Abseil's wall-clock deadlines into durations"},
     {"base/wall_reading.cc", "estimates an age across a reboot (Freshness 7)"},
-    {"client/accounts/accounts.cc", "whether an API key or a session has expired"},
+    {"client/accounts/account_checker.cc", "whether an API key or a session has expired"},
     {"client/ctl/auth/auth_recover.cc", "the date of a recovery request"},
     {"client/ctl/backup/backup_job.cc", "the date of a backup, and the age of earlier ones"},
     {"client/ctl/certs/certs_command.cc", "the dates between which a certificate is valid"},

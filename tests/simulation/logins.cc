@@ -1,8 +1,9 @@
 // A service that checks its users' accounts. Logins must work for as long as its policy allows
-// (G16), and a disabled user must stay out (G6).
+// (G16), a disabled user must stay out (G6), and a new API key must work at once (G17).
 #include <fstream>
 
 #include "absl/strings/ascii.h"
+#include "client/accounts/user_changes.h"
 #include "holdfast/accounts.h"
 #include "holdfast/client.h"
 #include "tests/simulation/steps.h"
@@ -13,6 +14,8 @@ namespace {
 
 const State kLoginAfterHours("a user logs in after an hour without the cluster");
 const State kLoginFromDisk("a user logs in to a service that has started from its disk");
+// Only the first logins of a process come with a new API key, so that long runs stay quick.
+constexpr int kNewKeysPerProcess = 10;
 
 // It outlives the service's processes.
 class LoginService {
@@ -27,8 +30,14 @@ class LoginService {
     if (!client.ok()) return CheckAdmitted(client.status());
     const auto accounts = Accounts::Open(client->get(), kAccounts);
     if (!accounts.ok()) return CheckAdmitted(accounts.status());
-    for (; !world_.settling; Sleep(absl::Seconds(1))) {
+    for (int new_keys = 0; !world_.settling; Sleep(absl::Seconds(1))) {
       CheckAdmitted(LogIn(**accounts));
+      // The refusals of the disabled user may use up the budget for confirmations.
+      if (new_keys < kNewKeysPerProcess && world_.IsHealthy(Now(), Now()) &&
+          world_.logins.disabling_at == kNever) {
+        ++new_keys;
+        CheckNewKey(**accounts);
+      }
       if (world_.logins.disabled_at != kNever) CheckRefused(**accounts);
     }
   }
@@ -49,6 +58,20 @@ class LoginService {
         session.ok() ? accounts.CheckSession(*session).status() : session.status();
     status.Update(accounts.CheckApiKey(world_.logins.api_key).status());
     return status;
+  }
+
+  // The writer has no mirror, so nothing waits for that of `accounts`.
+  void CheckNewKey(const Accounts& accounts) const {
+    const Moment began = Now();
+    const auto writer = Client::Open(world_.LibraryOptions());
+    if (!writer.ok()) return;
+    internal::AccountStore store(writer->get(), {.prefix = kAccounts});
+    const auto key = internal::CreateApiKey(store, "customer", {});
+    if (!key.ok()) return;
+    const absl::Status status = accounts.CheckApiKey(key->text).status();
+    Judge<"G17/new-api-key-is-refused">()
+        .Unless(!world_.IsHealthy(began, Now()), kDuringFault)
+        .Expect(status.ok(), "{}", status.ToString());
   }
 
   void CheckAdmitted(const absl::Status& status) const {

@@ -25,7 +25,6 @@ namespace holdfast::ctl {
 namespace accounts_handler {
 namespace {
 
-constexpr int kConflictAttemptsMax = 16;
 // In a cluster of 1.0.0, the first limit needs every member, so the call may wait for a silent one.
 constexpr absl::Duration kGuardWaitMax = absl::Seconds(2);
 
@@ -47,7 +46,7 @@ AccountsSubcommand FindSubcommand(const std::string& command) {
       {"signer", {AddSigner, kCreates}}, {"remove-signer", {RemoveSigner}},
       {"list", {ListAccounts, kReads}},  {"show", {ShowUser, kReads}},
       {"jwks", {PrintJwks, kReads}},     {"check", {CheckAccounts, kReads}},
-      {"keep-restored", {KeepRestored}}};
+      {"keep-restored", {KeepRestored}}, {"fields", {SetFields}}};
   return all.at(command);
 }
 
@@ -130,24 +129,26 @@ ExitCode RunAccounts(const std::string& command, const Common& common, AccountsA
     internal::EngineOf(**client).sessions().OpenAhead(common.timeout);
   }
   const absl::Time now = internal::Surroundings::OfThisMachine().wall().now;
-  for (int run = 1;; ++run) {
-    accounts_handler::AccountsHandler handler{**client,  args, io, read, absl::ToUnixSeconds(now),
-                                              common.why};
-    const accounts_handler::AccountsResult report = subcommand.run(handler);
-    if (handler.conflicted && run < accounts_handler::kConflictAttemptsMax) continue;
-    if (handler.stale)
-      io.err << "holdfastctl: a quorum has not confirmed this result: it may be stale\n";
-    if (!report.ok()) {
-      const ExitCode code = Complain(report.status(), io.err);
-      return absl::IsNotFound(report.status()) ? kNotFound : code;
-    }
-    io.out << (common.json ? JsonLine(report->json) : report->text) << std::flush;
-    if (subcommand.effect == accounts_handler::AccountsEffect::kCreates)
-      accounts_handler::GuardAccounts(command, common, args, io);
-    if (!IsRevokingCommand("accounts " + command)) return report->code;
-    return AwaitVerdicts(common, handler.written, OnRejection::kWarn,
-                         ValuesOfOutput(/*show_secrets=*/false, io), io);
+  internal::AccountStore store(client->get(), {.prefix = args.prefix,
+                                               .now = absl::ToUnixSeconds(now),
+                                               .read = read,
+                                               .why = common.why,
+                                               .is_operator = true});
+  accounts_handler::AccountsHandler handler{store, args, io};
+  const accounts_handler::AccountsResult report =
+      store.RepeatOnConflict([&] { return subcommand.run(handler); });
+  if (store.is_stale())
+    io.err << "holdfastctl: a quorum has not confirmed this result: it may be stale\n";
+  if (!report.ok()) {
+    const ExitCode code = Complain(report.status(), io.err);
+    return absl::IsNotFound(report.status()) ? kNotFound : code;
   }
+  io.out << (common.json ? JsonLine(report->json) : report->text) << std::flush;
+  if (subcommand.effect == accounts_handler::AccountsEffect::kCreates)
+    accounts_handler::GuardAccounts(command, common, args, io);
+  if (!IsRevokingCommand("accounts " + command)) return report->code;
+  return AwaitVerdicts(common, {.ops = store.written(), .revision = store.written_revision()},
+                       OnRejection::kWarn, ValuesOfOutput(/*show_secrets=*/false, io), io);
 }
 
 }  // namespace holdfast::ctl

@@ -40,6 +40,7 @@ struct AccountsArgs {
   std::optional<std::vector<std::string>> fresh_scopes;
   // A free-form comment that is stored with the record.
   std::string note;
+  FieldChanges fields;  // The service's own fields of the user.
 
   // The lifetime of a new API key.
   absl::Duration expires_in = absl::InfiniteDuration();

@@ -12,6 +12,7 @@
 
 #include "base/password.h"
 #include "base/user_text.h"
+#include "client/accounts/user_changes.h"
 #include "client/ctl/accounts/accounts_handler.h"
 
 namespace holdfast::ctl::accounts_handler {
@@ -43,8 +44,8 @@ absl::Status ParseUserLine(const AccountsArgs& args, int number, std::string_vie
     file.unusable.push_back(fmt::format("line {}: {}", number, base::EscapeForMessage(name)));
     return absl::OkStatus();
   }
-  return accounts::CheckRecord(args.prefix,
-                               {user->first, accounts::ToJson(UserOfArgs(args, hash))});
+  return accounts::CheckRecord(
+      args.prefix, {user->first, accounts::ToJson(internal::MakeUser(hash, UserOptionsOf(args)))});
 }
 
 absl::StatusOr<HtpasswdFile> ReadHtpasswd(const AccountsArgs& args, std::istream& standard_input) {
@@ -96,7 +97,7 @@ AccountsResult ImportUsers(AccountsHandler& handler) {
   const std::string folder = accounts::UserPath(args.prefix, "");
   size_t existing = 0;
   std::vector<std::string> with_other_hash;
-  absl::Status status = handler.ForEachEntry(folder, [&](const EntryView& entry) {
+  absl::Status status = handler.store.ForEachEntry(folder, [&](const EntryView& entry) {
     const auto listed = hashes.extract(std::string(entry.key));
     if (listed.empty()) return;
     ++existing;
@@ -106,19 +107,21 @@ AccountsResult ImportUsers(AccountsHandler& handler) {
   const std::string tombstones = accounts::RemovalPath(args.prefix, folder);
   std::vector<std::string> removed;
   if (status.ok()) {
-    status = handler.ForEachEntry(tombstones, [&](const EntryView& entry) {
+    status = handler.store.ForEachEntry(tombstones, [&](const EntryView& entry) {
       const std::string name(entry.key.substr(tombstones.size()));
       if (hashes.erase(folder + name) > 0) removed.push_back(base::EscapeForMessage(name));
     });
   }
+  const UserOptions options = UserOptionsOf(args);
   for (auto next = hashes.begin(); status.ok() && next != hashes.end();) {
     Txn txn;
     for (; next != hashes.end() && txn.then_ops().size() < kWritesPerTxn; ++next) {
       txn.If({CompareUnchanged({next->first})})
-          .Then({Op::Put(next->first, accounts::ToJson(UserOfArgs(args, next->second)))});
+          .Then(
+              {Op::Put(next->first, accounts::ToJson(internal::MakeUser(next->second, options)))});
     }
-    status = handler.Commit(txn);
-    if (!status.ok() && !handler.conflicted) {
+    status = handler.store.Commit(txn);
+    if (!status.ok() && !absl::IsAborted(status)) {
       handler.io.err
           << "holdfastctl: some users may have been added; run the same command again to "
              "add the rest\n";

@@ -11,8 +11,6 @@
 namespace holdfast::ctl {
 namespace {
 
-constexpr absl::Duration kAccountDurationMax = absl::Hours(100 * 365 * 24);
-
 std::string ErrorIfEmpty(const std::string& text) { return text.empty() ? "it is empty" : ""; }
 
 void AddScopeList(CLI::App& command, const char* name,
@@ -43,7 +41,7 @@ void AddDurationOption(CLI::App& command, const char* name, absl::Duration& dura
                        absl::Duration min, const char* help) {
   const auto parse = [name, &duration, min](const std::string& text) {
     if (base::ParseDuration(base::Trim(text), &duration) && duration >= min &&
-        duration <= kAccountDurationMax)
+        duration <= Accounts::kKeyLifeMax)
       return;
     throw CLI::ValidationError(
         name, fmt::format("'{}' is not a duration of at least {}, such as 15m or 30d",
@@ -82,6 +80,26 @@ CLI::App& WithNote(CLI::App& command, AccountsArgs& args) {
   return command;
 }
 
+void AddFieldChanges(CLI::App& command, const char* option, bool removes, AccountsArgs& args) {
+  const auto parse = [option, removes, &args](const std::vector<std::string>& items) {
+    for (const std::string& item : items) {
+      const size_t equals = item.find('=');
+      if (removes != (equals == std::string::npos))
+        throw CLI::ValidationError(option, removes ? "give only a NAME" : "give NAME=VALUE");
+      const auto value = removes ? std::nullopt : std::optional(item.substr(equals + 1));
+      if (!args.fields.emplace(item.substr(0, equals), value).second)
+        throw CLI::ValidationError(option, "a field is named twice");
+    }
+  };
+  command
+      .add_option_function<std::vector<std::string>>(
+          option, parse,
+          removes ? "Remove this field; can be repeated"
+                  : "A field of the service's own, which checks return; can be repeated")
+      ->type_name(removes ? "NAME" : "NAME=VALUE")
+      ->allow_extra_args(false);
+}
+
 }  // namespace
 
 void DeclareAccounts(CLI::App& group, AccountsArgs& args) {
@@ -104,13 +122,19 @@ void DeclareAccounts(CLI::App& group, AccountsArgs& args) {
     }
     return command;
   };
-  WithNote(WithScopes(WithPassword(add("add", "USER", "Add a user"), args), args), args);
+  CLI::App& add_user =
+      WithNote(WithScopes(WithPassword(add("add", "USER", "Add a user"), args), args), args);
+  AddFieldChanges(add_user, "--field", /*removes=*/false, args);
   WithScopes(add("import", "FILE",
                  "Add the users of an htpasswd file with bcrypt hashes, except existing and "
                  "removed ones; - is standard input"),
              args);
   WithPassword(add("password", "USER", "Change a password, which ends the user's sessions"), args);
   WithScopes(add("scopes", "USER", "Replace a user's scopes, fresh scopes, or both"), args);
+  CLI::App& fields =
+      add("fields", "USER", "Set or remove some of the service's own fields of a user");
+  AddFieldChanges(fields, "--field", /*removes=*/false, args);
+  AddFieldChanges(fields, "--remove-field", /*removes=*/true, args);
   add("disable", "USER", "Disable a user and its API keys, and end its sessions");
   add("enable", "USER", "Enable a user's password and API keys again");
   add("end-sessions", "USER", "End a user's sessions; the password and API keys stay valid");

@@ -19,6 +19,7 @@ using RecordIndex = std::map<std::string, std::pair<Record, uint64_t>>;
 struct AccountScan {
   std::string prefix;
   RecordIndex<accounts::User> users = {};
+  RecordIndex<accounts::UserFields> fields = {};
   RecordIndex<accounts::ApiKey> keys = {};
   RecordIndex<accounts::Signer> signers = {};
   nlohmann::json bad = nlohmann::json::array();
@@ -43,15 +44,24 @@ struct AccountScan {
     const absl::Status status = accounts::CheckRecord(prefix, entry);
     if (!status.ok()) return ReportIfInvalid(entry.key, status);
     AddToIndex(entry, accounts::UserPath(prefix, ""), users);
+    AddToIndex(entry, accounts::FieldsPath(prefix, ""), fields);
     AddToIndex(entry, accounts::ApiKeyPath(prefix, ""), keys);
     AddToIndex(entry, accounts::SignerPath(prefix, ""), signers);
   }
 
+  template <class Record>
+  bool HasUser(const std::string& name, const std::pair<Record, uint64_t>& record) const {
+    const auto user = users.find(name);
+    return user != users.end() && internal::BelongsToUser(record.first, record.second,
+                                                          user->second.first, user->second.second);
+  }
   bool HasUserOf(const std::pair<accounts::ApiKey, uint64_t>& key) const {
-    const auto user = users.find(key.first.user);
-    return user != users.end() &&
-           internal::KeyBelongsToUser(key.first, key.second, user->second.first,
-                                      user->second.second);
+    return HasUser(key.first.user, key);
+  }
+  AccountFields FieldsOf(const std::string& name) const {
+    const auto own = fields.find(name);
+    return own != fields.end() && HasUser(name, own->second) ? own->second.first.fields
+                                                             : AccountFields();
   }
 
   AccountsOutput Counts() const {
@@ -67,7 +77,7 @@ struct AccountScan {
 absl::StatusOr<AccountScan> ScanAccounts(AccountsHandler& handler, const std::string& folder) {
   AccountScan scan{handler.args.prefix};
   const absl::Status status =
-      handler.ForEachEntry(folder, [&](const EntryView& entry) { scan.AddEntry(entry); });
+      handler.store.ForEachEntry(folder, [&](const EntryView& entry) { scan.AddEntry(entry); });
   if (!status.ok()) return status;
   return scan;
 }
@@ -84,6 +94,7 @@ void AddRow(AccountsOutput& report, const std::string& kind, const char* id, nlo
     if (value.is_string()) report.text += "=" + base::EscapeForMessage(value.get<std::string>());
     if (value.is_array())
       report.text += fmt::format("={}", fmt::join(value.get<std::vector<std::string>>(), ","));
+    if (value.is_object()) report.text += "=" + value.dump(-1, ' ', /*ensure_ascii=*/true);
   }
   report.text += "\n";
   report.json[kind + "s"].push_back(std::move(row));
@@ -100,6 +111,7 @@ AccountsOutput ListOf(const AccountScan& scan) {
     AddRow(report, "user", "name",
            {{"name", name},
             {"disabled", user.disabled},
+            {"fields", scan.FieldsOf(name)},
             {"no_password", user.hash.empty()},
             {"scopes", user.scopes},
             {"fresh_scopes", user.fresh_scopes},
@@ -134,13 +146,20 @@ AccountsResult ListAccounts(AccountsHandler& handler) {
 
 AccountsResult ShowUser(AccountsHandler& handler) {
   const std::string& prefix = handler.args.prefix;
-  const auto user = handler.Fetch(accounts::UserPath(prefix, handler.args.subject));
+  const auto user = handler.store.Fetch(accounts::UserPath(prefix, handler.args.subject));
   if (!user.ok()) return user.status();
   const absl::Status valid = accounts::CheckRecord(prefix, ViewOfEntry(*user));
   if (!valid.ok()) return absl::DataLossError(valid.message());
   auto scan = ScanAccounts(handler, accounts::ApiKeyPath(prefix, ""));
   if (!scan.ok()) return scan.status();
   scan->AddEntry(ViewOfEntry(*user));
+  const auto fields = handler.store.Find(accounts::FieldsPath(prefix, handler.args.subject));
+  if (!fields.ok()) return fields.status();
+  if (const std::optional<Entry>& entry = *fields; entry.has_value()) {
+    const absl::Status status = accounts::CheckRecord(prefix, ViewOfEntry(*entry));
+    if (!status.ok()) return absl::DataLossError(status.message());
+    scan->AddEntry(ViewOfEntry(*entry));
+  }
   std::erase_if(scan->keys, [&](const auto& key) { return !scan->HasUserOf(key.second); });
   return ListOf(*scan);
 }
@@ -154,8 +173,13 @@ AccountsResult CheckAccounts(AccountsHandler& handler) {
     scan->ReportIfInvalid(accounts::ApiKeyPath(args.prefix, id),
                           "it is unusable: its user was removed, is invalid or was recreated");
   }
+  for (const auto& [name, fields] : scan->fields) {
+    if (scan->HasUser(name, fields)) continue;
+    scan->ReportIfInvalid(accounts::FieldsPath(args.prefix, name),
+                          "it is unused: its user was removed, is invalid or was recreated");
+  }
   const absl::Status status =
-      handler.ForEachEntry(args.signing_prefix, [&](const EntryView& entry) {
+      handler.store.ForEachEntry(args.signing_prefix, [&](const EntryView& entry) {
         const auto signer =
             scan->signers.find(std::string(entry.key.substr(args.signing_prefix.size())));
         if (signer == scan->signers.end())

@@ -1,6 +1,6 @@
 // The records that holdfast::Accounts reads to check passwords, API keys and login sessions
-// (docs/internals/accounts.md, "Records"). Use this header in programs that write them, such as a
-// sign-up page, an import or a test.
+// (docs/internals/accounts.md, "Records"). Accounts also writes them. Use this header for what it
+// does not cover, such as an import or the data of a test.
 //
 //   accounts::User ann = *accounts::NewUser(password);
 //   ann.scopes = {"read"};
@@ -15,6 +15,8 @@
 
 #include <cstddef>
 #include <cstdint>
+#include <functional>
+#include <map>
 #include <optional>
 #include <string>
 #include <string_view>
@@ -25,12 +27,16 @@
 
 namespace holdfast::accounts {
 
-// A record that exceeds one of these four limits is invalid.
+// A record that exceeds one of these six limits is invalid.
 inline constexpr size_t kRecordBytesMax = 16 << 10;  // For a record's JSON.
 inline constexpr size_t kNameBytesMax = 256;         // For a user's name.
 inline constexpr size_t kScopesMax = 64;             // For one list of scopes.
-inline constexpr size_t kWordBytesMax = 64;  // For a scope, or the id of an API key or a signer.
-inline constexpr int kCostDefault = 10;      // The bcrypt cost, which can be 4 to 16.
+// For a scope, the name of a field, or the id of an API key or a signer.
+inline constexpr size_t kWordBytesMax = 64;
+inline constexpr size_t kFieldsMax = 64;           // For the fields of one user.
+inline constexpr size_t kFieldBytesMax = 4 << 10;  // For their names and values together.
+
+inline constexpr int kCostDefault = 10;  // The bcrypt cost, which can be 4 to 16.
 
 struct User {
   std::string id = {};    // Distinguishes this user from an earlier one with the same name.
@@ -42,6 +48,13 @@ struct User {
   bool disabled = false;
   std::optional<int64_t> sessions_after = {};  // Changing it ends all of the user's login sessions.
   std::string note = {};
+};
+
+// The service's own fields of a user, such as an email address. Each value is UTF-8 without a zero
+// byte. They are a record of their own, so a reader that does not know them ignores them.
+struct UserFields {
+  std::string user_id = {};  // The User::id of the user that they belong to.
+  std::map<std::string, std::string, std::less<>> fields = {};
 };
 
 struct ApiKey {
@@ -69,6 +82,7 @@ struct SigningKey {
 // These return the key under which a record is stored. A SigningKey is stored at the signing prefix
 // followed by its signer's id.
 std::string UserPath(std::string_view prefix, std::string_view name);
+std::string FieldsPath(std::string_view prefix, std::string_view name);
 std::string ApiKeyPath(std::string_view prefix, std::string_view id);
 std::string SignerPath(std::string_view prefix, std::string_view id);
 // Returns the key of a tombstone. Write it, with an empty value, together with the deletion of the
@@ -102,11 +116,12 @@ MadeSigner NewSigner();
 
 // These encode a record without validating it. Use CheckRecord for that.
 std::string ToJson(const User& user);
+std::string ToJson(const UserFields& fields);
 std::string ToJson(const ApiKey& key);
 std::string ToJson(const Signer& signer);
 std::string ToJson(const SigningKey& key);
 
-// Parses an entry. `Record` is one of the four types above. An error names the entry's key and the
+// Parses an entry. `Record` is one of the five types above. An error names the entry's key and the
 // cause.
 template <class Record>
 absl::StatusOr<Record> Parse(const EntryView& entry);

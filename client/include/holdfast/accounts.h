@@ -1,13 +1,13 @@
-// Authenticates a service's own users by password, API key or login session. The checks use a
-// mirror, which is an in-memory copy of the accounts' prefix, so they work while the cluster is
-// unreachable. The prefix's policy says for how long.
+// Manages a service's own users, and authenticates them by password, API key or login session. The
+// checks use a mirror, which is an in-memory copy of the accounts' prefix, so they work while the
+// cluster is unreachable. The prefix's policy says for how long. The writes need a quorum.
 //
-// docs/internals/accounts.md has the rules (U1 to U9). To create the records, use `holdfastctl
-// accounts` or holdfast/account_records.h.
+// docs/use/accounts.md is the manual, and docs/internals/accounts.md has the rules.
 //
 //   // {"/accounts/", Policy::FailClosedAfter(absl::Hours(24)).ReducedAfter(absl::Minutes(5))}
 //   // {"/accounts-signing/"}      only where sessions are issued
 //   auto accounts = *Accounts::Open(client.get(), "/accounts/");
+//   absl::Status added = accounts->AddUser("ann", password, {.scopes = {"read"}});
 //   absl::StatusOr<Identity> who = accounts->CheckPassword("ann", password);
 //   if (who.ok()) token = accounts->IssueSession(*who, absl::Hours(12));
 //
@@ -23,25 +23,34 @@
 // which names exist.
 #pragma once
 
+#include <functional>
+#include <map>
 #include <memory>
+#include <optional>
 #include <string>
 #include <string_view>
 #include <vector>
 
 #include "absl/status/statusor.h"
 #include "absl/time/time.h"
+#include "holdfast/account_records.h"
 #include "holdfast/freshness.h"
+#include "holdfast/options.h"
 
 namespace holdfast {
 
 class Accounts;
 class Client;
 namespace internal {
+class AccountChecker;
 struct AccountGrant;
-class MirrorImpl;
-std::unique_ptr<Accounts> AccountsOn(MirrorImpl* mirror,
-                                     const absl::StatusOr<MirrorImpl*>& signing);
+AccountChecker& CheckerOf(const Accounts& accounts);
 }  // namespace internal
+
+// The service's own fields of a user, by name. accounts::UserFields has their limits.
+using AccountFields = std::map<std::string, std::string, std::less<>>;
+// New values for some of them. A nullopt removes the field.
+using FieldChanges = std::map<std::string, std::optional<std::string>, std::less<>>;
 
 // A user who has passed a check, with the scopes as of that check. Keep it for only one request. A
 // scope is the name of a permission, which the service defines.
@@ -58,6 +67,7 @@ struct Identity {
   bool clock_synchronized = false;
   // What the check has verified, for IssueSession. Only a check creates it.
   std::shared_ptr<const internal::AccountGrant> grant = nullptr;
+  AccountFields fields = {};
 
   // Returns true if `scope` is in `scopes`. A withheld scope does not count.
   bool Has(std::string_view scope) const;
@@ -69,10 +79,43 @@ struct AccountsOptions {
   std::string signing_prefix = {};
 };
 
-// All methods are thread-safe, and work in a forked child. None uses the network.
+struct UserOptions {
+  std::vector<std::string> scopes = {};
+  std::vector<std::string> fresh_scopes = {};  // Granted only while the mirror is fresh.
+  AccountFields fields = {};
+  std::string note = {};     // A comment for operators, which no check returns.
+  bool no_password = false;  // The user logs in only with API keys. The password must be empty.
+};
+
+// A list that is nullopt stays as it is.
+struct ScopeChanges {
+  std::optional<std::vector<std::string>> scopes = {};
+  std::optional<std::vector<std::string>> fresh_scopes = {};
+};
+
+struct ApiKeyOptions {
+  // The user must have each of them. The default is the user's scopes, without the fresh scopes.
+  std::optional<std::vector<std::string>> scopes = {};
+  absl::Duration life = absl::InfiniteDuration();  // From a second to Accounts::kKeyLifeMax.
+  std::string note = {};
+};
+
+struct CreatedApiKey {
+  std::string id;    // It is no secret, and names the key in RemoveApiKey.
+  std::string text;  // "ID.SECRET", for CheckApiKey. It cannot be had again.
+};
+
+struct AccountWriteOptions {
+  absl::Duration deadline = kDefaultDeadline;  // For all calls to the cluster together.
+  std::string why = {};                        // The reason, which the store's history keeps.
+  int cost = accounts::kCostDefault;           // The bcrypt cost of a new password, 4 to 16.
+};
+
+// All methods are thread-safe. The checks and IssueSession also work in a forked child.
 class Accounts {
  public:
   static constexpr absl::Duration kSessionLifeMax = absl::Hours(30 * 24);
+  static constexpr absl::Duration kKeyLifeMax = absl::Hours(100 * 365 * 24);
   // A login session is accepted this long before it begins and after it expires, because clocks
   // differ.
   static constexpr absl::Duration kClockGrace = absl::Seconds(60);
@@ -95,6 +138,11 @@ class Accounts {
   Accounts(const Accounts&) = delete;
   Accounts& operator=(const Accounts&) = delete;
 
+  // A check that succeeds never waits for the network. Before one refuses a credential that a newer
+  // record could make valid, it waits for a round trip to the cluster, so that a login right after
+  // its write succeeds on every machine. It does not wait in an outage, in a callback of the
+  // client, or while many refusals have used up the budget for that (Accounts U11).
+
   // Takes about 50 ms on the calling thread, whether or not the name exists. The result for a
   // correct password is cached.
   absl::StatusOr<Identity> CheckPassword(std::string_view name, std::string_view password) const;
@@ -112,9 +160,45 @@ class Accounts {
   //   - FAILED_PRECONDITION if there is no signing key.
   absl::StatusOr<std::string> IssueSession(const Identity& who, absl::Duration life) const;
 
+  // Each write takes effect once, in one transaction, and keeps what another client has changed
+  // meanwhile (Accounts U12). It returns once this client's mirror has it. The errors are those of
+  // holdfast/error.h, among them UNAVAILABLE without a quorum, and these:
+  //   INVALID_ARGUMENT   A name, a password, a scope or a field is not allowed.
+  //   NOT_FOUND          There is no such user or API key.
+  //   DATA_LOSS          The user's record is invalid. RemoveUser still works.
+  //   PERMISSION_DENIED  The cluster rejects this client's login, or does not let it write.
+  // After an error for which MaybeCommitted is true, it is safe to repeat the call. Nothing was
+  // written after any other error.
+
+  // Returns ALREADY_EXISTS if the name is taken. A password has 1 to 72 bytes.
+  absl::Status AddUser(std::string_view name, std::string_view password,
+                       const UserOptions& user = {}, const AccountWriteOptions& options = {}) const;
+  // These two end the user's login sessions. The first fails as CheckPassword does for the old one.
+  absl::Status ChangePassword(std::string_view name, std::string_view old_password,
+                              std::string_view new_password,
+                              const AccountWriteOptions& options = {}) const;
+  absl::Status ResetPassword(std::string_view name, std::string_view new_password,
+                             const AccountWriteOptions& options = {}) const;
+  absl::Status SetScopes(std::string_view name, const ScopeChanges& changes,
+                         const AccountWriteOptions& options = {}) const;
+  // The fields that `changes` does not name stay as they are.
+  absl::Status SetFields(std::string_view name, const FieldChanges& changes,
+                         const AccountWriteOptions& options = {}) const;
+  // This ends the user's login sessions. The password and the API keys work again after EnableUser.
+  absl::Status DisableUser(std::string_view name, const AccountWriteOptions& options = {}) const;
+  absl::Status EnableUser(std::string_view name, const AccountWriteOptions& options = {}) const;
+  absl::Status EndSessions(std::string_view name, const AccountWriteOptions& options = {}) const;
+  // Removes the user's fields and API keys too.
+  absl::Status RemoveUser(std::string_view name, const AccountWriteOptions& options = {}) const;
+  // Returns FAILED_PRECONDITION if the user lacks one of the key's scopes.
+  absl::StatusOr<CreatedApiKey> CreateApiKey(std::string_view name, const ApiKeyOptions& key = {},
+                                             const AccountWriteOptions& options = {}) const;
+  // `id` may also be the whole text of the key. Returns NOT_FOUND if the key is another user's.
+  absl::Status RemoveApiKey(std::string_view name, std::string_view id,
+                            const AccountWriteOptions& options = {}) const;
+
  private:
-  friend std::unique_ptr<Accounts> internal::AccountsOn(
-      internal::MirrorImpl* mirror, const absl::StatusOr<internal::MirrorImpl*>& signing);
+  friend internal::AccountChecker& internal::CheckerOf(const Accounts& accounts);
   class Impl;
   explicit Accounts(std::unique_ptr<Impl> impl);
   std::unique_ptr<Impl> impl_;

@@ -31,6 +31,8 @@ class Client;
 namespace internal {
 class Engine;
 Engine& EngineOf(Client& client);
+// Returns a client that makes its calls through `engine`, which must outlive it.
+std::unique_ptr<Client> ClientOn(Engine& engine);
 }  // namespace internal
 
 // Threads: all methods from any thread. The client owns one thread (with mirrors: a few more, for
@@ -147,6 +149,7 @@ class Client {
 
  private:
   friend internal::Engine& internal::EngineOf(Client& client);
+  friend std::unique_ptr<Client> internal::ClientOn(internal::Engine& engine);
   class Impl;
   using ParseAny = std::function<absl::StatusOr<internal::LiveCore::Any>(std::string_view)>;
   absl::StatusOr<std::shared_ptr<internal::LiveCore>> OpenLive(

@@ -656,7 +656,8 @@ HF_API hf_code hf_accounts_open(hf_client* client, hf_bytes prefix, hf_bytes sig
 /* The one call on it that may follow hf_close. */
 HF_API void hf_accounts_free(hf_accounts* accounts);
 
-/* Only HF_OK lets somebody in. None uses the network; a password takes some 50 ms. */
+/* Only HF_OK lets somebody in. A password takes some 50 ms. A check that succeeds never waits for
+ * the network, and a refusal waits for at most one round trip (holdfast/accounts.h). */
 HF_API hf_code hf_accounts_check_password(const hf_accounts* accounts, hf_bytes name,
                                           hf_bytes password, hf_identity** out, hf_error** error);
 HF_API hf_code hf_accounts_check_api_key(const hf_accounts* accounts, hf_bytes key,
@@ -671,11 +672,79 @@ HF_API hf_code hf_accounts_issue_session(const hf_accounts* accounts, const hf_i
 /* The "hash" of a user's record, freed with hf_string_free. `cost`: 4 to 16, or 0 for 10. */
 HF_API hf_code hf_hash_password(hf_bytes password, int cost, char** hash, hf_error** error);
 
+/* The writes are those of the class Accounts, and holdfast/accounts.h has their errors. A list of
+ * scopes ends with NULL, and a list of fields with a field whose name is NULL. Any list, any string
+ * and any pointer to options may be NULL for the default. */
+typedef struct hf_account_write_options {
+  uint64_t deadline_ms; /* 0 selects the default. */
+  const char* why;
+  int cost; /* The bcrypt cost of a new password: 4 to 16, or 0 for 10. */
+} hf_account_write_options;
+
+typedef struct hf_field {
+  const char* name;
+  const char* value; /* NULL means that the user has no such field. */
+} hf_field;
+
+typedef struct hf_user_options {
+  const char* const* scopes;
+  const char* const* fresh_scopes;
+  const hf_field* fields;
+  const char* note;
+  int no_password; /* Not 0: the user logs in only with API keys, and the password is empty. */
+} hf_user_options;
+
+typedef struct hf_api_key_options {
+  const char* const* scopes; /* NULL selects the user's scopes, without the fresh scopes. */
+  uint64_t life_ms;          /* 0 means that it never expires. */
+  const char* note;
+} hf_api_key_options;
+
+HF_API hf_code hf_accounts_add_user(const hf_accounts* accounts, hf_bytes name, hf_bytes password,
+                                    const hf_user_options* user,
+                                    const hf_account_write_options* options, hf_error** error);
+HF_API hf_code hf_accounts_change_password(const hf_accounts* accounts, hf_bytes name,
+                                           hf_bytes old_password, hf_bytes new_password,
+                                           const hf_account_write_options* options,
+                                           hf_error** error);
+HF_API hf_code hf_accounts_reset_password(const hf_accounts* accounts, hf_bytes name,
+                                          hf_bytes new_password,
+                                          const hf_account_write_options* options,
+                                          hf_error** error);
+/* A list that is NULL stays as it is. */
+HF_API hf_code hf_accounts_set_scopes(const hf_accounts* accounts, hf_bytes name,
+                                      const char* const* scopes, const char* const* fresh_scopes,
+                                      const hf_account_write_options* options, hf_error** error);
+/* The fields that are not listed stay as they are. */
+HF_API hf_code hf_accounts_set_fields(const hf_accounts* accounts, hf_bytes name,
+                                      const hf_field* fields,
+                                      const hf_account_write_options* options, hf_error** error);
+HF_API hf_code hf_accounts_disable_user(const hf_accounts* accounts, hf_bytes name,
+                                        const hf_account_write_options* options, hf_error** error);
+HF_API hf_code hf_accounts_enable_user(const hf_accounts* accounts, hf_bytes name,
+                                       const hf_account_write_options* options, hf_error** error);
+HF_API hf_code hf_accounts_end_sessions(const hf_accounts* accounts, hf_bytes name,
+                                        const hf_account_write_options* options, hf_error** error);
+HF_API hf_code hf_accounts_remove_user(const hf_accounts* accounts, hf_bytes name,
+                                       const hf_account_write_options* options, hf_error** error);
+/* `text` receives "ID.SECRET", which is freed with hf_string_free. */
+HF_API hf_code hf_accounts_create_api_key(const hf_accounts* accounts, hf_bytes name,
+                                          const hf_api_key_options* key,
+                                          const hf_account_write_options* options, char** text,
+                                          hf_error** error);
+HF_API hf_code hf_accounts_remove_api_key(const hf_accounts* accounts, hf_bytes name, hf_bytes id,
+                                          const hf_account_write_options* options,
+                                          hf_error** error);
+
 HF_API const char* hf_identity_name(const hf_identity* who);
 HF_API int hf_identity_has(const hf_identity* who, hf_bytes scope);
 /* NULL behind the last. Withheld: he would have it if the data were younger. */
 HF_API const char* hf_identity_scope(const hf_identity* who, size_t index);
 HF_API const char* hf_identity_withheld_scope(const hf_identity* who, size_t index);
+/* Returns the value of one of the service's own fields, or NULL if the user lacks it. */
+HF_API const char* hf_identity_field(const hf_identity* who, hf_bytes name);
+/* Returns their names in order, and NULL behind the last. */
+HF_API const char* hf_identity_field_name(const hf_identity* who, size_t index);
 /* Unix seconds; INT64_MAX: never. */
 HF_API int64_t hf_identity_expires(const hf_identity* who);
 HF_API hf_freshness hf_identity_freshness(const hf_identity* who);

@@ -346,6 +346,10 @@ void MirrorCore::Publish(effect::LiveSource live_source) {
   const bool has_enforced_changes = rejection_.is_active() && head().SameHistory(served()) &&
                                     head().revision >= enforced_.until_revision();
   if (guards_.is_adopted() && !has_enforced_changes) withdrawn = enforced_.KeysWith(withdrawn);
+  const auto withdrawn_from_adopter = withdrawn;
+  // Other readers of the same mirror do not see the rejected records.
+  if (guards_.is_adopted() && has_enforced_changes && FailsClosed())
+    withdrawn = enforced_.KeysWith(withdrawn);
   Emit(effect::Publish{.records = version.records,
                        .info = {.revision = version.revision,
                                 .store = version.store,
@@ -357,6 +361,7 @@ void MirrorCore::Publish(effect::LiveSource live_source) {
                                 .layer = version.layer,
                                 .hidden = version.hidden,
                                 .withdrawn = withdrawn,
+                                .withdrawn_from_adopter = withdrawn_from_adopter,
                                 .trial = version.trial},
                        .live_source = live_source});
   if (!holds) EmitRejectedRecords();
