@@ -17,7 +17,9 @@ add_library(holdfast_agent STATIC
   store/member_client.cc store/token_authorizer.cc store/time_keeper.cc store/permission_file.cc
   store/permission_cache.cc store/forward_watchdog.cc serve/load.cc start/first_process.cc
   serve/call.cc serve/endless_streams.cc serve/forward.cc serve/reads.cc serve/routes.cc
-  serve/login_checks.cc serve/mark_bad.cc serve/watch_call.cc serve/writes.cc
+  accounts/account_writes.cc accounts/accounts_api.cc accounts/login_checks.cc
+  accounts/login_verifier.cc accounts/responses.cc config/accounts_config.cc
+  serve/mark_bad.cc serve/watch_call.cc serve/writes.cc
   serve/reports.cc copy/mirror_log.cc copy/prefix_summaries.cc store/feeder_call.cc
   config/site_config.cc site/reader_file.cc site/reader_table.cc site/site_readers.cc
   site/site_routes.cc

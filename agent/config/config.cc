@@ -16,6 +16,7 @@
 
 #include "absl/strings/str_replace.h"
 #include "absl/strings/strip.h"
+#include "agent/config/accounts_config.h"
 #include "agent/config/check_program.h"
 #include "agent/config/default_directory.h"
 #include "agent/config/site_config.h"
@@ -80,7 +81,7 @@ std::optional<uint32_t> IdOf(const json& value, Find find, uint32_t Record::*id)
   return number.ok() ? std::optional(static_cast<uint32_t>(*number)) : std::nullopt;
 }
 
-void ParseAddress(ConfigFields& fields, ListenerConfig& listener) {
+void ParseAddress(ConfigFields& fields, bool serves_other_machines, ListenerConfig& listener) {
   std::string text;
   if (!fields.Text("address", &text)) return void(fields.Fail("address", "is missing"));
   absl::string_view address = base::ToAbsl(base::Trim(text));
@@ -102,7 +103,7 @@ void ParseAddress(ConfigFields& fields, ListenerConfig& listener) {
         fields.Fail("address", R"(must look like "127.0.0.1:2379" or "unix:/run/agent.sock")"));
   }
   listener.url = *url;
-  if (!url->IsLoopback() && (!listener.health_only || !listener.accounts.empty())) {
+  if (!url->IsLoopback() && !serves_other_machines) {
     fields.Fail("address",
                 R"(is not a loopback address, so other machines could read the mirrors: use )"
                 R"(127.0.0.1 or unix:, or "serves": "health" for probes)");
@@ -187,25 +188,12 @@ absl::StatusOr<ListenerConfig> ParseListener(const json& object, size_t index,
     fields.Fail("serves", R"(must be "all" or "health" or "logins" or "site")");
   listener.is_site = serves == "site";
   listener.health_only = serves != "all";
-  if (serves != "logins") {
-    RejectField(fields, "accounts", R"(applies only to a listener with "serves": "logins")");
-  } else {
-    listener.accounts = "/accounts/";
-    fields.Text("accounts", &listener.accounts);
-    const auto holds_them = [&](const PrefixOptions& one) {
-      return one.prefix == listener.accounts && one.prefix.ends_with('/') &&
-             one.policy.rule() == Policy::Rule::kFailClosed;
-    };
-    if (std::ranges::none_of(client.prefixes, holds_them))
-      fields.Fail("accounts",
-                  R"((by default "/accounts/") must be one of "prefixes", end with a slash, )"
-                  R"(and have the policy "fail-closed")");
-  }
-  ParseAddress(fields, listener);
+  ParseAddress(fields, /*serves_other_machines=*/serves == "health" || listener.is_site, listener);
   ParseListenerTls(fields, listener);
   ParseAccess(fields, listener);
   if (ParseEitherOr(fields, "identity", "caller", "agent")) listener.identity = Identity::kAgent;
   listener.by_token = ParseEitherOr(fields, "readers", "anybody", "by-token");
+  ParseAccountsAccess(fields, serves, client, listener);
   if (listener.is_site) ParseSiteListener(fields, site, client, listener);
   if (listener.url.tls && (listener.tls.cert_file.empty() || listener.tls.key_file.empty()))
     fields.Fail("address", R"(begins with "https://", which needs "cert_file" and "key_file")");
@@ -237,6 +225,7 @@ absl::Status ParseListeners(const json& list, const ClientOptions& client, const
 absl::Status AddDefaultListener(const ClientOptions& client, bool has_service_dir,
                                 std::vector<ListenerConfig>* listeners) {
   ListenerConfig& listener = listeners->emplace_back();
+  listener.accounts = DefaultAccountsOf(client);
   if (!has_service_dir) {
     listener.url = {.host = "127.0.0.1", .port = kEtcdPort};
     if (!LogsIn(client)) return absl::OkStatus();
@@ -328,8 +317,8 @@ std::string DescribeListener(const ListenerConfig& listener) {
   if (listener.allow_users.has_value()) {
     text += fmt::format(", users {}", fmt::join(*listener.allow_users, " "));
   }
-  if (!listener.accounts.empty())
-    return text + ", serves logins of " + base::EscapeForMessage(listener.accounts) + "\n";
+  text += DescribeAccountsAccess(listener);
+  if (listener.health_only && !listener.accounts.empty()) return text + "\n";
   if (listener.health_only)
     return text + (listener.is_site ? ", serves site\n" : ", serves health\n");
   return text + fmt::format(", readers {}, identity {}\n",
@@ -491,7 +480,10 @@ absl::StatusOr<std::shared_ptr<server::TlsContext>> OpenTls(const ListenerConfig
 
 absl::Status CheckReferencedFiles(const Config& config) {
   absl::Status status;
-  for (const ListenerConfig& listener : config.listeners) status.Update(OpenTls(listener).status());
+  for (const ListenerConfig& listener : config.listeners) {
+    status.Update(OpenTls(listener).status());
+    status.Update(ReadCallerToken(listener).status());
+  }
   for (const PrefixConfig& settings : config.prefix_configs) {
     if (!settings.check.empty()) status.Update(CheckCanRun(settings.check.front()));
     if (!settings.files.has_value()) continue;

@@ -47,6 +47,11 @@ struct ListenerConfig {
   // other than loopback, and only without `accounts`.
   bool health_only = false;
   std::string accounts;  // If not empty, it checks logins against this prefix.
+  // What it grants beyond those checks. Its callers are then named by `allow_users`, or by the
+  // secret in `token_file`, or by both.
+  bool issues_sessions = false;
+  bool writes_accounts = false;
+  std::string token_file;
   // If true, it feeds the mirrors of other machines (Site S1). It is then also `health_only`.
   bool is_site = false;
 

@@ -10,8 +10,10 @@
 #include <utility>
 
 #include "absl/strings/match.h"
+#include "agent/accounts/accounts_api.h"
+#include "agent/accounts/login_checks.h"
+#include "agent/config/accounts_config.h"
 #include "agent/messages.h"
-#include "agent/serve/login_checks.h"
 #include "agent/serve/routes.h"
 #include "agent/serve/workers_kv_backend.h"
 #include "agent/site/site_routes.h"
@@ -104,8 +106,11 @@ class Listener::Servers {
 
   absl::Status Start(server::Rejections* rejections) {
     if (serves_store()) StartGateway();
-    if (allowed_ && !options_.config.accounts.empty())
-      logins_ = std::make_unique<LoginChecks>(options_.agent, options_.config.accounts);
+    if (allowed_ && !options_.config.accounts.empty()) {
+      const absl::StatusOr<std::string> token = ReadCallerToken(options_.config);
+      if (!token.ok()) return token.status();
+      accounts_ = std::make_unique<AccountsApi>(options_.agent, options_.config, *token);
+    }
     server::HttpServer::Options http;
     http.handler = std::bind_front(&Servers::Handle, this);
     http.screen = [this](const HttpRequest& request, server::HttpHeaders*) {
@@ -146,8 +151,10 @@ class Listener::Servers {
  private:
   bool serves_store() const { return allowed_ && !options_.config.health_only; }
 
+  // A proxy passes on its client's headers, and takes any 200 on this path as a granted access. So
+  // no header can turn the request into one for the key of that name in Workers KV.
   bool ChecksLogin(const HttpRequest& request) const {
-    return logins_ != nullptr && request.path == LoginChecks::kPath;
+    return accounts_ != nullptr && request.raw_path == kLoginCheckPath;
   }
 
   void StartGateway() {
@@ -191,10 +198,12 @@ class Listener::Servers {
   }
 
   void Handle(HttpRequest request, const std::shared_ptr<server::HttpExchange>& exchange) {
-    if (ChecksLogin(request))
-      return logins_->Handle(request, std::bind_front(&server::HttpExchange::Send, exchange));
+    if (ChecksLogin(request) || AccountsApi::Serves(request)) {
+      if (accounts_ == nullptr) return exchange->Send(AccountsApi::NotOffered());
+      return accounts_->Handle(request, std::bind_front(&server::HttpExchange::Send, exchange));
+    }
     // A proxy takes any 200 on the path of the login check as a granted access.
-    if (request.method == "OPTIONS" && request.path != LoginChecks::kPath)
+    if (request.method == "OPTIONS" && request.path != kLoginCheckPath)
       return exchange->Send(server::OptionsResponse());
     if (workers_kv_ != nullptr && workers_kv::Handler::Serves(request)) {
       return workers_kv_->Handle(std::move(request),
@@ -223,7 +232,7 @@ class Listener::Servers {
   std::shared_ptr<server::LocalChannel> local_;
   std::unique_ptr<server::Gateway> gateway_;
   std::unique_ptr<workers_kv::Handler> workers_kv_;
-  std::unique_ptr<LoginChecks> logins_;
+  std::unique_ptr<AccountsApi> accounts_;
   std::unique_ptr<server::HttpServer> http1_;
   std::unique_ptr<server::Http2Server> http2_;
 };

@@ -126,6 +126,32 @@ TEST(AgentFile, AnAgentThatLogsInMustNameTheReadersOfEachPortWithData) {
   EXPECT_EQ(error_of(R"(, "tls": {"ca_file": "ca"})", ""), "");
 }
 
+TEST(AgentFile, AListenerGrantsMoreThanChecksOnlyToNamedCallers) {
+  const auto described = [](const std::string& listener, const std::string& guard = "") {
+    const auto config = ParseConfig(
+        R"({"endpoints": ["a:1"], "disk_dir": "/d", "prefixes": [{"prefix": "/accounts/",
+            "policy": "fail-closed", "max_age": "1h")" +
+            guard + R"(}], "listen": [{"address": "unix:/s")" + listener + "}]}",
+        "f");
+    return config.ok() ? Describe(*config) : config.status().ToString();
+  };
+  EXPECT_THAT(described(""), HasSubstr("unix:/s, serves logins of /accounts/, readers"));
+  EXPECT_THAT(described(R"(, "readers": "by-token")"), HasSubstr("unix:/s, readers"));
+  EXPECT_THAT(described("", R"(, "hold_if_deletes": 0.5)"), HasSubstr("unix:/s, readers"));
+  EXPECT_THAT(described(R"(, "readers": "by-token", "accounts": "/accounts/")"),
+              HasSubstr("serves logins"));
+  const std::string named = R"(, "allow_users": [0], "grants": )";
+  EXPECT_THAT(described(named + R"(["account-writes"])"), HasSubstr("grants account-writes"));
+  EXPECT_THAT(described(named + R"(["sessions"])"), HasSubstr("--read /accounts-signing/"));
+  EXPECT_THAT(described(named + R"(["writes"])"), HasSubstr("can contain only"));
+  EXPECT_THAT(described(named + R"([], "serves": "health")"), HasSubstr("grants applies only"));
+  EXPECT_THAT(described(R"(, "grants": ["account-writes"])"), HasSubstr("needs its callers named"));
+  EXPECT_THAT(
+      described(R"(, "grants": ["account-writes"], "token_file": "t", "identity": "agent")"),
+      HasSubstr("protects nothing"));
+  EXPECT_THAT(described(R"(, "token_file": "t")"), HasSubstr("token_file applies only"));
+}
+
 TEST(AgentFile, AServiceDirectoryIsComplete) {
   const ScratchDir dir;
   std::ofstream(dir.path() + "/endpoints") << "https://a:1\n";
@@ -137,7 +163,7 @@ TEST(AgentFile, AServiceDirectoryIsComplete) {
       parsed(R"("disk_dir": "/d", "prefixes": [{"prefix": "/accounts/", "check": ["true"]}])");
   ASSERT_TRUE(config.ok()) << config.status();
   EXPECT_THAT(Describe(*config),
-              testing::AllOf(HasSubstr("listen unix:/d/agent.sock, mode 0600,"),
+              testing::AllOf(HasSubstr("listen unix:/d/agent.sock, mode 0600, serves logins"),
                              testing::ContainsRegex("/accounts/: fail-closed after 24h[^\n]*check"),
                              testing::ContainsRegex("/a/: latest[^\n]*max_bytes 1000,"),
                              testing::ContainsRegex("/kv/: latest[^\n]*Workers KV")));
