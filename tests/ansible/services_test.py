@@ -103,6 +103,16 @@ class Services(unittest.TestCase):
         self.apply()
         self.assertEqual(self.permissions("admins"), [("readwrite", "/")])
 
+    def test_a_manager_of_accounts_gets_only_what_its_writes_need(self):
+        manager = {"accounts": ["/a/"], "manage_accounts": ["/a/"]}
+        self.apply(shop=manager)
+        folders = ("fields", "keys", "removed/keys", "removed/users", "users")
+        self.assertEqual(self.permissions("shop"),
+                         [("read", "/a/"), *(("write", f"/a/{folder}/") for folder in folders)])
+        self.assertEqual(self.apply(shop=manager), "")
+        self.apply(shop={"accounts": ["/a/"]})
+        self.assertEqual(self.permissions("shop"), [("read", "/a/")])
+
     def test_a_site_agent_follows_its_prefixes_and_its_address(self):
         def apply(address, *prefixes):
             return self.apply(edge={"read": ["/a/"]}, site={"read": prefixes, "site-agent": [address]})

@@ -1,6 +1,7 @@
 #include "client/ctl/certs/service_command.h"
 
 #include <algorithm>
+#include <array>
 #include <filesystem>
 #include <set>
 
@@ -31,6 +32,20 @@ using internal::ServicePrefixes;
 // Returns true if the arguments ask for the permission to read `prefix`.
 bool AsksToRead(const ServiceArgs& args, const std::string& prefix) {
   return std::ranges::count(args.read, prefix) + std::ranges::count(args.accounts, prefix) > 0;
+}
+
+// Returns the prefixes that the writes of Accounts need. They exclude the signers, with which the
+// service could forge login sessions, and the key that ends the reports of lost revocations.
+std::vector<std::string> PrefixesToManageAccounts(const ServiceArgs& args) {
+  std::vector<std::string> prefixes;
+  for (const std::string& prefix : args.managed_accounts) {
+    const std::string users = accounts::UserPath(prefix, "");
+    const std::string keys = accounts::ApiKeyPath(prefix, "");
+    prefixes.append_range(std::array{users, keys, accounts::FieldsPath(prefix, ""),
+                                     accounts::RemovalPath(prefix, users),
+                                     accounts::RemovalPath(prefix, keys)});
+  }
+  return prefixes;
 }
 
 // Each key has one policy, so accounts cannot be a part of another mirror.
@@ -67,6 +82,8 @@ class ServiceAccount {
           Grant(prefix, base::PrefixEnd(prefix), Permission::READ);
       }
     }
+    for (const std::string& prefix : PrefixesToManageAccounts(args))
+      Grant(prefix, base::PrefixEnd(prefix), Permission::WRITE);
     if (!args.site_agents.empty()) Grant(protocol::kReadersKey, "", Permission::READ);
     if (!status_.ok()) return status_;
     return mirrored;
@@ -151,6 +168,7 @@ class ServiceAccount {
     const auto is_asked_for = [&args](const Permission& one) {
       return one.range_end() == base::PrefixEnd(one.key()) &&
              (std::ranges::count(args.write, one.key()) > 0 ||
+              std::ranges::contains(PrefixesToManageAccounts(args), one.key()) ||
               (one.permtype() == Permission::READ && AsksToRead(args, one.key())));
     };
     if (!std::ranges::all_of(role_.perm(), is_asked_for)) {
@@ -222,8 +240,12 @@ absl::Status CheckServiceArgs(const ServiceArgs& args) {
 absl::StatusOr<std::vector<std::string>> SiteUrlsAfter(const ClusterDirectory& directory,
                                                        const ServiceArgs& args,
                                                        std::vector<std::string> urls) {
-  if (!args.write.empty() && !(urls.empty() && args.site_agents.empty()))
-    return absl::InvalidArgumentError("a site agent writes nothing, so remove --write");
+  if (!(args.write.empty() && args.managed_accounts.empty()) &&
+      !(urls.empty() && args.site_agents.empty())) {
+    return absl::InvalidArgumentError(
+        fmt::format("a site agent writes nothing, so remove {}",
+                    args.write.empty() ? "--manage-accounts" : "--write"));
+  }
   if (args.site_agents.empty()) return urls;
   std::error_code ignored;
   if (urls.empty() && std::filesystem::exists(
@@ -350,7 +372,10 @@ void DeclareService(CLI::App& app, ServiceArgs& args) {
                         "It may read and write this prefix; can be repeated"),
         add->add_option("--accounts", args.accounts,
                         "It may read the accounts under this prefix, and mirrors them fail-closed "
-                        "for 24 hours; can be repeated")})
+                        "for 24 hours; can be repeated"),
+        add->add_option("--manage-accounts", args.managed_accounts,
+                        "As --accounts, and it may also write their users and API keys; can be "
+                        "repeated")})
     option->type_name("PREFIX")->check(check)->allow_extra_args(false);
   add->add_option(
          "--site-agent", args.site_agents,
@@ -380,7 +405,9 @@ bool ApplyServiceDir(const CLI::App& app, const ServiceArgs& args, Common& commo
   return true;
 }
 
-ExitCode AddService(const Common& common, const ServiceArgs& args, Io io) {
+ExitCode AddService(const Common& common, const ServiceArgs& given, Io io) {
+  ServiceArgs args = given;
+  args.accounts.append_range(args.managed_accounts);
   if (const absl::Status status = CheckServiceArgs(args); !status.ok())
     return Complain(status, io.err);
   auto directory = OpenClusterDirectory(args.certs);

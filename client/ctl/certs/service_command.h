@@ -16,7 +16,8 @@ struct ServiceArgs {
   std::vector<std::string> read = {};
   std::vector<std::string> write = {};
   std::vector<std::string> accounts = {};
-  std::vector<std::string> site_agents = {};  // Its hosts, if the service is a site agent.
+  std::vector<std::string> managed_accounts = {};  // It may also write their users and API keys.
+  std::vector<std::string> site_agents = {};       // Its hosts, if the service is a site agent.
 };
 
 // Takes the certificates from the directory of a client, and its endpoints unless there are some.
@@ -30,7 +31,7 @@ void DeclareService(CLI::App& app, ServiceArgs& args);
 // identity which the environment selects, and the result is true. Throws a CLI11 error.
 bool ApplyServiceDir(const CLI::App& app, const ServiceArgs& args, Common& common);
 // Adds only what is missing, so it is safe to repeat.
-ExitCode AddService(const Common& common, const ServiceArgs& args, Io io);
+ExitCode AddService(const Common& common, const ServiceArgs& given, Io io);
 // Removes only what is left, so it is safe to repeat.
 ExitCode RemoveService(const Common& common, const ServiceArgs& args, Io io);
 

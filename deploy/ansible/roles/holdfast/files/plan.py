@@ -16,6 +16,7 @@ OF_A_HOST = {"address": str, "names": list, "settings": dict, "replaces": str, "
              "service": str, "agent_settings": dict, "agent_writes": bool, "site": str,
              "site_agent_settings": dict}
 LIMIT = re.compile(r"max-(bytes|keys|value-bytes|rate|byte-rate|delete|growth)")
+SERVICE_LISTS = {"read", "write", "accounts", "manage_accounts"}
 ACCOUNTS_POLICY = {"policy": "fail-closed", "max_age": "24h"}  # As from `service add --accounts`.
 NOT_SETTABLE = re.compile(r"name|initial-(cluster|advertise).*|force-new-cluster")
 
@@ -59,9 +60,12 @@ def cluster_plan(common: Json) -> Json:
     require(isinstance(plan["services"], dict), "holdfast_services must be a dict, by name.")
     for name, service in plan["services"].items():
         require(NAME.fullmatch(name) and name != "root", f"A service cannot be named {name!r}.")
-        require(isinstance(service, dict) and set(service) <= {"read", "write", "accounts"}
+        require(isinstance(service, dict) and set(service) <= SERVICE_LISTS
                 and all(map(are_texts, service.values())) and any(service.values()),
-                f"The service {name} takes lists of prefixes in `read`, `write` and `accounts`.")
+                f"The service {name} takes lists of prefixes in `read`, `write`, `accounts` and "
+                "`manage_accounts`.")
+        if managed := service.get("manage_accounts"):
+            service["accounts"] = list(dict.fromkeys([*service.get("accounts", []), *managed]))
     plan["limits"] = limits_plan(plan.get("limits", {}))
     return plan
 

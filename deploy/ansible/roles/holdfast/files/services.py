@@ -16,6 +16,8 @@ from problem import Json, Problem, require
 from site_agents import OPTION, PORT
 
 MARK = "ansible-service-"
+# What `service add --manage-accounts` lets a service write, under the prefix of the accounts.
+MANAGED_FOLDERS = ("users/", "keys/", "fields/", "removed/users/", "removed/keys/")
 NO_BOUND = b"\0"  # As the first key of a range, and as its end.
 READERS_KEY = b"holdfast/readers"  # `service add` lets a site agent read it.
 
@@ -78,6 +80,9 @@ class Services:
         service = self._plan["services"][name]
         wanted = {prefix: "readwrite" if kind == "write" else "read"
                   for kind in ("read", "accounts", "write") for prefix in service.get(kind, [])}
+        for prefix in service.get("manage_accounts", []):
+            wanted |= {prefix + folder: "readwrite" if prefix + folder in wanted else "write"
+                       for folder in MANAGED_FOLDERS}
         held = {(base64.b64decode(one["key"]), base64.b64decode(one["range_end"])): one["type"]
                 for one in self._ask("role", "get", name)["perm"]}
         if OPTION in service and held.get((READERS_KEY, b"")) == "read":
@@ -95,7 +100,8 @@ class Services:
         # This comes before `service add`, which derives the service's mirrors from its role.
         if self._has_own_role(name):
             self._set_permissions(name)
-        options = [f"--{kind}={prefix}" for kind, prefixes in self._plan["services"][name].items()
+        options = [f"--{kind.replace('_', '-')}={prefix}"
+                   for kind, prefixes in self._plan["services"][name].items()
                    for prefix in prefixes]
         added = json.loads(holdfastctl("-w", "json", "service", "add", self._plan["dir"], name,
                                        *options, f"--days={self._plan['certificate_days']}"))
