@@ -42,7 +42,8 @@ class WithAccounts(Staged):
         self.key = self.add_user("ann")
         settings = json.loads(block("json"))
         self.subject = self.new_agent(*settings["prefixes"])
-        self.logins = self.subject.listen(serves="logins")
+        self.logins = self.subject.address  # One port serves reads and checks.
+        self.without_keys = self.subject.listen(serves="logins")
         self.subject.start().await_store()
 
     def add_user(self, name):
@@ -54,8 +55,7 @@ class WithAccounts(Staged):
         return fetch(self.logins, "/login/check" + query, Authorization=credential, **headers)
 
     def example(self, language, index=0):
-        return block(language, index).replace("127.0.0.1:2479", self.subject.address).replace(
-            "127.0.0.1:2480", self.logins)
+        return block(language, index).replace("127.0.0.1:2479", self.subject.address)
 
 
 class Logins(WithAccounts):
@@ -71,8 +71,11 @@ class Logins(WithAccounts):
                              ("ann", ["read"], int))
         for query, status in ("?scope=read&scope=admin", 403), ("?scope=", 400), ("?scop=a", 400):
             self.assertEqual(self.check("Bearer " + self.key, query).status, status)
-        self.assertEqual(fetch(self.logins, "/v3/kv/range", {"key": "YQ=="}).status, 404)
-        self.assertEqual(fetch(self.subject.address, "/login/check").status, 404)
+        self.assertEqual(fetch(self.without_keys, "/v3/kv/range", {"key": "YQ=="}).status, 404)
+        self.assertEqual(fetch(self.without_keys, "/login/check").status, 401)
+
+    def test_no_header_turns_a_check_into_another_call(self):
+        self.assertEqual(self.check("", **{"Holdfast-Namespace": "any"}).status, 401)
 
     def test_no_method_passes_without_a_credential(self):
         for method in ("OPTIONS", "HEAD", "POST", "DELETE"):

@@ -44,7 +44,7 @@ class Application(http.server.BaseHTTPRequestHandler):
         self.end_headers()
         self.wfile.write(body)
 
-    do_POST = do_GET
+    do_POST = do_OPTIONS = do_GET
 
     def log_message(self, *unused):
         pass
@@ -100,6 +100,27 @@ class Recipe:
             self.assertEqual(json.load(response), {"identity": ANN, "size": UPLOAD_BYTES})
         page = fetch(self.front, "/broken", Authorization="Bearer " + self.key)
         self.assertEqual((page.status, page.json["identity"]), (500, ANN))
+
+    def test_the_proxy_answers_a_preflight_itself(self):
+        self.start_proxy()
+        origin = {"Origin": "https://app.example"}
+
+        def options(**headers):
+            with contextlib.closing(connect(self.front)) as connection:
+                connection.request("OPTIONS", "/", headers=origin | headers)
+                response = connection.getresponse()
+                return response.status, response.headers, response.read()
+
+        self.assertEqual(options()[0], 401)
+        for key in (self.key, "wrong"):  # A page may read a refusal too.
+            page = fetch(self.front, "/", Authorization="Bearer " + key, **origin)
+            self.assertEqual(page.headers["Access-Control-Allow-Origin"], origin["Origin"])
+        self.subject.kill()
+        status, headers, body = options(**{"Access-Control-Request-Method": "PUT", **FORGED})
+        self.assertIn(status, (200, 204))
+        self.assertEqual((headers["Access-Control-Allow-Origin"], body), (origin["Origin"], b""))
+        self.assertIn("Authorization", headers["Access-Control-Allow-Headers"])
+        self.assertIn("PUT", headers["Access-Control-Allow-Methods"])
 
     def test_a_user_learns_of_too_many_attempts(self):
         self.start_proxy()
