@@ -9,6 +9,7 @@
 #include <set>
 #include <utility>
 
+#include "base/password.h"
 #include "base/strings.h"
 #include "bench/cluster/monotonic.h"
 #include "bench/suites/accounts_checks.h"
@@ -19,6 +20,7 @@ namespace {
 constexpr size_t kApiKeysPerRun = 1000;  // Also the number of login sessions.
 constexpr size_t kAccountChangesPerRun =
     10;  // An even number, so that the account ends up enabled.
+constexpr size_t kSignUpsPerRun = 200;
 constexpr int64_t kChangePollNs = 50'000;
 constexpr absl::Duration kChangesApart = absl::Milliseconds(20);
 constexpr absl::Duration kAccountsTimeout = absl::Seconds(60);
@@ -53,6 +55,8 @@ class AccountsOfOneSize {
     // Changes come after all checks, which the writing of new cache files would disturb.
     for (size_t i = 0; status.ok() && i < turns.size(); ++i)
       add(turns[i], "a change", TimeChanges(people_[size_ * i / turns.size()]));
+    for (size_t i = 0; status.ok() && i < turns.size(); ++i)
+      add(turns[i], "sign-ups", TimeSignUps(i));
     AddMeasured({fmt::format("{}: once", size_),
                  {{"start_to_first_check", "ms", start_ms_},
                   {"others_cpu", "cores", OtherCores(begin, TakeCpuSample(servers_.pids))}}},
@@ -137,6 +141,28 @@ class AccountsOfOneSize {
     const std::vector<Spread> spreads = SpreadOf(changes);
     return std::vector<Metric>{
         spreads[0].median, spreads[1].median, {"counts_after_max", "ms", spreads[1].max}};
+  }
+
+  // The lowest bcrypt cost keeps the hash from hiding the rest.
+  absl::StatusOr<std::vector<Metric>> TimeSignUps(size_t run) const {
+    std::vector<std::vector<Metric>> sign_ups;
+    for (size_t i = 0; i < kSignUpsPerRun && !cancelled_; ++i) {
+      const std::string name = fmt::format("person-{}-{}", size_ * i / kSignUpsPerRun, run);
+      const int64_t begin_ns = MonotonicNs();
+      absl::Status status = accounts_->AddUser(
+          name, "correct horse", {.scopes = {"read"}, .fields = {{"email", name + "@example.com"}}},
+          {.deadline = kAccountsTimeout, .cost = base::kBcryptCostMin});
+      if (!status.ok()) return status;
+      const int64_t added_ns = MonotonicNs();
+      const double added_ms = MillisecondsSince(begin_ns);
+      status = accounts::HashPassword(name, base::kBcryptCostMin).status();
+      if (!status.ok()) return status;
+      sign_ups.push_back(
+          {{"sign_up", "ms", added_ms}, {"its_hash", "ms", MillisecondsSince(added_ns)}});
+    }
+    if (cancelled_) return absl::CancelledError("interrupted");
+    const std::vector<Spread> spreads = SpreadOf(sign_ups);
+    return std::vector<Metric>{spreads[0].median, spreads[1].median};
   }
 
   const Options& options_;
