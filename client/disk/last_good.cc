@@ -51,6 +51,7 @@ class LastGoodImpl : public LastGood {
   absl::Status NoteRollout(const RolloutMark& mark) override {
     return probation_.NoteRollout(mark);
   }
+  void NoteHang(bool is_hanging) override { probation_.NoteHang(is_hanging); }
   void NoteSeen(const StorePosition& seen) override { probation_.NoteSeen(seen); }
   std::vector<DeadTrial> Crashes() override { return probation_.Crashes(); }
   absl::Status ForgetSuspects() override {

@@ -188,6 +188,9 @@ class LastGood {
   // InvalidArgument: too many changes; name the set.
   virtual absl::Status NoteTrial(const std::vector<Suspect>& changes,
                                  const std::optional<protocol::RecordDigest>& set) = 0;
+  // While the service hangs, the data that is written to the cache is not added to its record,
+  // because that may be later than the cause. Threads: as NoteTrial.
+  virtual void NoteHang(bool is_hanging) = 0;
   // This process is about to validate the change of a rollout; an empty mark: it no longer has one.
   // Threads and cost: as NoteTrial.
   virtual absl::Status NoteRollout(const RolloutMark& mark) = 0;

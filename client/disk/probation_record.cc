@@ -52,8 +52,14 @@ void ProbationRecord::NoteSeen(const StorePosition& seen) {
   seen_ = seen;
 }
 
+void ProbationRecord::NoteHang(bool is_hanging) {
+  const absl::MutexLock lock(&mutex_);
+  is_hanging_ = is_hanging;
+}
+
 absl::Status ProbationRecord::NoteCached(const std::optional<TrialGeneration>& cached) {
   const absl::MutexLock lock(&mutex_);
+  if (is_hanging_) return absl::OkStatus();
   Trial trial = trial_;
   trial.generation = cached;
   return Set(std::move(trial));

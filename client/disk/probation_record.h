@@ -30,7 +30,9 @@ class ProbationRecord {
                          const std::optional<protocol::RecordDigest>& set);
   absl::Status NoteRollout(const RolloutMark& mark);
   void NoteSeen(const StorePosition& seen);
-  // Names the unproven cached data that is being served. It replaces the previous one.
+  void NoteHang(bool is_hanging);
+  // Names the unproven cached data that is being served. It replaces the previous one. During a
+  // hang, it changes nothing.
   absl::Status NoteCached(const std::optional<TrialGeneration>& cached);
   // Stops naming `cached`, if the record does.
   absl::Status ForgetCached(const TrialGeneration& cached);
@@ -55,6 +57,7 @@ class ProbationRecord {
   std::unique_ptr<TrialFile> file_ ABSL_GUARDED_BY(mutex_);
   Trial trial_ ABSL_GUARDED_BY(mutex_);
   StorePosition seen_ ABSL_GUARDED_BY(mutex_);
+  bool is_hanging_ ABSL_GUARDED_BY(mutex_) = false;
 };
 
 }  // namespace holdfast::internal

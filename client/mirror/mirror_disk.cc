@@ -49,6 +49,10 @@ void MirrorImpl::SetDiskFailure(const absl::Status& status) {
   TellDiskProblem(status);
 }
 
+void MirrorImpl::Run(const effect::RecordHang& hang) {
+  if (files_ != nullptr) files_->NoteHang(hang.is_hanging);
+}
+
 void MirrorImpl::Run(const effect::RecordProbation& record) {
   if (files_ == nullptr) return;
   files_->NoteSeen(record.seen);

@@ -237,6 +237,7 @@ class MirrorImpl : public MirrorReader, public std::enable_shared_from_this<Mirr
   void RememberLiveValues(const StoreRecords& served, const protocol::StoreId& store);
 
   // The disk: mirror_disk.cc.
+  void Run(const effect::RecordHang& hang);
   void Run(const effect::RecordProbation& record);
   void Run(effect::AppendToLog& append);
   void Run(effect::RecordFreshnessProof& record);

@@ -485,6 +485,16 @@ TEST_F(MirrorTrial, AHangOnTrialIsNotBlamedOnDataInProbation) {
   EXPECT_TRUE(ServesNewest());
 }
 
+TEST_F(MirrorTrial, DataThatIsCachedDuringAHangIsNotBlamedForIt) {
+  EnableDiskCache();
+  Begin();
+  mirror().Heartbeat(absl::Seconds(10));
+  scheduler_->Advance(absl::Seconds(20));
+  Commit({{"/a/other", "later"}});
+  CrashAndRestart();
+  EXPECT_TRUE(ServesNewest());
+}
+
 TEST_F(MirrorTrial, AServiceThatWasFailingBlamesNoChangeAndCountsOnlyIfItRecovers) {
   Begin();
   mirror().ReportHealth(absl::UnknownError("the program is not running"));

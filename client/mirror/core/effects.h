@@ -92,6 +92,11 @@ struct RequestBookmarks {
   uint64_t revision = 0;
 };
 
+// The service has begun to miss its heartbeat, or has ceased to.
+struct RecordHang {
+  bool is_hanging = false;
+};
+
 // These three effects must be written to disk before the next effect begins.
 struct RecordProbation {
   // The changes that are in probation, and are blamed if the process crashes. Despite its name,
@@ -126,9 +131,9 @@ struct RemoveCache {};
 using Effect =
     std::variant<effect::Validate, effect::Publish, effect::Notify, effect::ReportRejection,
                  effect::ReportRejectedRecords, effect::ReportForgotten, effect::ReportTrial,
-                 effect::RequestBookmarks, effect::RecordProbation, effect::BeginTrial,
-                 effect::EndTrial, effect::AppendToLog, effect::RecordFreshnessProof,
-                 effect::MarkCacheGood, effect::ForgetCrashes, effect::RemoveCrashRecords,
-                 effect::RemoveCache>;
+                 effect::RequestBookmarks, effect::RecordHang, effect::RecordProbation,
+                 effect::BeginTrial, effect::EndTrial, effect::AppendToLog,
+                 effect::RecordFreshnessProof, effect::MarkCacheGood, effect::ForgetCrashes,
+                 effect::RemoveCrashRecords, effect::RemoveCache>;
 
 }  // namespace holdfast::internal

@@ -474,7 +474,10 @@ void MirrorCore::Tick() {
   Review();
   if (has_records()) {
     if (health_.IsFailing()) ReportFailure();
-    if (probation_.NoteHang(served(), env_.misses_heartbeat, env_.heartbeat)) RecordProbation();
+    if (probation_.NoteHang(served(), env_.misses_heartbeat, env_.heartbeat)) {
+      Emit(effect::RecordHang{env_.misses_heartbeat});
+      RecordProbation();
+    }
     if (const auto good = probation_.Advance(served(), AliveAt())) OnGood(*good);
   }
   if (cache_.MayRetry(env_.now)) cache_.RequestWrite();
