@@ -70,7 +70,8 @@ class LoginService {
     if (!key.ok()) return;
     const absl::Status status = accounts.CheckApiKey(key->text).status();
     Judge<"G17/new-api-key-is-refused">()
-        .Unless(!world_.IsHealthy(began, Now()), kDuringFault)
+        .Unless(!world_.IsHealthy(began, Now()) || !world_.AreSiteAgentsHealthy(began, Now()),
+                kDuringFault)
         .Expect(status.ok(), "{}", status.ToString());
   }
 

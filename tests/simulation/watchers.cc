@@ -46,8 +46,10 @@ void CheckEndOfWatch(const World& world, const Endpoint& endpoint, const Observe
                                              [began](const auto& entry) {
                                                return entry.second.ended_at > began - kRecoveryTime;
                                              });
+  // A site agent is on the path of such a watch, as a member is, and loses its events when it dies.
+  const bool lost_site_agent = endpoint.is_agent && !world.AreSiteAgentsHealthy(began, Now());
   Judge<"G3/watch-ends-without-cause">()
-      .Unless(!world.IsHealthy(began, Now()), "a fault may end a watch")
+      .Unless(!world.IsHealthy(began, Now()) || lost_site_agent, "a fault may end a watch")
       .Unless(Now() - began < kDeliveryTime, "it may have begun before a compaction")
       .Unless(endpoint.is_agent && world.guarded.Overlap(began - kDeliveryTime, Now()),
               "the agent withholds rejected events")

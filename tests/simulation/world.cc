@@ -126,6 +126,12 @@ World::World(const Settings& run_settings, Dice dice)
   };
 }
 
+bool World::AreSiteAgentsHealthy(Moment from, Moment to) const {
+  return std::ranges::none_of(sites, [since = from - kHealingTime, to](const SiteAgent& site) {
+    return site.down.Overlap(since, to) || site.cut_off.Overlap(since, to);
+  });
+}
+
 bool World::IsHealthy(Moment from, Moment to) const {
   return !faults.Overlap(from - kHealingTime, to) && !recoveries.Overlap(from - kHealingTime, to);
 }

@@ -231,6 +231,8 @@ struct World {
 
   // Returns true if no fault or recovery overlaps this period or the kHealingTime before it.
   bool IsHealthy(Moment from, Moment to) const;
+  // The same for the faults of site agents, which the cluster does not notice.
+  bool AreSiteAgentsHealthy(Moment from, Moment to) const;
   // Returns whether a member may rightly refuse writes for lack of space in this period.
   bool MayLackSpace(Moment from, Moment to) const {
     return quota_may_be_full || full_disks.Overlap(from, to);
