@@ -72,7 +72,8 @@ class WrongValues(Base):
             "max_entries": 1, "mod_revision": 1, "revision": 1, "version": 1, "lease": 1, "cost": 4,
             "compares": [], "then": [], "otherwise": [], "changes": {"/c/b": "1"}, "accept": False,
             "retry": False, "error": caught.exception, "callback": id, "parse": int, "who": None,
-            "default": None}
+            "default": None, "scopes": [], "fresh_scopes": [], "fields": {"a": "1"}, "note": "n",
+            "no_password": False, "old_password": "p", "new_password": "p"}
 
     def functions(self):
         yield holdfast.hash_password

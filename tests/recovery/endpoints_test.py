@@ -27,6 +27,7 @@ ARGUMENTS = {
     "auth recover": "--new --request request --new-user-password-file password",
     "auth token": "--user u:password", "accounts add": "u --no-password", "accounts import": "users",
     "accounts password": "u --no-password", "accounts scopes": "u --scopes read",
+    "accounts fields": "u --field a=1",
     "accounts remove-key": "0123456789abcdef", "accounts remove-signer": "0123456789abcdef",
     "apply": "/k/ source.env --yes", "export": "/k/ exported", "canary": "/k/ --check true",
     "rule set": "/k/ --staged", "rule remove": "/k/", "rollout halt": "/k/", "rollout next": "/k/",
