@@ -8,6 +8,7 @@
 #include <string_view>
 
 #include <fmt/format.h>
+#include <openssl/crypto.h>
 
 #include "base/grpc_log_sink.h"
 #include "base/standard_output.h"
@@ -32,6 +33,9 @@ void LogOfGrpc(const base::GrpcLogLine& line) {
 }
 
 int Main(int argc, char** argv) {
+  // gRPC may still be in a handshake at the exit, which OpenSSL's cleanup would crash. This counts
+  // only before the first use of OpenSSL, and some commands read certificates before they connect.
+  OPENSSL_init_crypto(OPENSSL_INIT_NO_ATEXIT, nullptr);
   if (std::getenv("GRPC_VERBOSITY") == nullptr) base::SetGrpcLogSink(LogOfGrpc);
   return RunCommandLine(
       argc, argv,
