@@ -38,6 +38,16 @@ bool RecordWatchResponse(const etcdserverpb::WatchResponse& response, ObservedWa
   return true;
 }
 
+// A site agent loses its events when it dies. If they die in turn, a watch must still continue.
+bool WereAllSiteAgentsDown(const World& world, Moment since) {
+  constexpr absl::Duration kSampleEvery = absl::Milliseconds(100);
+  for (Moment at = since; !world.sites.empty() && at <= Now(); at += kSampleEvery) {
+    const auto is_down = [at](const SiteAgent& site) { return site.down.Overlap(at, at); };
+    if (std::ranges::all_of(world.sites, is_down)) return true;
+  }
+  return false;
+}
+
 // A watch that was up to date in a healthy cluster has no reason to end (G3).
 void CheckEndOfWatch(const World& world, const Endpoint& endpoint, const ObservedWatch& watching) {
   const Moment began = watching.began;
@@ -46,10 +56,10 @@ void CheckEndOfWatch(const World& world, const Endpoint& endpoint, const Observe
                                              [began](const auto& entry) {
                                                return entry.second.ended_at > began - kRecoveryTime;
                                              });
-  // A site agent is on the path of such a watch, as a member is, and loses its events when it dies.
-  const bool lost_site_agent = endpoint.is_agent && !world.AreSiteAgentsHealthy(began, Now());
+  const bool lost_site_agents =
+      endpoint.is_agent && WereAllSiteAgentsDown(world, began - kHealingTime);
   Judge<"G3/watch-ends-without-cause">()
-      .Unless(!world.IsHealthy(began, Now()) || lost_site_agent, "a fault may end a watch")
+      .Unless(!world.IsHealthy(began, Now()) || lost_site_agents, "a fault may end a watch")
       .Unless(Now() - began < kDeliveryTime, "it may have begun before a compaction")
       .Unless(endpoint.is_agent && world.guarded.Overlap(began - kDeliveryTime, Now()),
               "the agent withholds rejected events")
