@@ -203,6 +203,27 @@ TEST_F(AccountWrites, TheLargestFieldsFitTheirRecord) {
   EXPECT_THAT(Login().value().fields, ElementsAre(Pair("a", value)));
 }
 
+// The mirrors' own probes come once a second, so they are far fewer than the budget.
+TEST_F(AccountWrites, ARefusalAsksTheClusterOnlyIfNewerRecordsCouldEndIt) {
+  constexpr int kRefusals = 12;
+  const auto probes_for = [&](const std::string& credential) {
+    const int before = store.marks();
+    for (int i = 0; i < kRefusals; ++i) EXPECT_FALSE(accounts->CheckApiKey(credential).ok());
+    return store.marks() - before;
+  };
+  const std::string unknown = "none." + std::string(22, 'x');
+  const auto expired = accounts->CreateApiKey("ann", {.life = absl::Minutes(1)}).value();
+  ShiftWallClock(absl::Hours(1));
+  EXPECT_LT(probes_for(expired.text), kRefusals);
+  EXPECT_LT(probes_for("malformed"), kRefusals);
+  store.LoseQuorum();
+  clock.Advance(absl::Minutes(1));
+  EXPECT_LT(probes_for(key.id + unknown.substr(unknown.find('.'))), kRefusals);
+  store.RestoreQuorum();
+  ASSERT_EQ(client->mirror("/a/")->WaitFresh(kFreshWithin, kAccountsWaitMax), absl::OkStatus());
+  EXPECT_GE(probes_for(unknown), kRefusals);
+}
+
 TEST_F(AccountWrites, WithoutAQuorumEachFailsAndChecksGoOn) {
   store.LoseQuorum();
   const AccountWriteOptions brief = {.deadline = absl::Milliseconds(100), .cost = 4};
