@@ -49,7 +49,7 @@ void AddDuration(CLI::App* app, const std::string& name, absl::Duration* out,
              throw CLI::ValidationError(name,
                                         "'" + text + "' is not a duration such as 10s or 1m30s");
            }
-           if (*out == absl::ZeroDuration() && name != "--warmup") {
+           if (*out == absl::ZeroDuration() && name != "--warmup" && name != "--rest") {
              throw CLI::ValidationError(name, "must be longer than 0s");
            }
          },
@@ -272,6 +272,8 @@ void AddCompare(CLI::App& app, Options& o) {
           "--no-memory", [&o] { o.compare.memory_keys = 0; },
           "skip memory, large ranges and values of 3 KB")
       ->excludes("--memory-keys");
+  AddDuration(compare, "--rest", &o.compare.rest,
+              "time from a load until memory and disk space are measured (default 1m)");
   compare
       ->add_option("--failover-rounds", o.compare.failover_rounds,
                    "how often each cluster's leader is killed; 0 skips this")

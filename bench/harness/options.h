@@ -85,8 +85,9 @@ struct CompareOptions {
   uint32_t native_callers = 4000;
   std::vector<uint32_t> etcd_clients = {100, 300, 1000};  // of which etcd's best is taken
   uint64_t memory_keys = 1'000'000;                       // 0: memory and ranges are not measured
-  uint32_t failover_rounds = 10;                          // 0: failover is not measured
-  std::vector<double> round_trips_ms;                     // A-B, A-C and B-C; empty: no delays
+  absl::Duration rest = absl::Minutes(1);  // From a load until memory and disk are measured.
+  uint32_t failover_rounds = 10;           // 0: failover is not measured
+  std::vector<double> round_trips_ms;      // A-B, A-C and B-C; empty: no delays
 };
 // A longer round trip would reach the default election timeout of both servers.
 inline constexpr double kMaxRoundTripMs = 900;

@@ -23,12 +23,11 @@ namespace {
 constexpr double kMebibyte = 1024.0 * 1024.0;
 // After a load, compactions and collections that it started come to an end, within this.
 constexpr absl::Duration kSettleLimit = absl::Seconds(10);
-constexpr absl::Duration kMemorySettleLimit = absl::Seconds(30);
 // A typical object of Kubernetes has this size.
 constexpr size_t kLargeValueBytes = 3000;
 constexpr uint64_t kSmallKeysPerLargeValue = 10;
 
-// Memory and disk of the whole cluster right after loading: "at that many keys".
+// Memory and disk of the whole cluster after loading: "at that many keys".
 std::vector<Metric> FootprintOf(const LocalCluster& cluster, const LoadResult& load) {
   double rss_bytes = 0;
   double anon_bytes = 0;
@@ -227,8 +226,8 @@ class Comparer {
     if (!session.ok()) return session.status();
     const auto load = (*session)->Load(options.load);
     if (!load.ok()) return load.status();
-    const auto settled = SleepUntilQuiet((*cluster)->Pids(), kMemorySettleLimit, cancelled_);
-    if (!settled.ok()) return settled.status();
+    if (absl::Status status = SleepFor(options.compare.rest, cancelled_); !status.ok())
+      return status;
     Measurement measured{.probe = Probe::kMemory, .target = target};
     const Memory memory = LargestMemory((*cluster)->Pids());
     measured.runs.push_back({{.name = "rss", .unit = "MiB", .value = memory.rss_mib},
@@ -286,8 +285,12 @@ class Comparer {
     if (!load.ok()) return load.status();
     const auto settled = SleepUntilQuiet(pids, kSettleLimit, cancelled_);
     if (!settled.ok()) return settled.status();
+    const double load_cpu = TakeCpuSample(pids).servers - before.servers;
+    const absl::Status rested =
+        SleepFor(options.compare.rest - absl::Seconds(*settled), cancelled_);
+    if (!rested.ok()) return rested;
     std::vector<Metric> metrics = FootprintOf(**cluster, *load);
-    metrics.push_back({"load_cpu", "s", TakeCpuSample(pids).servers - before.servers});
+    metrics.push_back({"load_cpu", "s", load_cpu});
     const auto ranges = MeasureRanges(options, (*cluster)->endpoint(0), cancelled_, pids);
     if (!ranges.ok()) return ranges.status();
     metrics.insert(metrics.end(), ranges->begin(), ranges->end());

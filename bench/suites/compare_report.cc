@@ -103,9 +103,9 @@ std::vector<std::string> NotesOf(const Options& options) {
         "a single client connects to the leader; many clients are spread over all members");
     if (options.compare.memory_keys > 0) {
       notes.push_back(
-          fmt::format("memory: measured once, after loading {} keys and waiting up to 30 s for "
-                      "idle; etcd's includes its mapped database",
-                      options.compare.memory_keys));
+          fmt::format("memory: measured once, {} after loading {} keys; etcd's includes its "
+                      "mapped database",
+                      absl::FormatDuration(options.compare.rest), options.compare.memory_keys));
       notes.push_back(fmt::format(
           "large range: one client reads {} of those keys, in one response and in pages of {}",
           std::min(options.scale.range_keys, options.compare.memory_keys), options.scale.page));

@@ -52,7 +52,7 @@ COMMANDS = {
     "go-client": GO,
     "tls": GO,
     "idle": f"{GO} --quiet-for 1ms",
-    "compare": f"{COMPARE} --duration 150ms --etcd-clients 4 --memory-keys 1000 "
+    "compare": f"{COMPARE} --duration 150ms --etcd-clients 4 --memory-keys 1000 --rest 0s "
                "--failover-rounds 1 --goals --html report.html",
     "compare sites": f"{COMPARE} --rtt 10,20,30 --total 4 --holdfastd-arg=--election-timeout=3000 "
                      "--etcd-arg=--election-timeout=3000",
