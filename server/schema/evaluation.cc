@@ -34,15 +34,17 @@ const NlohmannJsonAdapter& AsJson(const Value& value) {
   return dynamic_cast<const NlohmannJsonAdapter&>(value);
 }
 
-// REQUIRES: the value does not fit.
-Error FirstError(const Subschema& subschema, const Value& value) {
+Error ErrorWithoutReason() { return {{""}, "it does not fit the schema"}; }
+
+// Returns nullopt if the value fits.
+std::optional<Error> FirstError(const Subschema& subschema, const Value& value) {
   valijson::ValidationResults errors;
   try {
-    valijson::Validator().validate(subschema, AsJson(value), &errors);
+    if (valijson::Validator().validate(subschema, AsJson(value), &errors)) return std::nullopt;
   } catch (const ErrorFound& found) {
     return found.error;
   }
-  return errors.numErrors() > 0 ? *errors.begin() : Error{{""}, "it does not fit the schema"};
+  return errors.numErrors() > 0 ? *errors.begin() : ErrorWithoutReason();
 }
 
 // valijson's places are "<root>" and then each name or index in brackets.
@@ -89,12 +91,12 @@ bool Fits(const Subschema& subschema, const Value& value) {
 
 bool MemberFits(const Subschema& subschema, const std::string& name, const Value& member,
                 const OwnConstraint::Place& place, valijson::ValidationResults* errors) {
-  if (Fits(subschema, member)) return true;
-  if (errors == nullptr) return false;
-  Error error = FirstError(subschema, member);
-  error.context.front() = "[" + name + "]";
-  error.context.insert(error.context.begin(), place.begin(), place.end());
-  errors->pushError(error);
+  if (errors == nullptr) return Fits(subschema, member);
+  std::optional<Error> error = FirstError(subschema, member);
+  if (!error.has_value()) return true;
+  error->context.front() = "[" + name + "]";
+  error->context.insert(error->context.begin(), place.begin(), place.end());
+  errors->pushError(*error);
   return false;
 }
 
@@ -104,7 +106,7 @@ std::optional<std::string> FindMisfit(const Subschema& root, const nlohmann::jso
   const NlohmannJsonAdapter adapter(value);
   try {
     if (Fits(root, adapter)) return std::nullopt;
-    return Describe(FirstError(root, adapter));
+    return Describe(FirstError(root, adapter).value_or(ErrorWithoutReason()));
   } catch (const BudgetExceeded&) {
     return kTooCostly;
   }

@@ -6,7 +6,6 @@
 #include <deque>
 #include <map>
 #include <ranges>
-#include <set>
 #include <string>
 #include <utility>
 #include <vector>
@@ -141,7 +140,6 @@ class DocumentCompiler {
   void AddSizes(const Node& node);
   void AddItems(const Node& node);
   void AddProperties(const Node& node);
-  void AddPatternProperties(const Node& node);
   void AddNames(Node& node);
   void AddCombinations(Node& node);
 
@@ -289,22 +287,23 @@ Matcher DocumentCompiler::Pattern(const Node& node, const char* keyword,
   return matcher.value_or(nullptr);
 }
 
+size_t StepsOfLookup(const std::string& name) {
+  constexpr size_t kStepsPerName = 8;
+  return kStepsPerName + name.size() / 8;
+}
+
 // Returns the steps for the names that valijson looks up in each object.
 size_t StepsOfLookups(const Node& node) {
-  constexpr size_t kStepsPerName = 8;
-  const auto steps_of = [](const std::string& name) { return kStepsPerName + name.size() / 8; };
-  const auto steps_of_list = [&](const Json& list) {
+  const auto steps_of_list = [](const Json& list) {
     size_t steps = 0;
     for (const Json& name : list)
-      steps += name.is_string() ? steps_of(name.get_ref<const std::string&>()) : 0;
+      steps += name.is_string() ? StepsOfLookup(name.get_ref<const std::string&>()) : 0;
     return steps;
   };
   size_t steps = node.json->contains("required") ? steps_of_list(node.json->at("required")) : 0;
-  for (const char* const keyword : {"properties", "dependencies"}) {
-    if (!node.json->contains(keyword)) continue;
-    for (const auto& [name, one] : node.json->at(keyword).items())
-      steps += steps_of(name) + (one.is_array() ? steps_of_list(one) : 0);
-  }
+  if (!node.json->contains("dependencies")) return steps;
+  for (const auto& [name, one] : node.json->at("dependencies").items())
+    steps += StepsOfLookup(name) + (one.is_array() ? steps_of_list(one) : 0);
   return steps;
 }
 
@@ -383,37 +382,30 @@ void DocumentCompiler::AddItems(const Node& node) {
   }
 }
 
+// valijson would look up every name of the schema in each object, however small that is, and would
+// match the patterns with std::regex.
 void DocumentCompiler::AddProperties(const Node& node) {
-  const bool has_patterns = node.Find("patternProperties") != nullptr;
-  if (node.Find("properties") != nullptr || node.Find("additionalProperties") != nullptr) {
-    library::PropertiesConstraint properties;
-    for (const auto& [name, one] : Members(node, "properties").items())
-      properties.addPropertySubschema(name,
-                                      NodeAt(&one, node.place / "properties" / name).subschema);
-    properties.setAdditionalPropertiesSubschema(has_patterns
-                                                    ? NodeAt(&anything_, Pointer()).subschema
-                                                    : Below(node, "additionalProperties"));
-    Add(node, properties);
-  }
-  if (has_patterns) AddPatternProperties(node);
-}
-
-// valijson would match these patterns with std::regex.
-void DocumentCompiler::AddPatternProperties(const Node& node) {
   constexpr const char* kKeyword = "patternProperties";
+  if (node.Find("properties") == nullptr && node.Find(kKeyword) == nullptr &&
+      node.Find("additionalProperties") == nullptr) {
+    return;
+  }
+  std::map<std::string, const Subschema*> named;
+  for (const auto& [name, one] : Members(node, "properties").items())
+    named.emplace(name, NodeAt(&one, node.place / "properties" / name).subschema);
   std::vector<std::pair<Matcher, const Subschema*>> patterns;
   for (const auto& [pattern, one] : Members(node, kKeyword).items()) {
     patterns.emplace_back(Pattern(node, kKeyword, pattern),
                           NodeAt(&one, node.place / kKeyword / pattern).subschema);
   }
-  std::set<std::string> named;
-  for (const auto& member : Members(node, "properties").items()) named.insert(member.key());
   Add(node, OwnConstraint([patterns, named, additional = Below(node, "additionalProperties")](
                               const Value& value, const OwnConstraint::Place& place,
                               valijson::ValidationResults* errors) {
         const auto fits = [&](const std::string& name, const Value& member) {
-          Spend(1 + name.size() / 8);
-          bool is_known = named.contains(name);
+          Spend(StepsOfLookup(name));
+          const auto own = named.find(name);
+          bool is_known = own != named.end();
+          if (is_known && !MemberFits(*own->second, name, member, place, errors)) return false;
           for (const auto& [matches, subschema] : patterns) {
             if (!matches(name)) continue;
             if (!MemberFits(*subschema, name, member, place, errors)) return false;

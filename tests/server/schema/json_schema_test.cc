@@ -192,11 +192,25 @@ TEST(JsonSchema, TheWorkGrowsWithTheValue) {
 TEST(JsonSchema, ACheckThatWouldNotEndIsRefused) {
   const std::string doubles = R"({"allOf": [{"items": {"$ref": "#"}}, {"items": {"$ref": "#"}}]})";
   EXPECT_THAT(Verdict(doubles, Repeated("[", 60) + Repeated("]", 60)), HasSubstr("more work"));
-  // The name is a part of the place of each item.
+}
+
+TEST(JsonSchema, ALongNameIsNotChargedForEachItemBelowIt) {
   const std::string long_name =
       fmt::format(R"({{"{}": [{}0]}})", Repeated("n", 700'000), Repeated("0,", 350'000));
-  EXPECT_THAT(Verdict(R"({"additionalProperties": {"items": {}}})", long_name),
-              HasSubstr("more work"));
+  EXPECT_EQ(Verdict(R"({"additionalProperties": {"items": {}}})", long_name), kFits);
+}
+
+TEST(JsonSchema, PropertiesThatAValueLacksCostNothing) {
+  const auto steps_with = [](int properties) {
+    nlohmann::json schema;
+    for (int i = 0; i < properties; ++i)
+      schema["properties"][fmt::format("p{}", i)]["type"] = "integer";
+    int64_t steps = 0;
+    EXPECT_EQ(Verdict(schema.dump(), R"({"p1": "text"})"), "at /p1: it must be an integer");
+    EXPECT_EQ(Verdict(schema.dump(), R"({"p1": 1})", &steps), kFits);
+    return steps;
+  };
+  EXPECT_EQ(steps_with(7000), steps_with(7));
 }
 
 nlohmann::json RandomJson(base::Rng& rng, int depth) {
