@@ -356,6 +356,11 @@ absl::Status AuthEditor::RecoverRoot(uint64_t now_ms) {
 
 absl::Status AuthEditor::ChangeRevokedCertificates() {
   const bool revokes = change_.kind() == Change::REVOKE_CERTIFICATES;
+  // A list is sent whole for each new entry, so most of its batches change nothing.
+  const auto is_done = [&](const std::string& id) {
+    return tables_.revoked->contains(base::NumberOfCertificate(id)) == revokes;
+  };
+  if (std::ranges::all_of(change_.certificates(), is_done)) return absl::OkStatus();
   const auto revoked = std::make_shared<base::CertificateSet>(*tables_.revoked);
   for (const std::string& id : change_.certificates()) {
     const uint64_t number = base::NumberOfCertificate(id);
@@ -363,7 +368,6 @@ absl::Status AuthEditor::ChangeRevokedCertificates() {
     writes_.push_back({std::string(kMetaRevokedPrefix) + id,
                        revokes ? std::optional<std::string>("") : std::nullopt});
   }
-  if (writes_.empty()) return absl::OkStatus();
   if (revoked->size() > kRevokedCertificatesMax)
     return TooMany("revoked certificates", kRevokedCertificatesMax);
   tables_.revoked = revoked;
