@@ -93,7 +93,7 @@ bool DiskPressure::Admit(Message* append) {
   if (disk_.entry_bytes == DiskState().entry_bytes) return true;
   for (size_t i = 0; i < append->entries.size(); ++i) {
     const uint64_t bytes = append->entries[i]->bytes();
-    if (admitted_bytes_ + bytes > disk_.entry_bytes) {
+    if (admitted_bytes_ + bytes > disk_.entry_bytes || admitted_bytes_ > disk_.paced_bytes) {
       is_stuck_ = admitted_bytes_ == 0 && unapplied_.empty();
       disk_.entry_bytes = 0;
       append->entries.resize(i);

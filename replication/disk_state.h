@@ -20,6 +20,9 @@ struct DiskState {
   bool wants_pause = false;
   bool has_alarm = false;             // The member has raised an alarm for its disk.
   uint64_t entry_bytes = UINT64_MAX;  // How much a follower may take until the next update.
+  // Once it has taken this much, it waits for the next update. Unlike `entry_bytes`, this never
+  // keeps out the first entry.
+  uint64_t paced_bytes = UINT64_MAX;
 
   friend bool operator==(const DiskState&, const DiskState&) = default;
 };

@@ -354,7 +354,7 @@ absl::Status ExchangeStream::Admit(const ExchangeRequest& request, const Caller&
     if (!status.ok()) return status;
     status = IsPushWithPut(request) ? host_->admission->CheckSpaceForCorrection(
                                           caller, SizeOf(request), *host_->machine)
-                                    : host_->admission->CheckSpace(caller, SizeOf(request));
+                                    : host_->admission->CheckSpace(caller, 0);  // See TakeRoom.
   }
   if (status.ok()) {
     status = host_->admission->Admit(request.require_leader(),

@@ -157,7 +157,7 @@ class ExchangeStream : public BidiReactor<grpc::ByteBuffer, grpc::ByteBuffer>,
   // when they have left it.
   bool ProposeInTurn(const BatchPtr& batch, const Slots& slots, const Caller& caller,
                      WritePacer::Permit turn);
-  absl::Status CheckAfterWait(const Batch& batch, uint32_t slot, const Caller& caller);
+  absl::Status TakeRoom(const v1::ExchangeRequest& request, const Caller& caller) const;
   void ProposeNow(const BatchPtr& batch, const Slots& slots, const Caller& caller,
                   WritePacer::Permit turn, WriteQueue::Ticket ticket);
   // In the scan pool. The slices of a batch must not wait for the same caller's long reads.

@@ -139,8 +139,9 @@ bool ExchangeStream::ProposeInTurn(const BatchPtr& batch, const Slots& slots, co
                 turn = std::move(turn)](absl::StatusOr<WriteQueue::Ticket> ticket) mutable {
     Slots wanted;
     for (const uint32_t slot : slots) {
-      const absl::Status status =
-          ticket.ok() ? self->CheckAfterWait(*batch, slot, caller) : ticket.status();
+      absl::Status status = ticket.status();
+      if (status.ok() && self->IsAbandoned(*batch, slot))
+        status = absl::CancelledError("the caller has disconnected");
       status.ok() ? wanted.push_back(slot) : self->AnswerError(batch, slot, status);
     }
     if (ticket.ok()) self->ProposeNow(batch, wanted, caller, std::move(turn), *std::move(ticket));
@@ -150,12 +151,10 @@ bool ExchangeStream::ProposeInTurn(const BatchPtr& batch, const Slots& slots, co
   return false;
 }
 
-absl::Status ExchangeStream::CheckAfterWait(const Batch& batch, uint32_t slot,
-                                            const Caller& caller) {
-  if (IsAbandoned(batch, slot)) return absl::CancelledError("the caller has disconnected");
-  // The writes before this one may have taken the space that was free when it arrived. A push has
-  // taken its space from the reserve.
-  const v1::ExchangeRequest& request = batch.request(slot);
+// A write takes its room only when it is its turn, because one that waits fills no disk. A push has
+// taken its room from the reserve.
+absl::Status ExchangeStream::TakeRoom(const v1::ExchangeRequest& request,
+                                      const Caller& caller) const {
   if (IsPushWithPut(request) || !(request.has_put() || Puts(request.txn())))
     return absl::OkStatus();
   return host_->admission->CheckSpace(caller, RequestIn(request).GetCachedSize());
@@ -170,6 +169,10 @@ void ExchangeStream::ProposeNow(const BatchPtr& batch, const Slots& asked, const
   const AttributeGate* const gate = host_->admission->attribute_gate();
   const std::string note = EncodeWithTime(note_, host_->runtime->WallTime());
   for (const uint32_t slot : asked) {
+    if (const absl::Status fits = TakeRoom(batch->request(slot), caller); !fits.ok()) {
+      AnswerError(batch, slot, fits);
+      continue;
+    }
     const bool attributed = gate != nullptr && IsAttributed(batch->request(slot));
     command::v1::Command* const command = ToCommand(batch->mutable_request(slot), &batch->arena);
     if (command->has_txn()) host_->reads->ResolveRevisions(command->mutable_txn());

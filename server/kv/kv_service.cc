@@ -187,8 +187,8 @@ class KvServiceImpl : public KvService, public RpcService {
       RateRejection::AddTrailers(rate, context);
       return rate;
     }
-    if (request.holdfast_push().empty())
-      return member_.admission->CheckSpace(caller, request.ByteSizeLong());
+    // It takes its room only when it is its turn, because a write that waits fills no disk.
+    if (request.holdfast_push().empty()) return member_.admission->CheckSpace(caller, 0);
     return member_.admission->CheckSpaceForCorrection(caller, request.ByteSizeLong(),
                                                       *member_.machine);
   }
@@ -412,12 +412,6 @@ void KvServiceImpl::Enqueue(W write) {
   auto go = [this, write = std::move(write)](absl::StatusOr<WriteQueue::Ticket> ticket) mutable {
     if (!ticket.ok()) return write.reactor->Finish(ToGrpc(ticket.status()));
     if (write.context->IsCancelled()) return write.reactor->Finish(grpc::Status::CANCELLED);
-    // The writes before this one may have taken the space that was free when it arrived.
-    if (AddsData(*write.request)) {
-      const absl::Status fits =
-          member_.admission->CheckSpace(write.context->caller(), write.request->GetCachedSize());
-      if (!fits.ok()) return write.reactor->Finish(ToGrpc(fits));
-    }
     Propose(std::move(write), *std::move(ticket));
   };
   reads_.writes().Wait(context.caller().user_id, context.peer(), bytes, std::move(go));
@@ -425,6 +419,11 @@ void KvServiceImpl::Enqueue(W write) {
 
 template <class W>
 void KvServiceImpl::Propose(W write, WriteQueue::Ticket ticket) {
+  if (AddsData(*write.request)) {
+    const absl::Status fits =
+        member_.admission->CheckSpace(write.context->caller(), write.request->GetCachedSize());
+    if (!fits.ok()) return write.reactor->Finish(ToGrpc(fits));
+  }
   Command command;
   SetOperation(*write.request, &command);
   if (command.has_txn()) reads_.ResolveRevisions(command.mutable_txn());

@@ -171,6 +171,9 @@ class SpaceGuard::Impl : public ApplyListener {
     const bool is_short = disk_is_short_ || quota_room <= 0;
     member_.admission->SetRoom(request_room);
     member_.admission->SetShortOfSpace(is_short);
+    const double write_rate =
+        WriteRateFor({.room = disk_room, .margin = MarginOf(disk.value_or(DiskSpace()))});
+    member_.admission->SetWriteRate(write_rate);
 
     const raft::Room room =
         disk_is_short_
@@ -178,7 +181,7 @@ class SpaceGuard::Impl : public ApplyListener {
             : RoomOf({.room = disk_room, .margin = MarginOf(disk.value_or(DiskSpace()))});
     const bool is_dispensable = IsDispensableWith(room);
     UpdateAlarm(quota_room <= 0, disk_is_short_ && !is_dispensable);
-    if (disk_room != Admission::kNoLimit) TellNode(*disk, room);
+    if (disk_room != Admission::kNoLimit) TellNode(*disk, room, write_rate);
     alarm_.ClearAbandoned();
     const State state = !is_short && !refused            ? State::kEnough
                         : nearer_limit_ == Cause::kQuota ? State::kQuotaFull
@@ -239,7 +242,7 @@ class SpaceGuard::Impl : public ApplyListener {
     if (member_.runtime->Now() >= withdraw_at_) alarm_.WithdrawIfForDisk();
   }
 
-  void TellNode(const DiskSpace& disk, raft::Room room) {
+  void TellNode(const DiskSpace& disk, raft::Room room, double write_rate) {
     raft::DiskState state = {
         .room = room, .wants_pause = disk_is_short_, .has_alarm = alarm_.is_for_disk()};
     if (disk.free_bytes < SpaceLimits::kAmpleFreeBytes) {
@@ -247,6 +250,11 @@ class SpaceGuard::Impl : public ApplyListener {
           std::min(disk.free_bytes,
                    std::min(ReserveOf(limits_, disk.total_bytes), kReserveForWritesMax) / 2);
       state.entry_bytes = (disk.free_bytes - kept) / Admission::kCopiesStored;
+      // Writes that come through a member with a larger disk are slowed only here. With equal
+      // disks, they have been slowed to half of this.
+      if (!IsDispensableWith(room))
+        state.paced_bytes =
+            static_cast<uint64_t>(2 * write_rate * absl::ToDoubleSeconds(kInterval));
     }
     if (std::exchange(told_, state) != raft::DiskState() || state != raft::DiskState())
       member_.node->SetDiskState(state);

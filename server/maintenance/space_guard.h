@@ -17,6 +17,9 @@
 // S8), the guard compacts the history up to there. The quota does not apply while the member
 // catches up, because its store then passes through sizes of the past.
 //
+// As the disk's room shrinks, the guard slows writes down (WriteRateFor), so that overwrites cannot
+// outrun the freeing of space.
+//
 // Threads: a timer, until Stop.
 #pragma once
 

@@ -21,4 +21,12 @@ SpacePlan PlanSpace(const SpaceUse& use) {
   return plan;
 }
 
+double WriteRateFor(const SpaceUse& use) {
+  // A value is stored about three times, so the room lasts for more than a second.
+  constexpr double kRoomDivisor = 4;
+  constexpr double kMarginDivisor = 16;
+  return std::max({static_cast<double>(use.room) / kRoomDivisor,
+                   static_cast<double>(use.margin) / kMarginDivisor, 1.0});
+}
+
 }  // namespace holdfast::server

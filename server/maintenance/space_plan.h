@@ -33,4 +33,9 @@ struct SpacePlan {
 // writes would still be rejected without it.
 SpacePlan PlanSpace(const SpaceUse& use);
 
+// Returns how many bytes a second may be written, given `room` and `margin`. The rate falls with
+// the room, so that the steps above free the space of overwritten values before the room is used
+// up. It has a floor, so that data which really grows meets the alarm within seconds.
+double WriteRateFor(const SpaceUse& use);
+
 }  // namespace holdfast::server

@@ -10,6 +10,7 @@
 #include <atomic>
 #include <cstdint>
 #include <functional>
+#include <limits>
 #include <memory>
 #include <mutex>
 #include <optional>
@@ -126,6 +127,9 @@ class Admission {
   static constexpr int64_t kNoLimit = INT64_MAX;
   // How much the store may grow until the next call; requests take from it.
   void SetRoom(int64_t bytes) { room_.store(bytes, std::memory_order_relaxed); }
+  // How many bytes a second this member's clients may write (server/maintenance/space_plan.h).
+  void SetWriteRate(double rate) { write_rate_.store(rate, std::memory_order_relaxed); }
+  double write_rate() const { return write_rate_.load(std::memory_order_relaxed); }
   // `call` gives the error for a refusal by CheckSpace. Set only while no request is served.
   void OnNoSpace(std::function<absl::Status()> call) { on_no_space_ = std::move(call); }
   // Whether a request did not fit since the last call.
@@ -152,6 +156,7 @@ class Admission {
   AttributeGate* attribute_gate_ = nullptr;
   std::atomic<bool> fenced_ = false;
   std::atomic<bool> short_of_space_ = false;
+  std::atomic<double> write_rate_ = std::numeric_limits<double>::infinity();
   mutable std::atomic<int64_t> room_ = kNoLimit;
   mutable std::atomic<bool> refused_for_room_ = false;
   mutable SpaceReserve reserve_;

@@ -3,6 +3,7 @@
 #include "base/burst.h"
 #include "replication/raft_node.h"
 #include "server/apply/state_machine.h"
+#include "server/request/admission.h"
 #include "wire/etcd/etcd_errors.h"
 
 namespace holdfast::server {
@@ -10,11 +11,26 @@ namespace holdfast::server {
 std::optional<WriteQueue::Ticket> WriteQueue::TryEnter(size_t bytes) {
   const WriteWindow::Progress progress = ReadProgress();
   const std::lock_guard lock(mutex_);
-  if ((waiting_.empty() && window_.IsOpen(progress.now)) ||
+  if ((waiting_.empty() && ClosedFor(progress.now) == absl::ZeroDuration()) ||
       (bytes <= WriteWindow::kSmallWriteBytes && !waiting_.has_small() &&
-       window_.HasRoomForSmall()))
-    return Ticket(this, window_.Begin(bytes, progress));
+       ClosedForSmall(progress.now) == absl::ZeroDuration()))
+    return Begin(bytes, progress);
   return std::nullopt;
+}
+
+WriteQueue::Ticket WriteQueue::Begin(size_t bytes, const WriteWindow::Progress& progress) {
+  const absl::Duration cost =
+      absl::Seconds(static_cast<double>(bytes) / member_.admission->write_rate());
+  PaceFor(bytes).Charge(cost, progress.now);
+  return {this, window_.Begin(bytes, progress), cost};
+}
+
+absl::Duration WriteQueue::ClosedFor(absl::Duration now) const {
+  return std::max({window_.ClosedFor(now), small_pace_.ClosedFor(now), large_pace_.ClosedFor(now)});
+}
+
+absl::Duration WriteQueue::ClosedForSmall(absl::Duration now) const {
+  return window_.HasRoomForSmall() ? small_pace_.ClosedFor(now) : absl::InfiniteDuration();
 }
 
 WriteWindow::Progress WriteQueue::ReadProgress() const {
@@ -31,19 +47,20 @@ void WriteQueue::Wait(uint64_t user, const std::string& connection, size_t bytes
   waiting_.Push(user, connection, {bytes, std::move(start)});
   ++delayed_;
   // Behind other writes, it is started by what starts those.
-  const bool is_first = waiting_.size() == 1 || CanStartSmall();
+  const bool is_first = waiting_.size() == 1 || HasRoomForWaitingSmall();
   lock.unlock();
   if (is_first) starter_.Wake();
 }
 
-void WriteQueue::End(const WriteWindow::Flight& flight, bool succeeded) {
+void WriteQueue::End(const WriteWindow::Flight& flight, bool succeeded, absl::Duration refund) {
   const WriteWindow::Progress progress = ReadProgress();
   std::unique_lock lock(mutex_);
+  PaceFor(flight.bytes).Refund(refund);
   window_.End(flight, succeeded, progress, [&] { return CurrentRoute(progress.now); });
   if (waiting_.empty()) return;
   if (!succeeded && progress.now - flight.began.now >= kStalledAfter) is_stalled_ = true;
-  const bool can_start =
-      is_stalled_ || CanStartSmall() || window_.ClosedFor(progress.now) != absl::InfiniteDuration();
+  const bool can_start = is_stalled_ || HasRoomForWaitingSmall() ||
+                         window_.ClosedFor(progress.now) != absl::InfiniteDuration();
   lock.unlock();
   if (can_start) starter_.Wake();
 }
@@ -64,17 +81,22 @@ absl::Duration WriteQueue::StartWaitingWrites() {
   std::unique_lock lock(mutex_);
   FairQueue<StartWrite> rejected;
   if (std::exchange(is_stalled_, false)) std::swap(rejected, waiting_);
+  absl::Duration pause = base::Timer::kUntilWoken;
   while (!waiting_.empty()) {
-    const bool is_open = is_stopped_ || window_.IsOpen(member_.runtime->Now());
-    if (!is_open && !CanStartSmall()) break;
-    auto [bytes, start] = is_open ? waiting_.Pop() : waiting_.PopSmall();
-    Ticket ticket(this, window_.Begin(bytes, ReadProgress()));
+    const WriteWindow::Progress progress = ReadProgress();
+    const absl::Duration for_any = is_stopped_ ? absl::ZeroDuration() : ClosedFor(progress.now);
+    const absl::Duration shortest =
+        waiting_.has_small() ? std::min(for_any, ClosedForSmall(progress.now)) : for_any;
+    if (shortest > absl::ZeroDuration()) {
+      pause = shortest;
+      break;
+    }
+    auto [bytes, start] = for_any == absl::ZeroDuration() ? waiting_.Pop() : waiting_.PopSmall();
+    Ticket ticket = Begin(bytes, progress);
     lock.unlock();
     std::exchange(start, nullptr)(std::move(ticket));
     lock.lock();
   }
-  const absl::Duration pause =
-      waiting_.empty() ? base::Timer::kUntilWoken : window_.ClosedFor(member_.runtime->Now());
   lock.unlock();
   while (!rejected.empty()) rejected.Pop().item(ErrTooManyRequests());
   return pause;

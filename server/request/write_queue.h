@@ -1,11 +1,12 @@
 // Holds clients' writes back before they are proposed, so that one caller's bytes in flight cannot
 // make others wait for long (Wire W13). write_window.h decides when a write may go, and
-// fair_queue.h which one.
+// fair_queue.h which one. Writes also wait if they exceed Admission::write_rate.
 //
 // The queue keeps no copy of a request and has no limit of its own, because the client port limits
 // the calls and bytes of each connection. Thread-safe.
 #pragma once
 
+#include <algorithm>
 #include <cstddef>
 #include <cstdint>
 #include <mutex>
@@ -32,25 +33,33 @@ class WriteQueue {
   // then rejected, because each would wait for the timeouts of those before it.
   static constexpr absl::Duration kStalledAfter = absl::Seconds(5);
 
-  // A write's place in the window. Destroying it gives the place back.
+  // A write's place in the window. If it is destroyed without End, the write has not been proposed,
+  // and gives back its share of the rate too.
   class Ticket {
    public:
     Ticket(Ticket&& other) noexcept
-        : queue_(std::exchange(other.queue_, nullptr)), flight_(other.flight_) {}
+        : queue_(std::exchange(other.queue_, nullptr)),
+          flight_(other.flight_),
+          cost_(other.cost_) {}
     Ticket& operator=(Ticket&&) = delete;
-    ~Ticket() { End(/*succeeded=*/false); }
+    ~Ticket() {
+      if (queue_ != nullptr) queue_->End(flight_, /*succeeded=*/false, /*refund=*/cost_);
+    }
 
     // Call this when the write has its result. Further calls do nothing.
     void End(bool succeeded) {
-      if (queue_ != nullptr) std::exchange(queue_, nullptr)->End(flight_, succeeded);
+      if (queue_ != nullptr)
+        std::exchange(queue_, nullptr)->End(flight_, succeeded, absl::ZeroDuration());
     }
 
    private:
     friend class WriteQueue;
-    Ticket(WriteQueue* queue, const WriteWindow::Flight& flight) : queue_(queue), flight_(flight) {}
+    Ticket(WriteQueue* queue, const WriteWindow::Flight& flight, absl::Duration cost = {})
+        : queue_(queue), flight_(flight), cost_(cost) {}
 
     WriteQueue* queue_;
     WriteWindow::Flight flight_;
+    absl::Duration cost_;  // What its Pace was charged.
   };
   // After an error, the write must not be proposed.
   using StartWrite = absl::AnyInvocable<void(absl::StatusOr<Ticket>) &&>;
@@ -77,17 +86,43 @@ class WriteQueue {
  private:
   static constexpr absl::Duration kRouteRefresh = absl::Milliseconds(100);
 
+  // A token bucket in units of time. A write may exceed it, and then delays the next ones.
+  class Pace {
+   public:
+    absl::Duration ClosedFor(absl::Duration now) const {
+      return std::max(paid_at_ - now, absl::ZeroDuration());
+    }
+    void Charge(absl::Duration cost, absl::Duration now) {
+      paid_at_ = std::max(paid_at_, now - kBurst) + cost;
+    }
+    void Refund(absl::Duration cost) { paid_at_ -= cost; }
+
+   private:
+    static constexpr absl::Duration kBurst = absl::Milliseconds(250);
+    absl::Duration paid_at_ = -absl::InfiniteDuration();
+  };
+
   WriteWindow::Progress ReadProgress() const;
-  void End(const WriteWindow::Flight& flight, bool succeeded);
-  WriteWindow::Route CurrentRoute(absl::Duration now);  // REQUIRES: mutex_ is held.
-  // REQUIRES: mutex_ is held.
-  bool CanStartSmall() const { return waiting_.has_small() && window_.HasRoomForSmall(); }
+  void End(const WriteWindow::Flight& flight, bool succeeded, absl::Duration refund);
+  // REQUIRES, of the next six: mutex_ is held.
+  Pace& PaceFor(size_t bytes) {
+    return bytes <= WriteWindow::kSmallWriteBytes ? small_pace_ : large_pace_;
+  }
+  WriteWindow::Route CurrentRoute(absl::Duration now);
+  Ticket Begin(size_t bytes, const WriteWindow::Progress& progress);
+  // How long the next write must wait, and how long a small one that passes the others.
+  absl::Duration ClosedFor(absl::Duration now) const;
+  absl::Duration ClosedForSmall(absl::Duration now) const;
+  bool HasRoomForWaitingSmall() const { return waiting_.has_small() && window_.HasRoomForSmall(); }
   // Returns the time until it must run again.
   absl::Duration StartWaitingWrites();
 
   const MemberContext member_;
   std::mutex mutex_;  // Guards all fields below but the timer.
   WriteWindow window_;
+  // Small writes have their own, so that they do not wait for the time that large ones have taken.
+  Pace small_pace_;
+  Pace large_pace_;
   FairQueue<StartWrite> waiting_;
   uint64_t delayed_ = 0;
   bool is_stalled_ = false;

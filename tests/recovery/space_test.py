@@ -3,6 +3,7 @@
 
 import json
 import os
+from concurrent.futures import ThreadPoolExecutor
 
 from agent.agents import main, refusal_of, run
 from agent.calls import base64_of, fetch
@@ -151,6 +152,13 @@ class Disk(OperatorTest):
         self.store.put("/last", "1")
         self.ctl("compact", "--all")
         eventually(lambda: self.store.ask("Status").body.dbSize < 10 << 20)
+
+    def test_overwrites_are_slowed_down_and_never_rejected(self):
+        self.start_on_small_disk(400, "--disk-reserve-bytes=50MiB")
+        value = os.urandom(1_000_000)
+        with ThreadPoolExecutor(max_workers=48) as writers:  # More is in flight than there is room.
+            list(writers.map(lambda _: self.store.ask("Put", key=b"/table", value=value), range(600)))
+        self.assertEqual(self.ctl("alarm", "list"), "")
 
     def test_the_end_of_a_lease_does_not_fill_it(self):
         self.start_on_small_disk(640, "--disk-reserve-bytes=200MiB")

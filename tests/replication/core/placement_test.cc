@@ -176,6 +176,18 @@ TEST(DiskPressure, AFollowerTakesOnlyTheEntriesThatFit) {
   EXPECT_EQ(sites.EntriesMissingAt(kC), 0U);
 }
 
+TEST(DiskPressure, APacedFollowerTakesAnEntryOfAnySizeAfterEachUpdate) {
+  Sites sites(kA);
+  const DiskState paced = {.entry_bytes = 10'000'000, .paced_bytes = 1000};
+  sites.Disks(kC).SetDiskState(paced);
+  for (int i = 0; i < 3; ++i) sites.Put(100'000);
+  for (const size_t missing : {2, 1, 0}) {
+    sites.Run(2);
+    EXPECT_EQ(sites.EntriesMissingAt(kC), missing);
+    sites.Disks(kC).SetDiskState(paced);
+  }
+}
+
 TEST(Placement, TheCostIsTheFlushTimeOrTheRoundTripToAMajority) {
   Sites sites(kA);
   sites.Run(3);

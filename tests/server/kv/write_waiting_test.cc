@@ -96,6 +96,44 @@ TEST_F(WaitingWriteTest, HoweverLongItWaitsOnlyATimeoutBeforeItRejectsIt) {
   }
 }
 
+TEST_F(WaitingWriteTest, WritesKeepToTheRateOfTheDiskAndSmallOnesHaveTheirOwn) {
+  SetTimeRuntime runtime;
+  MemberContext member = member_;
+  member.runtime = &runtime;
+  WriteQueue paced(member);
+  admission_->SetWriteRate(1e6);
+  const auto enters = [&paced](size_t bytes) {
+    std::optional<WriteQueue::Ticket> ticket = paced.TryEnter(bytes);
+    if (ticket.has_value()) ticket->End(/*succeeded=*/true);
+    return ticket.has_value();
+  };
+  for (int i = 0; i < 10; ++i)
+    EXPECT_TRUE(paced.TryEnter(1'000'000).has_value()) << "one that is not proposed costs nothing";
+  EXPECT_TRUE(enters(1'250'000)) << "a write of any size gets its turn";
+  runtime.now_ms += 999;
+  EXPECT_FALSE(enters(100'000));
+  int small = 0;
+  while (enters(1000)) ++small;
+  EXPECT_NEAR(small, 250, 1);
+
+  absl::Notification started;
+  paced.Wait(0, "", 100'000, [&](const absl::StatusOr<WriteQueue::Ticket>& ticket) {
+    EXPECT_TRUE(ticket.ok());
+    started.Notify();
+  });
+  runtime.now_ms += 2;
+  started.WaitForNotification();
+}
+
+TEST_F(WaitingWriteTest, ItTakesItsRoomOnlyWhenItIsItsTurn) {
+  admission_->SetRoom(1);
+  StartPut();
+  admission_->SetRoom(Admission::kCopiesStored * static_cast<int64_t>(put_.ByteSizeLong()));
+  blocker_.reset();
+  EXPECT_EQ(ErrorOfPut(), "");
+  EXPECT_FALSE(admission_->TakeRefusedForRoom());
+}
+
 TEST_F(WaitingWriteTest, ItIsRejectedIfTheSpaceHasRunOutMeanwhile) {
   StartPut();
   admission_->SetShortOfSpace(true);
