@@ -3,7 +3,7 @@ add_library(holdfast_wire_service STATIC
   grpc/call_routes.cc grpc/field_count.cc grpc/grpc_log.cc grpc/grpc_status.cc grpc/local_call.cc
   grpc/reactor.cc)
 target_link_libraries(holdfast_wire_service
-  PUBLIC holdfast_base gRPC::grpc++ protobuf::libprotobuf absl::flat_hash_map
+  PUBLIC holdfast_base gRPC::grpc++ protobuf::libprotobuf absl::cord absl::flat_hash_map
   PRIVATE holdfast_grpc_log)
 
 # Sockets, event loops, HTTP/1.1, HTTP/2, and gRPC over HTTP/2. This library does not depend on the

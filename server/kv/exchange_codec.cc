@@ -3,6 +3,7 @@
 #include <algorithm>
 #include <bit>
 #include <cstddef>
+#include <utility>
 
 #include "base/check.h"
 #include "base/proto_arena.h"
@@ -144,6 +145,45 @@ void AppendGetResponse(const storage::KeyValueView* kv, int64_t revision, std::s
   PutNumber(Response::kCountFieldNumber, 1, &writer);
 }
 
+void EncodedRecords::Add(const storage::KeyValueView& kv) {
+  // With its terminator, a chunk has one of the allocator's sizes.
+  constexpr size_t kChunkBytes = (size_t{128} << 10) - 1;
+  constexpr int kField = etcdserverpb::RangeResponse::kKvsFieldNumber;
+  const size_t kv_bytes = KvBytes(kv);
+  const size_t bytes = FieldBytes(kField, kv_bytes);
+  // The first chunk grows, because most responses are small.
+  const size_t room = full_chunks_.empty() ? kChunkBytes : chunk_.capacity();
+  if (!chunk_.empty() && chunk_.size() + bytes > room) {
+    full_chunks_.Append(std::exchange(chunk_, {}));
+    // A large record gets a chunk of its own size, so that little of any chunk stays unused.
+    chunk_.reserve(bytes > kChunkBytes / 8 ? bytes : kChunkBytes);
+  }
+  FieldWriter writer(&chunk_, bytes);
+  PutHead(kField, kv_bytes, &writer);
+  PutKv(kv, &writer);
+}
+
+absl::Cord EncodedRecords::Finish(etcdserverpb::RangeResponse response) && {
+  etcdserverpb::RangeResponse first_field;
+  first_field.set_allocated_header(response.release_header());
+  absl::Cord encoded(first_field.SerializeAsString());
+  encoded.Append(std::move(full_chunks_));
+  encoded.Append(std::move(chunk_));
+  encoded.Append(response.SerializeAsString());
+  return encoded;
+}
+
+absl::Cord EncodeWithRange(const ExchangeReply& reply, absl::Cord response) {
+  std::string start = reply.SerializeAsString();
+  {
+    const size_t bytes = response.size();
+    FieldWriter writer(&start, FieldBytes(ExchangeReply::kRangeFieldNumber, bytes) - bytes);
+    PutHead(ExchangeReply::kRangeFieldNumber, bytes, &writer);
+  }
+  response.Prepend(std::move(start));
+  return response;
+}
+
 void AppendRangeReply(uint64_t id, std::string_view response, const ReplyFreshness& fresh,
                       std::string* out) {
   const auto source = static_cast<uint64_t>(fresh.source);
@@ -184,14 +224,16 @@ void AppendReply(const ExchangeReply& reply, std::string* out) {
   CHECK(reply.AppendToString(out));
 }
 
-void AppendPart(uint64_t id, std::string_view bytes, bool last, std::string* out) {
+void AppendPart(uint64_t id, const absl::Cord& bytes, bool last, std::string* out) {
+  constexpr int kField = ExchangePart::kBytesFieldNumber;
   const size_t part = NumberBytes(ExchangePart::kIdFieldNumber, id) +
-                      TextBytes(ExchangePart::kBytesFieldNumber, bytes) +
+                      (bytes.empty() ? 0 : FieldBytes(kField, bytes.size())) +
                       NumberBytes(ExchangePart::kLastFieldNumber, last ? 1 : 0);
   FieldWriter writer(out, FieldBytes(ExchangeReplies::kPartsFieldNumber, part));
   PutHead(ExchangeReplies::kPartsFieldNumber, part, &writer);
   PutNumber(ExchangePart::kIdFieldNumber, id, &writer);
-  PutText(ExchangePart::kBytesFieldNumber, bytes, &writer);
+  if (!bytes.empty()) PutHead(kField, bytes.size(), &writer);
+  for (const absl::string_view chunk : bytes.Chunks()) writer.Append({chunk.data(), chunk.size()});
   PutNumber(ExchangePart::kLastFieldNumber, last ? 1 : 0, &writer);
 }
 

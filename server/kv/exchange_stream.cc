@@ -202,9 +202,8 @@ void ExchangeStream::SendNext() {
   if (!large_.empty() && large_.front().incarnation == envelope.incarnation()) {
     Large large = std::move(large_.front());
     large_.pop_front();
-    const std::string_view rest = std::string_view(large.bytes).substr(large.sent);
-    const std::string_view part = rest.substr(0, host_->options.part_bytes);
-    const bool last = part.size() == rest.size();
+    const absl::Cord part = large.bytes.Subcord(large.sent, host_->options.part_bytes);
+    const bool last = large.sent + part.size() == large.bytes.size();
     std::string encoded;
     AppendPart(large.id, part, last, &encoded);
     slices.push_back(ToSlice(std::move(encoded)));
@@ -621,12 +620,7 @@ void ExchangeStream::ReadSomeGets(const BatchPtr& batch, Slots* slots, const Age
       const std::string_view response =
           std::string_view(responses).substr(piece.begin, piece.end - piece.begin);
       if (response.size() > host_->options.part_bytes) {
-        ExchangeReply reply;
-        reply.set_id(request.id());
-        CHECK(reply.mutable_range()->ParseFromArray(response.data(),
-                                                    static_cast<int>(response.size())));
-        SetFreshness(fresh, &reply);
-        Queue(reply, incarnation, nullptr);
+        QueueRange(request.id(), absl::Cord(base::ToAbsl(response)), fresh, incarnation, nullptr);
         continue;
       }
       std::string* out = Tail(incarnation);
@@ -651,11 +645,12 @@ bool ExchangeStream::ReadOne(const BatchPtr& batch, uint32_t slot, const AgeFn& 
                                      .cancelled = [&] { return IsAbandoned(*batch, slot); }};
   const KvReads::LongRead* const long_read = reservation != nullptr ? &on_pool : nullptr;
   ExchangeReply reply;
+  EncodedRecords records;
   const auto read = [&](bool* past) {
     absl::Status status;
     if (request.has_range()) {
       status = host_->reads->Evaluate(caller_, request.range(), terms.min_revision, long_read,
-                                      reply.mutable_range());
+                                      reply.mutable_range(), &records);
       *past = status.ok() && TellsOfThePast(request.range(), reply.range());
       ClearHeader(reply.mutable_range()->mutable_header());
     } else {
@@ -674,6 +669,11 @@ bool ExchangeStream::ReadOne(const BatchPtr& batch, uint32_t slot, const AgeFn& 
   }
   if (KvReads::IsLong(*status)) {
     ReadScan(batch, slot, age, refuse);
+    return true;
+  }
+  if (status->ok() && request.has_range()) {
+    AnswerRange(batch, slot, std::move(records).Finish(std::move(*reply.mutable_range())),
+                FreshnessOf(now), std::move(reservation));
     return true;
   }
   if (!status->ok()) reply = ErrorReply(request.id(), *status);
@@ -760,16 +760,50 @@ void ExchangeStream::Answer(const BatchPtr& batch, size_t slot, const ExchangeRe
   Settle(*batch, 1);
 }
 
+void ExchangeStream::AnswerRange(const BatchPtr& batch, size_t slot, absl::Cord response,
+                                 const ReplyFreshness& fresh,
+                                 std::shared_ptr<AnswerBudget::Reservation> reservation) {
+  const uint64_t incarnation = host_->machine->served_store().incarnation;
+  absl::MutexLock lock(&mutex_);
+  if (!Claim(*batch, slot)) return;
+  if (!end_.has_value())
+    QueueRange(batch->request(slot).id(), std::move(response), fresh, incarnation,
+               std::move(reservation));
+  Settle(*batch, 1);
+}
+
+void ExchangeStream::QueueRange(uint64_t id, absl::Cord response, const ReplyFreshness& fresh,
+                                uint64_t incarnation,
+                                std::shared_ptr<AnswerBudget::Reservation> reservation) {
+  if (response.size() > host_->options.part_bytes) {
+    ExchangeReply reply;
+    reply.set_id(id);
+    SetFreshness(fresh, &reply);
+    return QueueLarge({.id = id,
+                       .bytes = EncodeWithRange(reply, std::move(response)),
+                       .incarnation = incarnation,
+                       .reservation = std::move(reservation)});
+  }
+  std::string* out = Tail(incarnation);
+  const size_t before = out->size();
+  const absl::string_view flat = response.Flatten();
+  AppendRangeReply(id, {flat.data(), flat.size()}, fresh, out);
+  NoteQueued(out->size() - before, 1);
+}
+
+void ExchangeStream::QueueLarge(Large large) {
+  unread_bytes_ += large.bytes.size();
+  large_.push_back(std::move(large));
+}
+
 void ExchangeStream::Queue(const ExchangeReply& reply, uint64_t incarnation,
                            std::shared_ptr<AnswerBudget::Reservation> reservation) {
   const size_t size = reply.ByteSizeLong();
   if (size > host_->options.part_bytes) {
-    Large large{
-        .id = reply.id(), .incarnation = incarnation, .reservation = std::move(reservation)};
-    CHECK(reply.AppendToString(&large.bytes));
-    unread_bytes_ += large.bytes.size();
-    large_.push_back(std::move(large));
-    return;
+    return QueueLarge({.id = reply.id(),
+                       .bytes = absl::Cord(reply.SerializeAsString()),
+                       .incarnation = incarnation,
+                       .reservation = std::move(reservation)});
   }
   std::string* out = Tail(incarnation);
   const size_t before = out->size();

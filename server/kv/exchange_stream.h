@@ -99,7 +99,7 @@ class ExchangeStream : public BidiReactor<grpc::ByteBuffer, grpc::ByteBuffer>,
   // A reply that is sent in parts, with the memory it was promised.
   struct Large {
     uint64_t id = 0;
-    std::string bytes = {};
+    absl::Cord bytes = {};
     uint64_t incarnation = 0;
     size_t sent = 0;
     std::shared_ptr<AnswerBudget::Reservation> reservation = nullptr;
@@ -203,6 +203,14 @@ class ExchangeStream : public BidiReactor<grpc::ByteBuffer, grpc::ByteBuffer>,
   // Claims and answers, in parts if it is large.
   void Answer(const BatchPtr& batch, size_t slot, const v1::ExchangeReply& reply,
               std::shared_ptr<AnswerBudget::Reservation> reservation);
+  // The same for an encoded RangeResponse.
+  void AnswerRange(const BatchPtr& batch, size_t slot, absl::Cord response,
+                   const ReplyFreshness& fresh,
+                   std::shared_ptr<AnswerBudget::Reservation> reservation);
+  void QueueRange(uint64_t id, absl::Cord response, const ReplyFreshness& fresh,
+                  uint64_t incarnation, std::shared_ptr<AnswerBudget::Reservation> reservation)
+      ABSL_EXCLUSIVE_LOCKS_REQUIRED(mutex_);
+  void QueueLarge(Large large) ABSL_EXCLUSIVE_LOCKS_REQUIRED(mutex_);
   void Queue(const v1::ExchangeReply& reply, uint64_t incarnation,
              std::shared_ptr<AnswerBudget::Reservation> reservation)
       ABSL_EXCLUSIVE_LOCKS_REQUIRED(mutex_);

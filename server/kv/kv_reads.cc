@@ -94,8 +94,8 @@ KvReads::KvReads(const MemberContext& member, const Options& options)
 
 absl::Status KvReads::Evaluate(const Caller& caller, const RangeRequest& request,
                                int64_t min_revision, const LongRead* long_read,
-                               RangeResponse* response) {
-  return EvaluateOne(caller, request, min_revision, long_read, response);
+                               RangeResponse* response, EncodedRecords* records) {
+  return EvaluateOne(caller, request, min_revision, long_read, response, records);
 }
 
 absl::Status KvReads::Evaluate(const Caller& caller, const TxnRequest& request,
@@ -119,10 +119,10 @@ storage::WorkMeter KvReads::MeterFor(const LongRead* long_read) const {
   };
 }
 
-template <class Request, class Response>
+template <class Request, class Response, class... More>
 absl::Status KvReads::EvaluateOne(const Caller& caller, const Request& request,
                                   int64_t min_revision, const LongRead* long_read,
-                                  Response* response) {
+                                  Response* response, More... more) {
   const auto [store, view, rights] = member_.admission->BeginReading(caller, *member_.machine);
   if (absl::Status verdict = rights.CheckRequest(request); !verdict.ok()) return verdict;
   const int64_t revision = view->applied().revision;
@@ -135,7 +135,7 @@ absl::Status KvReads::EvaluateOne(const Caller& caller, const Request& request,
   if (reservation != nullptr) {
     take = [reservation](size_t bytes) { return reservation->Grow(bytes); };
   }
-  const absl::Status status = ReadOn(*view, request, take, response);
+  const absl::Status status = ReadOn(*view, request, take, response, more...);
   member_.StopIfDamaged(status);
   if (IsLong(status) && long_read != nullptr) return absl::CancelledError("the read was cancelled");
   if (!status.ok() && reservation != nullptr && reservation->refused()) {
@@ -184,14 +184,15 @@ void KvReads::GetMany(const Caller& caller, absl::Span<const Get> gets, Answer a
 }
 
 absl::Status KvReads::ReadOn(const storage::MvccStore::View& view, const RangeRequest& request,
-                             const std::function<bool(size_t)>& take,
-                             RangeResponse* response) const {
+                             const std::function<bool(size_t)>& take, RangeResponse* response,
+                             EncodedRecords* records) const {
   storage::RangeOptions range = ToRangeOptions(request, options_.max_answer_bytes);
   if (range.revision > 0 && options_.resolve_revision)
     range.revision = options_.resolve_revision(range.revision);
   range.take = take;
   range.record_overhead = IsScan(request) ? options_.record_overhead_bytes : 0;
   range.may_shorten = true;
+  if (records != nullptr) range.emit = std::bind_front(&EncodedRecords::Add, records);
   if (request.holdfast_uncounted() && request.sort_order() == RangeRequest::NONE &&
       request.sort_target() == RangeRequest::KEY) {
     range.page_bytes = SIZE_MAX;

@@ -18,6 +18,7 @@
 #include "etcd/rpc.pb.h"
 #include "replication/raft_node.h"
 #include "server/apply/state_machine.h"
+#include "server/kv/exchange_codec.h"
 #include "server/kv/write_pacer.h"
 #include "server/request/admission.h"
 #include "server/request/answer_budget.h"
@@ -65,10 +66,11 @@ class KvReads {
     std::function<bool()> cancelled = nullptr;  // asked about once a millisecond
   };
   // Reads the newest state into `response`, header included. FailedPrecondition: it is below
-  // `min_revision`. `long_read` is null for the first try, which may end with IsLong.
+  // `min_revision`. `long_read` is null for the first try, which may end with IsLong. If `records`
+  // is not null, the records go there instead of into `response`.
   absl::Status Evaluate(const Caller& caller, const etcdserverpb::RangeRequest& request,
                         int64_t min_revision, const LongRead* long_read,
-                        etcdserverpb::RangeResponse* response);
+                        etcdserverpb::RangeResponse* response, EncodedRecords* records = nullptr);
   absl::Status Evaluate(const Caller& caller, const etcdserverpb::TxnRequest& request,
                         int64_t min_revision, const LongRead* long_read,
                         etcdserverpb::TxnResponse* response);
@@ -97,14 +99,14 @@ class KvReads {
   AnswerBudget& answers() { return answers_; }
 
  private:
-  template <class Request, class Response>
+  template <class Request, class Response, class... More>
   absl::Status EvaluateOne(const Caller& caller, const Request& request, int64_t min_revision,
-                           const LongRead* long_read, Response* response);
+                           const LongRead* long_read, Response* response, More... more);
   storage::WorkMeter MeterFor(const LongRead* long_read) const;
   absl::Status ReadOn(const storage::MvccStore::View& view,
                       const etcdserverpb::RangeRequest& request,
                       const std::function<bool(size_t)>& take,
-                      etcdserverpb::RangeResponse* response) const;
+                      etcdserverpb::RangeResponse* response, EncodedRecords* records) const;
   absl::Status ReadOn(const storage::MvccStore::View& view, const etcdserverpb::TxnRequest& request,
                       const std::function<bool(size_t)>& take,
                       etcdserverpb::TxnResponse* response) const;

@@ -148,7 +148,8 @@ class KvServiceImpl : public KvService, public RpcService {
   template <class R>
   void AnswerIfSmall(const R& read);
   template <class R>
-  std::optional<absl::Status> Evaluate(const R& read, std::optional<absl::Duration>* age);
+  std::optional<absl::Status> Evaluate(const R& read, std::optional<absl::Duration>* age,
+                                       std::optional<absl::Cord>* encoded);
 
   // A write that has been admitted. Its request is copied into a command only when it is its turn,
   // so a write that waits takes no more memory than the client port has counted for it.
@@ -284,18 +285,30 @@ void KvServiceImpl::Run(const R& read) {
   if (!posted.ok()) read.reactor->Finish(ToGrpc(posted));
 }
 
-// As ReadWithinMaxAge.
+// As ReadWithinMaxAge. The response for a range of keys is put into `encoded`.
 template <class R>
 std::optional<absl::Status> KvServiceImpl::Evaluate(const R& read,
-                                                    std::optional<absl::Duration>* age) {
-  const auto evaluate = [this, &read](bool* past) {
+                                                    std::optional<absl::Duration>* age,
+                                                    std::optional<absl::Cord>* encoded) {
+  const auto evaluate = [this, &read, encoded](bool* past) {
     const KvReads::LongRead long_read = {.reservation = &read.reactor->reservation(),
                                          .cancelled = [&] { return read.context->IsCancelled(); }};
-    absl::Status status =
-        reads_.Evaluate(read.context->caller(), *read.request, read.terms.min_revision,
-                        read.is_long ? &long_read : nullptr, read.response);
-    *past = status.ok() && TellsOfThePast(*read.request, *read.response);
-    return status;
+    const auto evaluate_into = [&](auto*... records) {
+      absl::Status status =
+          reads_.Evaluate(read.context->caller(), *read.request, read.terms.min_revision,
+                          read.is_long ? &long_read : nullptr, read.response, records...);
+      *past = status.ok() && TellsOfThePast(*read.request, *read.response);
+      return status;
+    };
+    if constexpr (std::is_same_v<decltype(read.response), RangeResponse*>) {
+      if (IsScan(*read.request)) {
+        EncodedRecords records;
+        absl::Status status = evaluate_into(&records);
+        if (status.ok()) *encoded = std::move(records).Finish(std::move(*read.response));
+        return status;
+      }
+    }
+    return evaluate_into();
   };
   if (read.serializable) {
     return ReadWithinMaxAge(read.terms, AgeFromProof(*member_.node, member_.runtime), evaluate,
@@ -329,8 +342,11 @@ void KvServiceImpl::Answer(R read) {
   const bool only_if_small = std::exchange(read.only_if_small, false);
   if (!only_if_small && !read.context->HasSendCapacity()) return AnswerIfSmall(read);
   std::optional<absl::Duration> age;
-  std::optional<absl::Status> status = Evaluate(read, &age);
-  if (only_if_small && read.response->ByteSizeLong() > kSmallResponseBytes) {
+  std::optional<absl::Cord> encoded;
+  std::optional<absl::Status> status = Evaluate(read, &age, &encoded);
+  if (only_if_small && (encoded.has_value() ? encoded->size() : read.response->ByteSizeLong()) >
+                           kSmallResponseBytes) {
+    encoded.reset();
     std::remove_pointer_t<decltype(read.response)>().Swap(read.response);
     read.is_large = true;
     return Run(read);
@@ -342,6 +358,7 @@ void KvServiceImpl::Answer(R read) {
   }
   if (!status.has_value()) {
     read.response->Clear();
+    encoded.reset();
     if (std::exchange(read.may_refresh, false) &&
         RefreshProof(member_.pipeline, *read.terms.max_age, read.context->TimeLeft(),
                      [this, read] { Run(read); })) {
@@ -351,6 +368,7 @@ void KvServiceImpl::Answer(R read) {
   }
   AddFreshness(read.context, age, member_.node->status().role == raft::Role::kLeader);
   AddStore(read.context, member_.machine->served_store());
+  if (encoded.has_value()) read.context->SetEncodedResponse(*std::move(encoded));
   read.reactor->Finish(ToGrpc(*status));
 }
 

@@ -46,11 +46,16 @@ class Answer {
     in_key_order_ = target_ == SortTarget::kKey && !descend_;
     heap_ = !in_key_order_ && options.limit > 0;
     keep_value_ = !options.keys_only || target_ == SortTarget::kValue;
+    emits_at_once_ = in_key_order_ && options.emit != nullptr;
   }
 
   // Nothing behind what was added is needed.
   bool done() const { return done_; }
-  bool Full() const { return limit_ > 0 && std::ssize(result_.kvs) >= limit_; }
+  bool Full() const { return limit_ > 0 && size() >= limit_; }
+  // REQUIRES: Full().
+  const std::string& last_key() const {
+    return emits_at_once_ ? last_key_ : result_.kvs.back().key;
+  }
 
   // In key order.
   absl::Status Add(std::string_view key, const Record& record) {
@@ -60,8 +65,7 @@ class Answer {
       result_.bytes += static_cast<int64_t>(small_parts + record.value.size());
     if (options_.count_only || !Passes(options_, record)) return absl::OkStatus();
     ++matched_;
-    if (options_.page_bytes > 0 &&
-        (Full() || (bytes_ >= options_.page_bytes && !result_.kvs.empty()))) {
+    if (options_.page_bytes > 0 && (Full() || (bytes_ >= options_.page_bytes && size() > 0))) {
       result_.more = done_ = true;
       return absl::OkStatus();
     }
@@ -76,6 +80,7 @@ class Answer {
     bytes_ += small_parts + (keep_value_ ? record.value.size() : 0) + options_.record_overhead;
     const bool fits = Reserve();
     if (!fits && !(options_.may_shorten && limit_ > 0)) return TooLarge();
+    if (emits_at_once_) return Emit(key, record, fits);
     FillKeyValue(key, record, keep_value_, &result_.kvs.emplace_back());
     if (heap_) std::push_heap(result_.kvs.begin(), result_.kvs.end(), order_);
     return fits ? absl::OkStatus() : LowerLimit();
@@ -91,6 +96,11 @@ class Answer {
     if (options_.keys_only && keep_value_) {
       for (KeyValue& kv : result_.kvs) kv.value.clear();
     }
+    if (options_.emit == nullptr) return;
+    for (const KeyValue& kv : std::exchange(result_.kvs, {})) {
+      options_.emit({kv.key, kv.value, kv.create_revision, kv.mod_revision, kv.version, kv.lease,
+                     kv.expires, kv.metadata});
+    }
   }
 
  private:
@@ -100,6 +110,24 @@ class Answer {
       return answer->Before(answer->KeyOf(a), answer->KeyOf(b));
     }
   };
+
+  int64_t size() const { return emits_at_once_ ? emitted_ : std::ssize(result_.kvs); }
+
+  // A record that does not fit ends the answer before it.
+  absl::Status Emit(std::string_view key, const Record& record, bool fits) {
+    if (!fits) {
+      if (emitted_ == 0) return TooLarge();
+      limit_ = emitted_;
+      done_ = !options_.sum_bytes;
+      return absl::OkStatus();
+    }
+    KeyValueView kv = AsKeyValueView(key, record);
+    if (!keep_value_) kv.value = {};
+    options_.emit(kv);
+    ++emitted_;
+    if (limit_ > 0) last_key_ = key;
+    return absl::OkStatus();
+  }
 
   // Returns whether `bytes_` is within both limits.
   bool Reserve() {
@@ -175,6 +203,9 @@ class Answer {
   bool in_key_order_ = false;
   bool heap_ = false;
   bool keep_value_ = true;
+  bool emits_at_once_ = false;
+  int64_t emitted_ = 0;
+  std::string last_key_;  // That was emitted.
   int64_t matched_ = 0;
   size_t bytes_ = 0;  // Between two calls, at most options_.max_bytes and `taken_`.
   size_t taken_ = 0;
@@ -217,7 +248,7 @@ absl::Status ReadSpan(const RecordReader& reader, const RangeOptions& options, i
   }
   if (next_key.has_value()) {
     pages->Add({.revision = revision,
-                .last_key = result->kvs.back().key,
+                .last_key = answer->last_key(),
                 .next_key = *std::move(next_key),
                 .range_end = options.range_end,
                 .count = result->count - before_next});

@@ -140,6 +140,9 @@ struct RangeOptions {
   // If an answer with a `limit` exceeds `max_bytes` or `take`, it is that of a lower limit, with
   // `more` set. The read then fails only if not even one record fits.
   bool may_shorten = false;
+  // If set, it gets the records of the answer in their order, and RangeResult::kvs stays empty. An
+  // answer in key order is then never copied. After an error, discard what it has got.
+  std::function<void(const KeyValueView&)> emit = nullptr;
 };
 
 struct RangeResult {

@@ -9,6 +9,7 @@
 #include <grpcpp/support/byte_buffer.h>
 
 #include <functional>
+#include <optional>
 #include <string_view>
 #include <utility>
 
@@ -33,6 +34,7 @@ class BoundCall : public CallContext {
   // returns.
   virtual void Stage(const google::protobuf::MessageLite& message) = 0;
   virtual void Stage(const grpc::ByteBuffer& message) = 0;
+  virtual void Stage(absl::Cord message) = 0;
   // Sends the staged message. The transport calls Binding::OnWritten when the next may be staged.
   virtual void Write() = 0;
   // Ends the call with `status`. If `with_message` is set, the staged message is sent first.
@@ -144,7 +146,8 @@ class UnaryBinding final
  private:
   void Finish(const void* /*last_response*/, grpc::Status status) override {
     const bool ok = status.ok();
-    if (ok) this->call_->Stage(response_);
+    if (std::optional<absl::Cord> encoded = this->call_->TakeEncodedResponse(); ok)
+      encoded.has_value() ? this->call_->Stage(*std::move(encoded)) : this->call_->Stage(response_);
     // Free the response, so that it is not held twice while a slow client reads it.
     Response().Swap(&response_);
     this->call_->Finish(std::move(status), ok);

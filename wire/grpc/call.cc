@@ -88,6 +88,9 @@ class GrpcCall final : public Http2Stream,
   void Read() override { PostStep<&GrpcCall::OnReadWanted>(); }
   void Stage(const google::protobuf::MessageLite& message) override;
   void Stage(const grpc::ByteBuffer& message) override { staged_ = OutgoingMessages(message); }
+  void Stage(absl::Cord message) override {
+    if (ChargeForStaging(message.size())) staged_.emplace(std::move(message));
+  }
   void Write() override { PostStep<&GrpcCall::OnWriteWanted>(); }
   void Finish(grpc::Status status, bool with_message) override;
 
@@ -119,6 +122,7 @@ class GrpcCall final : public Http2Stream,
   void StartService();
   void Deliver();
   void DeliverMessage();
+  bool ChargeForStaging(size_t length);
   void QueueStaged();
   void SendWhatIsQueued();
   void End(grpc::Status status);
@@ -382,14 +386,17 @@ void GrpcCall::PostReset(uint32_t error) {
 }
 
 // The memory is charged here instead of on the loop, because thousands of responses may be created
-// before the loop runs.
+// before the loop runs. Returns false if the message must not be sent.
+bool GrpcCall::ChargeForStaging(size_t length) {
+  if (length <= kSmallResponseBytes) return true;
+  if (cancelled_ || account_->Full() || length > INT_MAX) return false;
+  staged_charge_.Set(length);
+  return true;
+}
+
 void GrpcCall::Stage(const google::protobuf::MessageLite& message) {
   const size_t length = message.ByteSizeLong();
-  if (length > kSmallResponseBytes) {
-    if (cancelled_ || account_->Full() || length > INT_MAX) return;
-    staged_charge_.Set(length);
-  }
-  staged_.emplace(message, length);
+  if (ChargeForStaging(length)) staged_.emplace(message, length);
 }
 
 void GrpcCall::Finish(grpc::Status status, bool with_message) {

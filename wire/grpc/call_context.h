@@ -17,6 +17,7 @@
 
 #include "absl/functional/any_invocable.h"
 #include "absl/functional/function_ref.h"
+#include "absl/strings/cord.h"
 #include "absl/time/time.h"
 #include "wire/caller.h"
 #include "wire/grpc/audit_hook.h"
@@ -70,6 +71,10 @@ class CallContext {
 
   // Must be called before Finish.
   virtual void AddTrailingMetadata(std::string_view key, std::string_view value) = 0;
+  // For a unary call, before Finish. If the call succeeds, these bytes are sent in place of the
+  // method's response, without being copied first.
+  void SetEncodedResponse(absl::Cord bytes) { encoded_response_ = std::move(bytes); }
+  std::optional<absl::Cord> TakeEncodedResponse() { return std::exchange(encoded_response_, {}); }
   // Cancels the call. Its reactor must still call Finish.
   virtual void TryCancel() = 0;
   // The same, but with an error after which clients try again. `why` may not reach the caller.
@@ -91,6 +96,7 @@ class CallContext {
  private:
   Caller caller_;
   std::shared_ptr<AuditHook> audit_hook_;
+  std::optional<absl::Cord> encoded_response_;
   PlainReactor plain_reactor_;
 };
 

@@ -112,6 +112,14 @@ class LocalChannel::ActiveCall final : public LocalCall,
     staged_ = base::SerializeToBuffer(message);
   }
   void Stage(const grpc::ByteBuffer& message) override { staged_ = message; }
+  void Stage(absl::Cord message) override {
+    auto* const owner = new absl::Cord(std::move(message));
+    const absl::string_view bytes = owner->Flatten();
+    const grpc::Slice slice(
+        const_cast<char*>(bytes.data()), bytes.size(),
+        [](void* cord) { delete static_cast<absl::Cord*>(cord); }, owner);
+    staged_ = grpc::ByteBuffer(&slice, 1);
+  }
   void Write() override {
     Post([this] {
       writing_ = true;

@@ -37,6 +37,9 @@ OutgoingMessages::OutgoingMessages(const grpc::ByteBuffer& message)
   shared_bytes_ = message.Length();
 }
 
+OutgoingMessages::OutgoingMessages(absl::Cord message)
+    : own_(MessagePrefix(message.size())), chunks_(std::move(message)) {}
+
 void OutgoingMessages::Append(OutgoingMessages next) {
   CHECK(CanAppend());
   if (own_.empty()) {
@@ -44,6 +47,7 @@ void OutgoingMessages::Append(OutgoingMessages next) {
   } else {
     own_ += next.own_;
   }
+  chunks_ = std::move(next.chunks_);
   shared_ = std::move(next.shared_);
   shared_bytes_ = next.shared_bytes_;
 }
@@ -51,6 +55,14 @@ void OutgoingMessages::Append(OutgoingMessages next) {
 size_t OutgoingMessages::Take(std::span<char> into) {
   size_t moved = own_.copy(into.data(), into.size(), own_taken_);
   own_taken_ += moved;
+  if (!chunks_.empty()) {
+    const size_t before = moved;
+    for (const absl::string_view chunk : chunks_.Chunks()) {
+      if (moved == into.size()) break;
+      moved += chunk.copy(into.data() + moved, into.size() - moved);
+    }
+    chunks_.RemovePrefix(moved - before);
+  }
   while (moved < into.size() && !shared_.empty()) {
     const std::string_view slice = ViewOf(shared_.back());
     const size_t bytes = slice.copy(into.data() + moved, into.size() - moved, slice_taken_);

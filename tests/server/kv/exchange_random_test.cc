@@ -272,6 +272,35 @@ TEST_F(ExchangeRandomTest, BytesThatAreNoMessageEndTheirStreamAlone) {
 
 // ---------------------------------------------------------------- encoded by hand
 
+TEST(ExchangeCodec, ARangeOfAnySizeHasTheBytesThatGeneratedCodeWrites) {
+  base::Rng rng(TestSeed());
+  for (int i = 0; i < 60; ++i) {
+    etcdserverpb::RangeResponse expected;
+    expected.mutable_header()->set_revision(i);
+    expected.set_more(rng.OneIn(2));
+    expected.set_count(static_cast<int64_t>(rng.Below(1000)));
+    const etcdserverpb::RangeResponse without_records = expected;
+    EncodedRecords records;
+    for (uint64_t left = rng.Below(i % 2 == 0 ? 3 : 1500); left > 0; --left) {
+      mvccpb::KeyValue* const kv = expected.add_kvs();
+      kv->set_key(fmt::format("key{}", left));
+      kv->set_value(std::string(rng.Below(rng.OneIn(100) ? 300'000 : 600), 'v'));
+      kv->set_mod_revision(static_cast<int64_t>(left));
+      records.Add({.key = kv->key(), .value = kv->value(), .mod_revision = kv->mod_revision()});
+    }
+    const absl::Cord encoded = std::move(records).Finish(without_records);
+    ASSERT_TRUE(encoded == expected.SerializeAsString()) << i;
+    EXPECT_LE(encoded.EstimatedMemoryUsage(), 2 * encoded.size() + 4096);
+
+    ExchangeReply reply;
+    reply.set_id(7);
+    ExchangeReply parsed;
+    ASSERT_TRUE(parsed.ParseFromString(std::string(EncodeWithRange(reply, encoded))));
+    *reply.mutable_range() = expected;
+    ASSERT_TRUE(parsed.SerializeAsString() == reply.SerializeAsString()) << i;
+  }
+}
+
 // What the codec writes without protobuf is, byte for byte, what protobuf would have written.
 TEST(ExchangeCodec, WritesWhatGeneratedCodeWrites) {
   const uint64_t seed = TestSeed();
@@ -333,7 +362,7 @@ TEST(ExchangeCodec, WritesWhatGeneratedCodeWrites) {
       default: {
         const std::string bytes(rng.Below(1000), 'b');
         const bool last = rng.OneIn(2);
-        AppendPart(id, bytes, last, &out);
+        AppendPart(id, absl::Cord(bytes), last, &out);
         v1::ExchangePart* const part = expected.add_parts();
         part->set_id(id);
         part->set_bytes(bytes);

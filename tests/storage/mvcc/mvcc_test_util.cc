@@ -106,6 +106,19 @@ std::vector<std::string> Brief(const RangeResult& result) {
 RangeResult MustRange(const MvccStore::View& view, const RangeOptions& options) {
   RangeResult result;
   CHECK_OK(view.Range(options, &result));
+  if (options.take != nullptr) return result;
+  // The same read through `emit` must give the same answer.
+  std::vector<KeyValue> emitted;
+  RangeOptions emitting = options;
+  emitting.emit = [&emitted](const KeyValueView& kv) {
+    emitted.push_back({std::string(kv.key), std::string(kv.value), kv.create_revision,
+                       kv.mod_revision, kv.version, kv.lease, kv.expires,
+                       std::string(kv.metadata)});
+  };
+  RangeResult rest;
+  CHECK_OK(view.Range(emitting, &rest));
+  CHECK(emitted == result.kvs && rest.kvs.empty());
+  CHECK(rest.more == result.more && rest.count == result.count && rest.bytes == result.bytes);
   return result;
 }
 
