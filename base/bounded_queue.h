@@ -4,11 +4,10 @@
 // No queue of this kind can grow past `max_bytes` plus one item: a producer that is refused must
 // answer its caller RESOURCE_EXHAUSTED.
 //
-// The consumer's place can be lent: a producer that finds the consumer asleep in DrainFor and the
-// queue empty may do the work itself (TryBorrow), and saves the wake of a thread, which is
-// the dearest part of a lone item. While the place is lent the consumer does not return from
-// DrainFor, so consumer and borrower are never at work together, and what either wrote the next
-// one sees.
+// The consumer's place can be lent: a producer that finds the consumer asleep and the queue empty
+// may do the work itself (TryBorrow), and saves the wake of a thread, which is the dearest part of
+// a lone item. While the place is lent the consumer does not return from its wait, so consumer and
+// borrower are never at work together, and what either wrote the next one sees.
 #pragma once
 
 #include <atomic>
@@ -44,7 +43,7 @@ class BoundedQueue {
     Add(std::move(item), bytes, &lock);
   }
 
-  // True if the consumer sleeps in DrainFor and nothing is queued: its place is the caller's, who
+  // True if the consumer sleeps and nothing is queued: its place is the caller's, who
   // does one piece of the consumer's work and calls GiveBack(). Without a lock while it is awake.
   [[nodiscard]] bool TryBorrow() {
     if (!lendable_.load(std::memory_order_relaxed)) return false;
@@ -69,13 +68,15 @@ class BoundedQueue {
   std::vector<T> DrainAll() {
     absl::MutexLock lock(&mutex_);
     waiting_ = true;
-    while (items_.empty() && !closed_) ready_.Wait(&mutex_);
+    lendable_.store(true, std::memory_order_relaxed);
+    while (lent_ || (items_.empty() && !closed_)) ready_.Wait(&mutex_);
+    lendable_.store(false, std::memory_order_relaxed);
     waiting_ = false;
     return TakeLocked();
   }
 
-  // As DrainAll, but gives up after `timeout` and returns empty. May wake early. Lends the
-  // consumer's place meanwhile; later than `timeout` only while it is lent.
+  // As DrainAll, but gives up after `timeout` and returns empty. May wake early, and is later
+  // than `timeout` only while the consumer's place is lent.
   std::vector<T> DrainFor(absl::Duration timeout) {
     absl::MutexLock lock(&mutex_);
     waiting_ = true;

@@ -5,14 +5,6 @@
 
 namespace holdfast::raft {
 
-void LogTail::Add(Index last, uint64_t bytes) {
-  total_ += bytes;
-  if (totals_.empty() || total_ - totals_.back().second >= kStepBytes)
-    totals_.emplace_back(last, total_);
-  for (; !totals_.empty() && total_ - totals_.front().second >= bytes_max_; totals_.pop_front())
-    begins_after_ = totals_.front().first;
-}
-
 Index LogRetention::TruncationLimit(Index wanted, Index truncated_index, uint64_t log_bytes,
                                     const std::map<NodeId, Progress>& members) {
   const std::map<NodeId, uint64_t> before = std::exchange(log_bytes_max_, {});

@@ -14,33 +14,12 @@
 #pragma once
 
 #include <cstdint>
-#include <deque>
 #include <map>
-#include <utility>
 
 #include "base/ids.h"
 #include "replication/progress.h"
 
 namespace holdfast::raft {
-
-// Finds where the newest `bytes_max` bytes of the applied entries begin, to about a mebibyte.
-class LogTail {
- public:
-  explicit LogTail(uint64_t bytes_max) : bytes_max_(bytes_max) {}
-
-  // Call this for each batch of entries that is applied. `last` is the index of its last entry.
-  void Add(Index last, uint64_t bytes);
-  // Returns the index after which the tail begins, or 0 while fewer bytes have been applied.
-  Index begins_after() const { return begins_after_; }
-
- private:
-  static constexpr uint64_t kStepBytes = uint64_t{1} << 20;
-
-  const uint64_t bytes_max_;
-  uint64_t total_ = 0;
-  std::deque<std::pair<Index, uint64_t>> totals_;  // The value of `total_` at some indexes.
-  Index begins_after_;
-};
 
 class LogRetention {
  public:

@@ -17,7 +17,7 @@ using storage::EntryType;
 
 enum class MessageType : uint8_t {
   kAppend = 1,          // AppendEntries: prev_index, prev_term, entries, commit
-  kAppendReply = 2,     // match_index; or reject with hint_index, hint_term
+  kAppendReply = 2,     // match_index, can_wait (C12); or reject with hint_index, hint_term
   kHeartbeat = 3,       // round, commit (already capped to what the receiver has). round 0: only
                         // spreads the commit index, wants no reply. match_index: announces how
                         // far the leader's log is durable (Freshness T1).
@@ -60,6 +60,7 @@ struct Message {
   bool urgent = false;
   bool pre_vote = false;
   bool forced = false;
+  bool can_wait = false;
   uint64_t propose_id = 0;
   std::vector<std::string> payloads;
 };

@@ -20,7 +20,12 @@ struct Progress {
   Index match_index;  // known durable there and equal to our log
   Index next_index{1};
   Index commit_sent;  // the commit index this peer was last told
-  Index announced;    // Freshness T1: the durable index this peer was last told
+  // C12: what its last reply has said, whether it was sent a commit index alone in this tick, and
+  // the highest index that one of its reads waits for.
+  bool can_wait = false;
+  bool told_in_tick = false;
+  Index awaited;
+  Index announced;  // Freshness T1: the durable index this peer was last told
   // Append messages in flight. Bounded by CoreOptions::max_inflight_*.
   struct Append {
     Index last;

@@ -212,6 +212,7 @@ void RaftCore::Campaign() {
 
 void RaftCore::Tick() {
   released_ = Index();
+  applied_in_tick_ = false;
   if (++heartbeat_elapsed_ >= options_.heartbeat_ticks) {
     heartbeat_elapsed_ = 0;
     if (hard_state_given_.commit < commit_) commit_hint_due_ = true;
@@ -430,6 +431,7 @@ void RaftCore::StepAppend(Message m) {
   AppendToLog(std::move(m.entries));
   AdvanceCommit(std::min(m.commit, last_new));
   reply.match_index = last_new;
+  reply.can_wait = can_wait_;
   // Even when nothing is new: the same entries may still be on their way to the disk (C1).
   SendAfterDurable(std::move(reply));
 }
@@ -705,7 +707,15 @@ std::vector<EntryRef> RaftCore::NextToApply(Index limit, size_t max_bytes) {
   return {};
 }
 
+// C12. A follower that has much to apply gains nothing by waiting.
+bool RaftCore::ApplyCanWait() const {
+  constexpr uint64_t kWaitingEntriesMax = 256;
+  return can_wait_ && applied_in_tick_ && role_ == Role::kFollower &&
+         commit_.value - applying_.value < kWaitingEntriesMax;
+}
+
 void RaftCore::BuildApply() {
+  if (ApplyCanWait()) return;
   // C4: committed and locally durable.
   const Index limit = std::min(commit_, log_.durable());
   while (applying_ < limit && applying_bytes_ < options_.max_apply_bytes) {
@@ -714,6 +724,7 @@ void RaftCore::BuildApply() {
     size_t bytes = 0;
     for (const EntryRef& entry : entries) bytes += entry->bytes();
     applying_ = entries.back()->index;
+    applied_in_tick_ = true;
     applying_bytes_ += bytes;
     apply_sizes_.emplace_back(applying_, bytes);
     ready_.apply.insert(ready_.apply.end(), entries.begin(), entries.end());
@@ -730,7 +741,8 @@ bool RaftCore::HasReady() const {
                     hard_state_.term != hard_state_given_.term ||
                     hard_state_.vote != hard_state_given_.vote;
   const bool apply = applying_ < std::min(commit_, log_.durable()) &&
-                     applying_bytes_ < options_.max_apply_bytes && !apply_fetch_pending_;
+                     applying_bytes_ < options_.max_apply_bytes && !apply_fetch_pending_ &&
+                     !ApplyCanWait();
   return output || (disk && !HoldsEntriesBack()) || apply || sends_due_ || commit_to_spread_ ||
          RoundDue();
 }

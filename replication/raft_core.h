@@ -35,10 +35,13 @@
 //      until the next tick, or max_gathered_bytes.
 //   C11 A distant voter that forms a majority with the leader commits and reads in one round trip,
 //      so it may know of a commit before the leader does (Freshness T1 to T5).
+//   C12 A follower at which nobody waits for commits is sent a message for their sake at most
+//      once a tick, and applies at most once a tick. The first commit of a tick is never delayed.
 //
 // Threads: one. Ownership: entries are shared and immutable.
 #pragma once
 
+#include <algorithm>
 #include <cstdint>
 #include <deque>
 #include <map>
@@ -174,6 +177,8 @@ class RaftCore {
   // C10: fewer and larger writes and messages, at the price of their overlap.
   void SetGathering(bool on) { gathering_ = on; }
   bool gathering() const { return gathering_; }
+  // C12: whether nobody at this member waits for commits.
+  void SetCanWait(bool can_wait) { can_wait_ = can_wait; }
   // C11: the peers that are worth its extra messages. Any set is safe.
   void SetDistant(std::set<NodeId> peers);
   void Step(Message message);
@@ -221,6 +226,8 @@ class RaftCore {
   void Campaign();
   // Log truncation behind a mark. REQUIRES: index <= applied(). Returns the mark to write.
   storage::LogMark CompactTo(Index index);
+  // Drops the applied entries that are cached for slow peers.
+  void DropCachedEntries() { log_.EvictTo(std::min(applied_, log_.durable()), 0); }
   // The membership in force at `index`. REQUIRES: index >= the mark.
   const Membership& MembershipAt(Index index) const;
 
@@ -315,6 +322,8 @@ class RaftCore {
   void EmitAppend(NodeId peer, Progress& progress, std::vector<EntryRef> entries);
   void WantSnapshot(NodeId peer, Progress& progress);
   void SpreadCommit();
+  void NoteAwaited(NodeId peer, Index index);
+  bool CommitCanWait(const Progress& progress) const;
   void CheckForLostAppends();
   void GrantRead(const PendingRead& read, Index index);
 
@@ -338,6 +347,7 @@ class RaftCore {
   void Send(Message m) { ready_.messages.push_back(std::move(m)); }
   void SendAfterDurable(Message m) { after_durable_.push_back(std::move(m)); }
   void BuildAppendBatch();
+  bool ApplyCanWait() const;
   void BuildApply();
   void AdvanceCommit(Index index);
   void AppendToLog(std::vector<EntryRef> entries);
@@ -369,6 +379,8 @@ class RaftCore {
   std::deque<std::pair<Index, size_t>> apply_sizes_;  // of batches handed out
   bool apply_fetch_pending_ = false;
   std::vector<EntryRef> fetched_apply_;
+  bool can_wait_ = false;
+  bool applied_in_tick_ = false;
 
   uint32_t election_elapsed_ = 0;  // ticks since we heard a leader, or granted a vote
   uint32_t randomized_timeout_ = 0;

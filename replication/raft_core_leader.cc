@@ -25,6 +25,7 @@ void RaftCore::TickLeader() {
     if (progress.snapshot_pause_ticks > 0) --progress.snapshot_pause_ticks;
     ++progress.silent_ticks;
     ++progress.ticks;
+    if (std::exchange(progress.told_in_tick, false) && progress.can_wait) commit_to_spread_ = true;
   }
   TickTransfer();
   // Thesis 6.2: without a quorum for an election timeout, we must not go on as if we led.
@@ -100,6 +101,7 @@ void RaftCore::StepAppendReply(const Message& m) {
     return;
   }
   p.heard_ack = true;
+  p.can_wait = m.can_wait;
   p.match_index = std::max(p.match_index, m.match_index);
   p.next_index = std::max(p.next_index, p.match_index + 1);
   p.FreeInflight(m.match_index);
@@ -240,8 +242,18 @@ void RaftCore::OnSnapshotSent(NodeId peer, Index index, bool ok) {
   p.snapshot_pause_ticks = ok ? 0 : options_.election_ticks;
 }
 
+void RaftCore::NoteAwaited(NodeId peer, Index index) {
+  const auto it = progress_.find(peer);
+  if (it != progress_.end()) it->second.awaited = std::max(it->second.awaited, index);
+}
+
+// C12. The peer learns of the commit with the next append, or at the next tick.
+bool RaftCore::CommitCanWait(const Progress& p) const {
+  return p.can_wait && p.told_in_tick && p.commit_sent >= std::max(p.awaited, newest_config());
+}
+
 // Followers apply, and forwarded callers are answered, as soon as they know: the commit index does
-// not wait for the next append or tick.
+// not wait for the next append or tick, unless nobody there waits for it.
 void RaftCore::SpreadCommit() {
   commit_to_spread_ = false;
   for (auto& [peer, p] : progress_) {
@@ -255,7 +267,8 @@ void RaftCore::SpreadCommit() {
       EmitAppend(peer, p, {});
     }
     const Index known = std::min(commit_, p.match_index);
-    if (p.commit_sent >= known) continue;
+    if (p.commit_sent >= known || CommitCanWait(p)) continue;
+    p.told_in_tick = true;
     Message m = Make(MessageType::kHeartbeat, peer);
     m.commit = p.commit_sent = known;
     Send(std::move(m));
@@ -328,6 +341,7 @@ void RaftCore::GrantRead(const PendingRead& read, Index index) {
     ready_.reads.push_back({read.id, index});
     return;
   }
+  NoteAwaited(read.from, index);
   Message m = Make(MessageType::kReadIndexReply, read.from);
   m.read_id = read.id;
   m.read_index = index;
@@ -348,6 +362,7 @@ void RaftCore::ConfirmRounds() {
       m.nonce = probe.nonce;
       m.boot = probe.boot;
       m.read_index = read_index();
+      if (probe.urgent) NoteAwaited(probe.from, m.read_index);
       Send(std::move(m));
     }
     if (round.gate_held) ready_.round_confirmed = {round.n, round.index_at_send};  // L4

@@ -23,7 +23,7 @@
 #include "base/timer.h"
 #include "replication/disk_pressure.h"
 #include "replication/freshness_record.h"
-#include "replication/log_retention.h"
+#include "replication/log_truncation.h"
 #include "replication/member_queue.h"
 #include "replication/placement_driver.h"
 #include "replication/proposal_queue.h"
@@ -48,8 +48,8 @@ constexpr size_t kMaxInlineBytes = size_t{16} << 10;
 // writers are at work, and inputs that wait for the raft thread's turn together share its work:
 // taken one by one they make rounds smaller, unless the core gathers them itself.
 constexpr uint64_t kMaxLoneEntries = 4;
-// The `catch_up_entries` may take a quarter of `snapshot_log_bytes`, or this if it is more.
-constexpr uint64_t kLogTailBytesMin = uint64_t{4} << 20;
+// After a client's request, a follower wants to hear of commits at once for this long (C12).
+constexpr absl::Duration kClientsExpectedFor = absl::Seconds(1);
 constexpr absl::Duration kUrgentProbeEvery = absl::Milliseconds(20);
 constexpr absl::Duration kRecordEvery = absl::Seconds(1);
 
@@ -88,8 +88,9 @@ class RaftNodeImpl final : public SteppedNode {
     return std::exchange(abandoned_alarms_, {});
   }
   void TrimLog() override {
-    Post([this] { trim_wanted_ = true; });
+    Post([this] { truncation_.Trim(); });
   }
+  void Rest() override;
 
   void Propose(std::string payload, absl::AnyInvocable<void(absl::Status) &&> refused) override;
   void ProposeMany(std::vector<std::string> payloads, RefusedMany refused) override;
@@ -154,6 +155,10 @@ class RaftNodeImpl final : public SteppedNode {
   void MaybeFlush();
   void CompactLog(Index flushed);
   void FreeLogSpace();
+  void ExpectClients() {
+    clients_expected_until_ns_ = now_.boot_ns + absl::ToInt64Nanoseconds(kClientsExpectedFor);
+    core_.SetCanWait(false);
+  }
   void MaybeWriteRecord();
   void TellTransport();
   void Publish();
@@ -208,6 +213,7 @@ class RaftNodeImpl final : public SteppedNode {
   NodeId seen_leader_;
   Role seen_role_ = Role::kFollower;
   Role published_role_ = Role::kFollower;
+  int64_t clients_expected_until_ns_ = 0;
   int64_t last_probe_ns_ = 0;
   int64_t last_urgent_ns_ = 0;
   int64_t last_record_ns_ = 0;
@@ -224,14 +230,7 @@ class RaftNodeImpl final : public SteppedNode {
     absl::AnyInvocable<void(absl::Status) &&> done;
   };
   std::map<std::string, SnapshotIn> snapshots_in_;
-  Index flushed_;
-  uint64_t log_bytes_at_flush_ = 0;
-  bool flushing_ = false;
-  bool trim_wanted_ = false;
-  LogRetention log_hold_;
-  LogTail log_tail_{std::max(options_.snapshot_log_bytes / 4, kLogTailBytesMin)};
-  // Being made or sent: the log keeps what follows them. At most one a peer and term.
-  std::map<std::pair<NodeId, Term>, Index> snapshots_out_;
+  LogTruncation truncation_;
   const Membership bootstrap_;
   std::shared_ptr<const Membership> membership_;
   bool settled_ = false;  // membership_settled(), as the transport was told
@@ -279,9 +278,7 @@ RaftNodeImpl::RaftNodeImpl(NodeOptions options, Membership bootstrap,
       now_(options_.clock->Sample()),
       next_tick_ns_(now_.boot_ns + tick_ns_),
       leaderless_since_ns_(now_.boot_ns),
-      flushed_(recovered.applied),
-      log_bytes_at_flush_(log->disk_bytes()),
-      log_hold_(options_.catch_up_bytes, options_.core.election_ticks),
+      truncation_(options_, *log, core_, disks_, recovered.applied),
       bootstrap_(std::move(bootstrap)),
       inbox_(options_.max_queued_bytes),
       apply_worker_(
@@ -364,16 +361,22 @@ void RaftNodeImpl::ProposeMany(std::vector<std::string> payloads, RefusedMany re
 void RaftNodeImpl::Take(ProposalBatch batch) {
   const size_t bytes = batch.bytes + kInputOverhead;
   const auto shared = std::make_shared<ProposalBatch>(std::move(batch));
-  if (TryHere([this, shared] { proposals_.Add(std::move(*shared), now_.boot_ns); }, bytes)) {
-    return;
-  }
+  const auto add = [this, shared] {
+    ExpectClients();
+    proposals_.Add(std::move(*shared), now_.boot_ns);
+  };
+  if (TryHere(add, bytes)) return;
   shared->RefuseAll(inbox_.closed() ? absl::UnavailableError("the node is stopping")
                                     : absl::ResourceExhaustedError("too many requests are queued"));
 }
 
 void RaftNodeImpl::ReadIndex(absl::Duration timeout, ReadDone done) {
   auto waiter = std::make_shared<ReadWaiter>(ReadWaiter{DeadlineAfter(timeout), std::move(done)});
-  if (TryHere([this, waiter] { reads_.Add(std::move(*waiter)); }, kInputOverhead)) return;
+  const auto add = [this, waiter] {
+    ExpectClients();
+    reads_.Add(std::move(*waiter));
+  };
+  if (TryHere(add, kInputOverhead)) return;
   std::move(waiter->done)(inbox_.closed()
                               ? absl::UnavailableError("the node is stopping")
                               : absl::ResourceExhaustedError("too many requests are queued"));
@@ -394,6 +397,7 @@ void RaftNodeImpl::FreshClaim(absl::Duration max_age, absl::Duration timeout,
   auto waiter =
       std::make_shared<FreshWaiter>(FreshWaiter{max_age, DeadlineAfter(timeout), std::move(done)});
   const auto wait = [this, waiter] {
+    ExpectClients();
     // Beyond the limit the caller gets what there is, as it would after its timeout.
     if (fresh_waiters_.size() >= kMaxFreshWaiters) return std::move(waiter->done)();
     fresh_waiters_.push_back(std::move(*waiter));
@@ -494,6 +498,15 @@ NodeStatus RaftNodeImpl::status() const {
   return status;
 }
 
+void RaftNodeImpl::Rest() {
+  Post([this] {
+    core_.DropCachedEntries();
+    log_->StopKeepingSpares();
+    FreeLogSpace();
+    truncation_.Rest();
+  });
+}
+
 void RaftNodeImpl::Stop() {
   absl::MutexLock lock(&stop_mutex_);
   if (std::exchange(stopped_, true)) return;
@@ -540,6 +553,8 @@ void RaftNodeImpl::Turn(absl::Span<Input> inputs, Ticks ticks) {
   if (!borrowed_) ++own_turns_;
   // Taken before anything of this turn is sent: the sample of its probes and rounds.
   now_ = options_.clock->Sample();
+  core_.SetCanWait(now_.boot_ns >= clients_expected_until_ns_);
+  if (machine_->TakeClientActivity()) ExpectClients();
   for (Input& input : inputs) input();
   ticked_ = false;
   if (ticks == Ticks::kRun) RunTicks();
@@ -654,9 +669,6 @@ void RaftNodeImpl::Carry(Ready ready) {
   }
   if (!ready.append.empty()) log_worker_.Append(std::move(ready.append));
   if (!ready.apply.empty()) {
-    uint64_t bytes = 0;
-    for (const EntryRef& entry : ready.apply) bytes += entry->payload.size();
-    log_tail_.Add(ready.apply.back()->index, bytes);
     apply_worker_.Apply(std::move(ready.apply));
   }
   if (ready.round_confirmed) {
@@ -695,7 +707,7 @@ void RaftNodeImpl::InstallSnapshot(AppendBatch& append) {
     Fatal(installed);
     return std::move(in.mapped().done)(installed);
   }
-  flushed_ = append.log.reset->index;
+  truncation_.OnSnapshotInstalled(append.log.reset->index);
   std::move(in.mapped().done)(absl::OkStatus());
 }
 
@@ -746,7 +758,7 @@ void RaftNodeImpl::Fetch(const FetchRequest& request) {
 
 void RaftNodeImpl::SendSnapshotTo(NodeId peer) {
   if (!disks_.TakeSnapshotOffer(peer)) return core_.OnSnapshotSent(peer, Index(0), false);
-  snapshots_out_[{peer, core_.term()}] = core_.applied();
+  truncation_.BeginSnapshot(peer, core_.term(), core_.applied());
   // The term that asks: a snapshot sent under a later one would speak for another leader.
   const bool queued = maintenance_.Run([this, peer, term = core_.term()] {
     auto taken = machine_->TakeCheckpoint();
@@ -759,7 +771,7 @@ void RaftNodeImpl::SendSnapshotTo(NodeId peer) {
         if (taken.ok()) std::filesystem::remove_all(taken->dir);
         LOG_WARN("cannot prepare a snapshot for member {:x}: {}", peer.value,
                  taken.ok() ? "leadership was lost" : taken.status().ToString());
-        snapshots_out_.erase({peer, term});
+        truncation_.EndSnapshot(peer, term);
         if (still_leading) core_.OnSnapshotSent(peer, Index(0), false);
         return;
       }
@@ -775,7 +787,7 @@ void RaftNodeImpl::SendSnapshotTo(NodeId peer) {
             if (!sent.ok())
               LOG_WARN("cannot send a snapshot to member {:x}: {}", peer.value, sent.ToString());
             Post([this, peer, term, index = ckpt.index, ok = sent.ok()] {
-              snapshots_out_.erase({peer, term});
+              truncation_.EndSnapshot(peer, term);
               // One of an earlier term says nothing about what this term sent.
               if (core_.term() == term) core_.OnSnapshotSent(peer, index, ok);
             });
@@ -786,16 +798,9 @@ void RaftNodeImpl::SendSnapshotTo(NodeId peer) {
 }
 
 void RaftNodeImpl::MaybeFlush() {
-  if (trim_wanted_ && !flushing_ && core_.applied() <= flushed_) return CompactLog(flushed_);
-  // A flush may have covered more than we have heard of being applied.
-  if (flushing_ || core_.applied() <= flushed_) return;
-  const uint64_t behind = core_.applied().value - flushed_.value;
-  const uint64_t log_bytes = log_->disk_bytes();
-  log_bytes_at_flush_ = std::min(log_bytes_at_flush_, log_bytes);  // the log was cut since
-  const bool by_count = behind >= options_.snapshot_count;
-  const bool by_bytes = log_bytes >= log_bytes_at_flush_ + options_.snapshot_log_bytes;
-  if (!by_count && !by_bytes && !trim_wanted_) return;
-  flushing_ = true;
+  const LogTruncation::Step step = truncation_.NextStep();
+  if (step == LogTruncation::Step::kTruncate) CompactLog(Index());
+  if (step != LogTruncation::Step::kFlush) return;
   const bool queued = maintenance_.Run([this] {
     auto flushed = machine_->Flush();
     if (!flushed.ok()) return Fatal(flushed.status());
@@ -805,20 +810,9 @@ void RaftNodeImpl::MaybeFlush() {
 }
 
 void RaftNodeImpl::CompactLog(Index flushed) {
-  flushing_ = false;
-  log_bytes_at_flush_ = log_->disk_bytes();
-  flushed_ = std::max(flushed_, flushed);
-  const Index unneeded = std::min(flushed_, core_.applied());
-  Index to = unneeded - std::min(unneeded.value, options_.catch_up_entries);
-  to = std::clamp(log_tail_.begins_after(), to, unneeded);
-  std::map<NodeId, Progress> members = core_.progress();
-  if (std::exchange(trim_wanted_, false)) {
-    std::erase_if(members, [this](const auto& member) { return disks_.IsPaused(member.first); });
-    // The sizes of the entries from before a restart are not known.
-    if (log_tail_.begins_after() == Index()) to = unneeded;
-  }
-  for (const auto& [sending, index] : snapshots_out_) to = std::min(to, index);
-  to = log_hold_.TruncationLimit(to, core_.log().mark_index(), log_bytes_at_flush_, members);
+  // After the flush, this leaves the apply thread next to nothing to write.
+  if (truncation_.rests()) apply_worker_.ReleaseMemory();
+  const Index to = truncation_.TruncationPoint(flushed);
   if (to > core_.log().mark_index()) log_worker_.Compact(core_.CompactTo(to));
 }
 

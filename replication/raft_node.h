@@ -11,7 +11,7 @@
 // takes the turn itself on the raft thread's place, and so saves the wake of a thread. One turn at
 // a time, whoever has it; "raft thread" below means that place, except for ticks and snapshots,
 // which stay with the thread itself. So callbacks may run within the call that brought the input:
-// hold no lock that they take.
+// hold no lock that they take. An event loop may go on to write or apply a lone entry (workers.h).
 // Three owner threads, no lock in the core, natural batching: whoever is free takes everything.
 // Why no queue can grow: proposals are refused at `max_queued_bytes` (inbox) and at the core's
 // max_uncommitted_bytes; the log and apply queues only hold what the core handed out, which its
@@ -75,6 +75,11 @@ class StateMachine {
   virtual absl::Status Apply(absl::Span<const EntryRef> entries) = 0;
   // Any thread: of the last Apply.
   virtual Index applied() const = 0;
+  // Raft thread. Returns whether clients follow this member's data, or have read it since the last
+  // call. A follower without such clients saves wake-ups (raft_core.h, C12).
+  virtual bool TakeClientActivity() { return true; }
+  // Apply thread. Frees the buffers that only further writes would need. An error is final.
+  virtual absl::Status ReleaseMemory() { return absl::OkStatus(); }
   // Background thread, beside Apply. Makes everything applied so far survive a power cut; returns
   // up to where. The driver then compacts the log.
   virtual absl::StatusOr<Index> Flush() = 0;
@@ -177,6 +182,9 @@ class RaftNode {
   virtual void SetDiskState(const DiskState& /*disk*/) {}
   // Any thread. Truncates the log soon, and keeps none of it for paused members.
   virtual void TrimLog() {}
+  // Any thread. For when writes have ended: flushes the state machine, and gives back the memory
+  // and the part of the log that no member needs.
+  virtual void Rest() {}
   // Any thread. Returns each member once that has paused or gone silent with an alarm for its disk.
   virtual std::vector<NodeId> TakeAbandonedAlarms() { return {}; }
 

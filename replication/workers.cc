@@ -8,6 +8,7 @@
 
 #include "absl/synchronization/notification.h"
 #include "base/check.h"
+#include "base/inline_work.h"
 #include "replication/raft_node.h"
 
 namespace holdfast::raft {
@@ -15,14 +16,29 @@ namespace {
 
 void NameThread(const char* name) { prctl(PR_SET_NAME, name); }
 
-// Returns 0 if the thread does not run.
-uint64_t CpuNanosOf(std::thread& thread) {
+// Returns 0 if there is none.
+clockid_t CpuClockOfThisThread() {
   clockid_t clock = 0;
+  return pthread_getcpuclockid(pthread_self(), &clock) == 0 ? clock : 0;
+}
+
+// Returns 0 if the clock is 0, or its thread has ended.
+uint64_t CpuNanosOf(clockid_t clock) {
   timespec used = {};
-  if (thread.joinable() && pthread_getcpuclockid(thread.native_handle(), &clock) == 0) {
-    clock_gettime(clock, &used);
-  }
+  if (clock != 0) clock_gettime(clock, &used);
   return static_cast<uint64_t>(absl::ToInt64Nanoseconds(absl::DurationFromTimespec(used)));
+}
+
+// Call this before a lone item is pushed. If this thread takes inline work and the worker is idle,
+// the push then wakes nobody, and this thread calls `run_once` after its current step.
+template <class Item, class RunOnce>
+void OfferToThisThread(base::BoundedQueue<Item>& queue, RunOnce run_once) {
+  base::InlineWork* const work = base::InlineWork::Vacant();
+  if (work == nullptr || !queue.TryBorrow()) return;
+  work->Put([&queue, run_once](base::InlineWork::Where where) {
+    if (where == base::InlineWork::Where::kHere) run_once();
+    queue.GiveBack();
+  });
 }
 
 }  // namespace
@@ -34,7 +50,11 @@ LogWorker::LogWorker(storage::LogStore* log, Durable durable, Fatal fatal, Cut c
 
 LogWorker::~LogWorker() { Stop(); }
 
-void LogWorker::Append(AppendBatch batch) { queue_.Push(std::move(batch)); }
+void LogWorker::Append(AppendBatch batch) {
+  if (batch.log.entries.size() == 1) OfferToThisThread(queue_, [this] { RunOnce(); });
+  queue_.Push(std::move(batch));
+}
+
 void LogWorker::Compact(storage::LogMark mark) { queue_.Push(std::move(mark)); }
 
 void LogWorker::Stop() {
@@ -114,14 +134,30 @@ ApplyWorker::~ApplyWorker() { Stop(); }
 
 void ApplyWorker::Apply(std::vector<EntryRef> entries) {
   ++items_queued_;
+  if (entries.size() == 1) {
+    OfferToThisThread(queue_, [this] {
+      cpu_clock_ = CpuClockOfThisThread();
+      RunOnce();
+    });
+  }
   queue_.Push(std::move(entries));
+}
+
+void ApplyWorker::ReleaseMemory() {
+  ++items_queued_;
+  queue_.Push(Task([this] {
+    if (failed_) return;
+    const absl::Status released = machine_->ReleaseMemory();
+    failed_ = !released.ok();
+    if (failed_) fatal_(released);
+  }));
 }
 
 // CPU time counts as progress. One entry can take minutes, for example to delete a huge range, and
 // a member that was restarted for it would only begin the same entry again.
 void ApplyWorker::CheckProgress() {
   const uint64_t done = items_done_;
-  stall_watch_.Check(/*has_work=*/items_queued_ > done, done + CpuNanosOf(thread_));
+  stall_watch_.Check(/*has_work=*/items_queued_ > done, done + CpuNanosOf(cpu_clock_));
 }
 
 absl::Status ApplyWorker::InstallAndWait(const std::string& dir, const storage::LogMark& mark) {
@@ -150,6 +186,7 @@ void ApplyWorker::Start() {
 void ApplyWorker::Run() {
   NameThread("hf-apply");
   for (auto items = queue_.DrainAll(); !items.empty(); items = queue_.DrainAll()) {
+    cpu_clock_ = CpuClockOfThisThread();
     CarryOut(std::move(items));
   }
 }

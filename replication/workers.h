@@ -3,11 +3,16 @@
 // Without Start() there is no thread, and whoever holds the worker calls RunOnce()
 // (stepped_node.h).
 //
+// A lone entry wakes neither the log thread nor the apply thread if the thread that brings it takes
+// inline work (base/inline_work.h). That thread then borrows the worker's place, so "log thread"
+// and "apply thread" mean those places.
+//
 // Why their queues cannot grow: the core hands out appends only for what it holds (bounded by
 // max_uncommitted_bytes and the peers' windows) and applies up to max_apply_bytes.
 #pragma once
 
 #include <atomic>
+#include <ctime>
 #include <functional>
 #include <string>
 #include <thread>
@@ -72,6 +77,8 @@ class ApplyWorker {
   // thread: does it). The raft thread stands still meanwhile, which is the point: nothing may
   // overtake this step (contract C7).
   absl::Status InstallAndWait(const std::string& dir, const storage::LogMark& mark);
+  // Calls StateMachine::ReleaseMemory after everything that is queued.
+  void ReleaseMemory();
   void Start();
   bool RunOnce();
   bool has_work() const { return !queue_.empty(); }
@@ -94,6 +101,8 @@ class ApplyWorker {
   const Fatal fatal_;
   std::atomic<uint64_t> items_queued_{0};
   std::atomic<uint64_t> items_done_{0};
+  // The CPU clock of the thread that has had the worker's place last, or 0.
+  std::atomic<clockid_t> cpu_clock_{0};
   StallWatch stall_watch_;
   base::BoundedQueue<Item> queue_{SIZE_MAX};
   std::thread thread_;

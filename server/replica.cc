@@ -45,11 +45,17 @@ uint64_t LogBytesFor(const Config& config) {
   return std::min(config.log_bytes, DiskBytesOf(config) / kDiskDivisor);
 }
 
-// The log is freed in whole segments.
+// The log is freed in whole segments, and a member at rest keeps one or two.
 uint64_t LogSegmentBytesFor(const Config& config) {
   constexpr uint64_t kBytesMin = uint64_t{4} << 20;
-  return std::clamp(std::bit_floor(LogBytesFor(config) / 4), kBytesMin,
+  return std::clamp(std::bit_floor(LogBytesFor(config) / 16), kBytesMin,
                     storage::SegmentedLog::Options().segment_bytes);
+}
+
+size_t SpareLogSegmentsFor(const Config& config) {
+  constexpr size_t kSparesMax = 8;
+  return std::clamp(LogBytesFor(config) / 2 / LogSegmentBytesFor(config), storage::kSpareSegments,
+                    kSparesMax);
 }
 
 storage::MvccStore::Options StoreOptionsFor(const Config& config) {
@@ -156,8 +162,10 @@ absl::Status Replica::OpenLog() {
   const Config& config = options_.config;
   log_segment_bytes_ = LogSegmentBytesFor(config);
   const auto open = [this] {
-    absl::StatusOr<std::unique_ptr<storage::LogStore>> log = storage::SegmentedLog::Open(
-        {.dir = data_dir_->log_dir(), .segment_bytes = log_segment_bytes_});
+    absl::StatusOr<std::unique_ptr<storage::LogStore>> log =
+        storage::SegmentedLog::Open({.dir = data_dir_->log_dir(),
+                                     .segment_bytes = log_segment_bytes_,
+                                     .spare_segments = SpareLogSegmentsFor(options_.config)});
     if (!log.ok()) return storage::Annotate(log.status(), "cannot open the Raft log");
     log_ = *std::move(log);
     return absl::OkStatus();
@@ -303,10 +311,14 @@ absl::Status Replica::OpenNode() {
 }
 
 uint64_t Replica::OldLogBytes() const {
-  constexpr uint64_t kTailSegments = 3;
+  // The tail takes a quarter of the log's size, and may begin and end within a segment.
+  const uint64_t tail = std::max(LogBytesFor(options_.config) / 4, log_segment_bytes_);
+  const uint64_t kept = tail + (2 + SpareLogSegmentsFor(options_.config)) * log_segment_bytes_;
   const uint64_t bytes = log_->disk_bytes();
-  return bytes - std::min(bytes, (storage::kSpareSegmentsMax + kTailSegments) * log_segment_bytes_);
+  return bytes - std::min(bytes, kept);
 }
+
+bool Replica::HasLongLog() const { return log_->disk_bytes() > 2 * log_segment_bytes_; }
 
 protocol::StoreId Replica::store() const { return own_store_->Get(); }
 

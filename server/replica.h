@@ -110,6 +110,8 @@ class Replica {
 
   // Returns about how much a truncation of the Raft log would free. Thread-safe.
   uint64_t OldLogBytes() const;
+  // Returns whether the Raft log is longer than that of a member at rest. Thread-safe.
+  bool HasLongLog() const;
 
   // If this member is the leader, tries for up to `timeout` to transfer leadership, so that a
   // planned stop does not cause an election. Clients are still served in that time: their requests

@@ -194,7 +194,7 @@ absl::Status ServerImpl::StartAll(const std::optional<RestorePlan>& restore) {
     thread_policy_ = std::make_unique<ThreadPolicy>(
         runtime_,
         [this] {
-          return ApplyCounts{.calls = replica_->metrics()->apply.values().total,
+          return ApplyCounts{.calls = replica_->metrics()->log_append.values().total,
                              .entries = replica_->machine()->applied().value,
                              .reads = replica_->pipeline()->linearizable_reads()};
         },
@@ -397,6 +397,7 @@ void ServerImpl::MakeComponents(const absl::StatusOr<std::string>& root_hash) {
       .history_bytes = config_.history_bytes,
       .needed_from = std::bind_front(&RolloutCache::OldestNeededRevision, board),
       .old_log_bytes = std::bind_front(&Replica::OldLogBytes, replica_.get()),
+      .has_long_log = replica_->HasLongLog(),
       .has_joined = replica_->has_joined()});
   Add<Members>(Members::Options{.election_timeout = config_.election_timeout,
                                 .data_dir = &replica_->data_dir(),

@@ -104,6 +104,15 @@ class LogStore {
   // takes syncs and pauses, so it is called on another thread than Append, one at a time, and no
   // Append waits for it. An error is as final as Append's.
   virtual absl::StatusOr<bool> FreeSpace() { return false; }
+  // Any thread. Until the log grows by another segment, FreeSpace also removes the files that are
+  // kept for reuse.
+  virtual void StopKeepingSpares() {}
+
+  // Any thread. Returns the lowest index, from `lowest` on, such that the entries after it up to
+  // `last` take at most `bytes` of the disk. REQUIRES: lowest <= last.
+  virtual Index TailBeginsAfter(Index lowest, Index /*last*/, uint64_t /*bytes*/) const {
+    return lowest;
+  }
 
   // Entries [first, last], as many as fit into max_bytes but at least one.
   // OutOfRange: `first` is compacted away (or above the last index).

@@ -7,10 +7,12 @@
 
 #include <array>
 #include <cerrno>
+#include <system_error>
 #include <utility>
 
 #include "base/burst.h"
 #include "base/check.h"
+#include "base/log.h"
 
 namespace holdfast::server {
 namespace {
@@ -23,6 +25,11 @@ constexpr int kWorkPerChores = 8;
 constexpr std::chrono::microseconds kPostedSlice{200};
 // The wake-up descriptor's ticket.
 constexpr uint64_t kWakeTicket = 0;
+// A round with more events or posted tasks than this takes no inline work, which would have to wait
+// for them.
+constexpr size_t kLightRoundTasks = 4;
+// If no event arrives, an unattended loop is taken over within this time, so that it sweeps.
+constexpr int kUnattendedMaxMs = 1000;
 
 // A ticket has 32 bits in the event beside the descriptor; it wraps after four billion
 // connections, by when the old use of the number is long forgotten.
@@ -52,14 +59,11 @@ std::shared_ptr<EventLoop> EventLoop::Start(const char* name, std::function<void
   std::shared_ptr<EventLoop> loop = Stepped(std::move(sweep));
   if (loop == nullptr) return nullptr;
   loop->stepped_ = false;
-  {
-    // So that OnLoopThread sees the thread from its first instant.
-    std::lock_guard lock(loop->mutex_);
-    loop->thread_ = std::thread([raw = loop.get()] {
-      { std::lock_guard started(raw->mutex_); }
-      raw->Run();
-    });
-  }
+  loop->name_ = name;
+  loop->thread_ = std::thread([raw = loop.get()] {
+    while (raw->Serve() && raw->StandBy()) {
+    }
+  });
   pthread_setname_np(loop->thread_.native_handle(), name);
   return loop;
 }
@@ -70,6 +74,7 @@ EventLoop::EventLoop(int epoll_fd, int wake_fd, std::function<void()> sweep)
 EventLoop::~EventLoop() {
   Stop();
   while (waking_ > 0) std::this_thread::yield();
+  if (standby_fd_ >= 0) close(standby_fd_);
   close(wake_fd_);
   close(epoll_fd_);
 }
@@ -84,7 +89,8 @@ bool EventLoop::Post(Task task) {
     std::lock_guard lock(mutex_);
     if (stopping_) return false;
     posted_.push_back(std::move(task));
-    if (!asleep_) return true;
+    // A thread that has left the loop finds its own posts when it returns.
+    if (!asleep_ || absent_ == std::this_thread::get_id()) return true;
     ++waking_;
   }
   // The loop counts as asleep until then, so that no other thread's post waits for our burst.
@@ -111,8 +117,8 @@ void EventLoop::Stop() {
   Wake();
   std::lock_guard lock(join_mutex_);
   if (!thread_.joinable()) return;
-  CHECK(!OnLoopThread());
   thread_.join();
+  if (second_thread_.joinable()) second_thread_.join();
 }
 
 bool EventLoop::Watch(int fd, uint32_t events, Handler handler) {
@@ -139,12 +145,13 @@ void EventLoop::Forget(int fd) {
   epoll_ctl(epoll_fd_, EPOLL_CTL_DEL, fd, nullptr);
 }
 
-bool EventLoop::RunPosted() {
+bool EventLoop::RunPosted(base::InlineWork* work) {
   {
     std::lock_guard lock(mutex_);
     running_.swap(posted_);
   }
   if (running_.empty()) return false;
+  if (work != nullptr && running_.size() > kLightRoundTasks) work->Decline();
   for (Task& task : running_) {
     std::exchange(task, nullptr)();
     // An event for thousands of connections is written while each is still in the CPU's cache.
@@ -174,7 +181,7 @@ bool EventLoop::RunChores() {
   return true;
 }
 
-bool EventLoop::Round(int timeout_ms) {
+bool EventLoop::Round(int timeout_ms, base::InlineWork* work) {
   std::array<epoll_event, kEventsPerRound> events;
   const int count = epoll_wait(epoll_fd_, events.data(), kEventsPerRound, timeout_ms);
   CHECK(count >= 0 || errno == EINTR);
@@ -183,6 +190,9 @@ bool EventLoop::Round(int timeout_ms) {
     asleep_ = false;
   }
   if (!stepped_) now_ = Clock::now();
+  const bool sweeps = sweep_ != nullptr && now_ - last_sweep_ >= kSweepInterval;
+  if (work != nullptr && (sweeps || !chores_.empty() || std::cmp_greater(count, kLightRoundTasks)))
+    work->Decline();
   {
     base::Burst burst;
     for (int i = 0; i < count; ++i) {
@@ -193,14 +203,14 @@ bool EventLoop::Round(int timeout_ms) {
       (*handler)(events[i].events);
     }
   }
-  if (sweep_ != nullptr && now_ - last_sweep_ >= kSweepInterval) {
+  if (sweeps) {
     last_sweep_ = now_;
     sweep_();
   }
-  const bool had_posts = RunPosted();
+  const bool had_posts = RunPosted(work);
   if (had_posts && !stepped_) {
     const Clock::time_point until = Clock::now() + kPostedSlice;
-    while (RunPosted() && Clock::now() < until) {
+    while (RunPosted(work) && Clock::now() < until) {
     }
   }
   const bool had_deferred = !deferred_.empty();
@@ -215,20 +225,96 @@ bool EventLoop::Turn(Clock::duration passed) {
   return Round(0);
 }
 
-void EventLoop::Run() {
+bool EventLoop::Serve() {
   while (true) {
     int timeout_ms = 0;
     {
       std::lock_guard lock(mutex_);
       if (posted_.empty() && deferred_.empty() && chores_.empty()) {
-        if (stopping_) return;
+        if (stopping_) break;
         asleep_ = true;
         const bool sweeps = sweep_ != nullptr && !watched_.empty();
         timeout_ms = sweeps ? static_cast<int>(kSweepInterval.count()) : -1;
       }
     }
-    Round(timeout_ms);
+    base::InlineWork work;
+    Round(timeout_ms, &work);
+    if (!work.has_work()) continue;
+    if (!tried_standby_) StartStandby();
+    if (Leave() && !WorkAndReturn(work)) return true;
   }
+  std::lock_guard lock(mutex_);
+  stopped_ = true;
+  // Stop writes to wake_fd_, and nobody reads it.
+  epoll_event readable = {.events = EPOLLIN, .data = {}};
+  CHECK(!has_standby_ || epoll_ctl(standby_fd_, EPOLL_CTL_MOD, wake_fd_, &readable) == 0);
+  return false;
+}
+
+// Without a free descriptor or thread, the loop goes on handing its work over.
+void EventLoop::StartStandby() {
+  tried_standby_ = true;
+  standby_fd_ = epoll_create1(EPOLL_CLOEXEC);
+  if (standby_fd_ < 0) return;
+  epoll_event nothing{};
+  if (epoll_ctl(standby_fd_, EPOLL_CTL_ADD, epoll_fd_, &nothing) != 0 ||
+      epoll_ctl(standby_fd_, EPOLL_CTL_ADD, wake_fd_, &nothing) != 0) {
+    return;
+  }
+  try {
+    second_thread_ = std::thread([this] {
+      while (StandBy() && Serve()) {
+      }
+    });
+  } catch (const std::system_error& error) {
+    LOG_WARN("cannot start a second thread for {}, so lone writes are slower: {}", name_,
+             error.what());
+    return;
+  }
+  pthread_setname_np(second_thread_.native_handle(), name_.c_str());
+}
+
+bool EventLoop::StandBy() {
+  std::unique_lock lock(mutex_);
+  has_standby_ = true;
+  while (!stopped_ && absent_ == std::thread::id()) {
+    lock.unlock();
+    epoll_event event;
+    CHECK(epoll_wait(standby_fd_, &event, 1, kUnattendedMaxMs) >= 0 || errno == EINTR);
+    lock.lock();
+  }
+  has_standby_ = false;
+  if (!stopped_) TakeLoop();
+  return !stopped_;
+}
+
+bool EventLoop::Leave() {
+  std::lock_guard lock(mutex_);
+  if (!has_standby_ || stopping_ || !posted_.empty() || !deferred_.empty() || !chores_.empty())
+    return false;
+  absent_ = std::this_thread::get_id();
+  asleep_ = true;
+  epoll_event readable = {.events = EPOLLIN, .data = {}};
+  CHECK(epoll_ctl(standby_fd_, EPOLL_CTL_MOD, epoll_fd_, &readable) == 0);
+  return true;
+}
+
+bool EventLoop::WorkAndReturn(base::InlineWork& work) {
+  while (true) {
+    work.Run();
+    std::lock_guard lock(mutex_);
+    const bool is_unattended = absent_ == std::this_thread::get_id();
+    if (work.has_work() && (!is_unattended || posted_.empty())) continue;
+    if (is_unattended) TakeLoop();
+    return is_unattended;
+  }
+}
+
+void EventLoop::TakeLoop() {
+  absent_ = {};
+  asleep_ = false;
+  epoll_event nothing{};
+  CHECK(epoll_ctl(standby_fd_, EPOLL_CTL_MOD, epoll_fd_, &nothing) == 0);
 }
 
 }  // namespace holdfast::server

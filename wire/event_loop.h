@@ -3,6 +3,12 @@
 // For connections that mostly wait: none costs a thread, and none that is slow holds up another.
 // Threads: Post and Stop from any thread; everything else, and every callback, on the loop's own.
 // Callbacks must be quick and never block: all connections of the loop wait meanwhile.
+//
+// A callback may offer the loop a piece of blocking work (base/inline_work.h). If the loop has
+// nothing else to do, its thread leaves it and does that work. A second thread stands by, and takes
+// the loop over if an event arrives meanwhile. The two then exchange their roles, so "the loop's
+// thread" is whichever has the loop, and there is only one at a time.
+//
 // Why its queue can not grow: posts come from calls under way, and whoever starts those (a
 // connection, a request) is bounded by its owner.
 #pragma once
@@ -14,11 +20,13 @@
 #include <functional>
 #include <memory>
 #include <mutex>
+#include <string>
 #include <thread>
 #include <unordered_map>
 #include <vector>
 
 #include "absl/functional/any_invocable.h"
+#include "base/inline_work.h"
 
 namespace holdfast::server {
 
@@ -65,14 +73,22 @@ class EventLoop {
   Clock::time_point now() const { return now_; }
   // Also counts the time within the round, unless the loop is stepped.
   Clock::time_point ReadClock() const { return stepped_ ? now_ : Clock::now(); }
-  bool OnLoopThread() const { return std::this_thread::get_id() == thread_.get_id(); }
 
  private:
   EventLoop(int epoll_fd, int wake_fd, std::function<void()> sweep);
-  void Run();
-  // False: there was nothing to do.
-  bool Round(int timeout_ms);
-  bool RunPosted();
+  // Each of the two threads alternates between these until the loop stops, and then gets false.
+  // Serve runs rounds until the other thread takes the loop over, and StandBy waits for that.
+  bool Serve();
+  bool StandBy();
+  void StartStandby();
+  // Returns false, and stays, if the loop has something to do or no thread stands by.
+  bool Leave();
+  // Runs the work, and returns whether this thread has the loop again.
+  bool WorkAndReturn(base::InlineWork& work);
+  void TakeLoop();  // REQUIRES: mutex_ is held, and the loop is unattended.
+  // False: there was nothing to do. `work` is null for a stepped loop.
+  bool Round(int timeout_ms, base::InlineWork* work = nullptr);
+  bool RunPosted(base::InlineWork* work);
   void RunDeferred();
   bool RunChores();
   void Wake() const;
@@ -80,6 +96,10 @@ class EventLoop {
   const int epoll_fd_;
   const int wake_fd_;
   const std::function<void()> sweep_;
+  // An epoll instance that reports epoll_fd_ while the loop is unattended. It is created with the
+  // second thread, when the loop is first offered work.
+  int standby_fd_ = -1;
+  bool tried_standby_ = false;
 
   // Loop thread.
   struct Watched {
@@ -102,9 +122,14 @@ class EventLoop {
   std::vector<Task> posted_;
   bool asleep_ = false;  // only then a post costs a system call
   bool stopping_ = false;
+  bool stopped_ = false;  // The last round is over.
+  bool has_standby_ = false;
+  std::thread::id absent_;  // The thread that has left the loop unattended, if there is one.
 
+  std::string name_;
   std::mutex join_mutex_;
   std::thread thread_;
+  std::thread second_thread_;
 };
 
 }  // namespace holdfast::server

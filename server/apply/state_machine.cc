@@ -204,6 +204,24 @@ class KvStateMachineImpl : public KvStateMachine {
 
   Index applied() const override { return Index(applied_.load(std::memory_order_acquire)); }
 
+  bool TakeClientActivity() override {
+    return is_watched_.load(std::memory_order_relaxed) ||
+           was_read_.exchange(false, std::memory_order_relaxed);
+  }
+  void NoteClientRead() const override {
+    // Readers on many threads share the cache line as long as they do not write to it.
+    if (!was_read_.load(std::memory_order_relaxed))
+      was_read_.store(true, std::memory_order_relaxed);
+  }
+  void SetWatched(bool is_watched) override {
+    is_watched_.store(is_watched, std::memory_order_relaxed);
+  }
+
+  absl::Status ReleaseMemory() override {
+    Command().Swap(&command_);
+    return writer_->ReleaseMemory();
+  }
+
   absl::StatusOr<Index> Flush() override { return store()->Flush(); }
 
   absl::StatusOr<Checkpoint> TakeCheckpoint() override {
@@ -331,6 +349,8 @@ class KvStateMachineImpl : public KvStateMachine {
   std::atomic<uint64_t> staging_version_ = 0;
   std::atomic<bool> is_counting_ = false;
   std::atomic<bool> has_schemas_ = false;
+  std::atomic<bool> is_watched_ = false;
+  mutable std::atomic<bool> was_read_ = false;
   // Apply thread. Of store_: goes before it.
   std::unique_ptr<MvccStore::Writer> writer_;
   Command command_;                     // apply thread; kept for its memory

@@ -105,6 +105,9 @@ class KvStateMachine : public raft::StateMachine {
     std::shared_ptr<const AuthTables> auth;
   };
   virtual Pinned Pin() const = 0;
+  // For TakeClientActivity: a client has read the data, and clients have watches or have none.
+  virtual void NoteClientRead() const {}
+  virtual void SetWatched(bool /*is_watched*/) {}
 
   // Before the first Apply; the listener must outlive the last one. Called in the order of their
   // adding.

@@ -26,7 +26,8 @@ Maintenance::Maintenance(const MemberContext& member, const Options& options)
                         .on_defragmented = [this] { space_guard_.LookNow(); },
                         .data_dir = options.data_dir,
                         .measure_room = [this] { return space_guard_.MeasureRoom(); }}),
-      has_joined_(options.has_joined) {
+      has_joined_(options.has_joined),
+      rest_schedule_(options.has_long_log) {
   member.machine->AddListener(&check_log_);
 }
 
@@ -97,6 +98,7 @@ std::optional<double> Maintenance::HistoryAgeSeconds() const {
 void Maintenance::OnServing(const std::vector<Url>& /*bound*/,
                             const std::shared_ptr<LocalChannel>& /*self*/) {
   reclaimer_.emplace(member_.runtime, ReclaimSchedule::kInterval, [this] { ReclaimIfDue(); });
+  rest_ticker_.emplace(member_.runtime, RestSchedule::kInterval, [this] { RestIfDue(); });
   compactor_ = std::make_unique<Compactor>(member_, compaction_, &history_);
   if (has_joined_) backup_inquiry_.StartAsking();
 }
@@ -152,8 +154,14 @@ void Maintenance::ReclaimIfDue() {
            after.file_bytes >> 20);
 }
 
+void Maintenance::RestIfDue() {
+  const std::shared_ptr<storage::MvccStore> store = member_.machine->store();
+  if (store->FlushFits() && rest_schedule_.IsDue(store->written_bytes())) member_.node->Rest();
+}
+
 void Maintenance::Stop() {
   stopping_ = true;
+  rest_ticker_.reset();
   backup_inquiry_.Stop();
   space_guard_.Stop();
   if (compactor_ != nullptr) compactor_->Stop();

@@ -18,6 +18,7 @@
 #include "server/maintenance/divergence_checker.h"
 #include "server/maintenance/maintenance_service.h"
 #include "server/maintenance/reclaim_schedule.h"
+#include "server/maintenance/rest_schedule.h"
 #include "server/maintenance/space_guard.h"
 #include "server/request/admission.h"
 #include "server/request/request_pipeline.h"
@@ -40,7 +41,8 @@ class Maintenance : public Component {
     std::function<int64_t()> needed_from = [] { return INT64_MAX; };
     // Returns about how much a truncation of the Raft log would free.
     std::function<uint64_t()> old_log_bytes = [] { return 0; };
-    bool has_joined = false;  // The member was added to a running cluster.
+    bool has_long_log = false;  // The Raft log is longer than that of a member at rest.
+    bool has_joined = false;    // The member was added to a running cluster.
   };
   Maintenance(const MemberContext& member, const Options& options);
   ~Maintenance() override { Stop(); }
@@ -65,6 +67,7 @@ class Maintenance : public Component {
   void FreeLocalSpace(const SpacePlan& plan);
   ReclaimSchedule::State MeasureFiles() const;
   void ReclaimIfDue();
+  void RestIfDue();
   std::optional<double> HistoryAgeSeconds() const;
 
   const SpaceLimits space_;
@@ -87,6 +90,8 @@ class Maintenance : public Component {
   std::atomic<bool> reclaim_is_urgent_ = false;
   std::atomic<bool> stopping_ = false;
   std::optional<base::Ticker> reclaimer_;
+  RestSchedule rest_schedule_;  // Only rest_ticker_ uses it.
+  std::optional<base::Ticker> rest_ticker_;
 };
 
 }  // namespace holdfast::server

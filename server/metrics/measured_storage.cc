@@ -36,6 +36,10 @@ class Log : public storage::LogStore {
   }
   absl::Status Compact(const storage::LogMark& mark) override { return log_->Compact(mark); }
   absl::StatusOr<bool> FreeSpace() override { return log_->FreeSpace(); }
+  void StopKeepingSpares() override { log_->StopKeepingSpares(); }
+  Index TailBeginsAfter(Index lowest, Index last, uint64_t bytes) const override {
+    return log_->TailBeginsAfter(lowest, last, bytes);
+  }
   absl::StatusOr<std::vector<storage::EntryRef>> Read(Index first, Index last,
                                                       size_t max_bytes) const override {
     return log_->Read(first, last, max_bytes);
@@ -57,6 +61,8 @@ class Machine : public raft::StateMachine {
     return machine_->Apply(entries);
   }
   Index applied() const override { return machine_->applied(); }
+  bool TakeClientActivity() override { return machine_->TakeClientActivity(); }
+  absl::Status ReleaseMemory() override { return machine_->ReleaseMemory(); }
   absl::StatusOr<Index> Flush() override {
     metrics_->flushes.Add();
     return machine_->Flush();

@@ -56,6 +56,7 @@ constexpr uint32_t kMessagePreVote = 19;
 constexpr uint32_t kMessageForced = 20;
 constexpr uint32_t kMessagePayloads = 21;
 constexpr uint32_t kMessageProposeId = 22;
+constexpr uint32_t kMessageCanWait = 23;
 
 constexpr uint32_t VarintTag(uint32_t field) {
   return base::FieldTag(field, base::WireType::kVarint);
@@ -150,6 +151,7 @@ void PutMessage(Sink& out, const raft::Message& m) {
   PutScalar(out, kMessageForced, m.forced);
   for (const std::string& payload : m.payloads) PutBytes(out, kMessagePayloads, payload);
   PutScalar(out, kMessageProposeId, m.propose_id);
+  PutScalar(out, kMessageCanWait, m.can_wait);
 }
 
 // ---------------------------------------------------------------- decoding
@@ -294,6 +296,8 @@ bool* FlagOf(raft::Message& m, uint32_t field) {
       return &m.pre_vote;
     case kMessageForced:
       return &m.forced;
+    case kMessageCanWait:
+      return &m.can_wait;
     default:
       return nullptr;
   }

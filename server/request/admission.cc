@@ -112,6 +112,7 @@ CallerPermissions Admission::RightsOf(const Caller& caller, const KvStateMachine
 
 Admission::Reading Admission::BeginReading(const Caller& caller,
                                            const KvStateMachine& machine) const {
+  machine.NoteClientRead();
   const auto pin = [&] {
     KvStateMachine::Pinned pinned = machine.Pin();
     Reading reading = {std::move(pinned.store), std::move(pinned.view),

@@ -171,7 +171,7 @@ class RequestPipelineImpl : public RequestPipeline {
   bool Register(uint64_t sequence, Waiter waiter);
   // The request, if it still waits: whoever gets it calls its callback.
   std::optional<Waiter> Take(uint64_t sequence, bool only_short = false);
-  // Apply thread. True: it was a short one, and is told.
+  // Apply thread. True: it was a short one or a batch of one, and is told.
   bool TellHere(Completion& completion);
   void Answer(uint64_t sequence, ApplyResult result);
   void Post(uint64_t sequence, Done done, ApplyResult result);
@@ -524,8 +524,20 @@ absl::Status RequestPipelineImpl::ResultOfRead(const absl::Status& index) const 
 bool RequestPipelineImpl::TellHere(Completion& completion) {
   absl::MutexLock telling(&telling_here_);  // before it is taken: Stop waits for this
   std::optional<Waiter> waiter = Take(completion.sequence, /*only_short=*/true);
-  if (!waiter.has_value()) return false;
-  std::move(waiter->done)(std::move(completion.result));
+  if (waiter.has_value()) {
+    std::move(waiter->done)(std::move(completion.result));
+    return true;
+  }
+  GroupResults of;
+  {
+    absl::MutexLock lock(&groups_mutex_);
+    const auto group = groups_.find(completion.sequence);
+    if (group == groups_.end() || group->second->told.size() > 1 ||
+        !TakeSlot(completion.sequence, &of))
+      return false;
+  }
+  SlotResult only = {.slot = 0, .result = std::move(completion.result)};
+  of.group->done(absl::MakeSpan(&only, 1));
   return true;
 }
 

@@ -78,7 +78,8 @@ class RequestPipeline : public Proposer {
 
   // As Propose for each command, in this order, at the price of about one: sets origin and sequence
   // in the commands and encodes them; they are not needed after the call. `done` is called with
-  // results until each slot was told exactly once, a few at a time, never two calls at once.
+  // results until each slot was told exactly once, a few at a time, never two calls at once. For a
+  // single command, it is called as that of ProposeShort is.
   struct SlotResult {
     size_t slot = 0;
     ApplyResult result = {};

@@ -23,18 +23,18 @@
 
 namespace holdfast::server {
 
-// Of the state machine, since the start of the process.
+// Of the member, since the start of the process.
 struct ApplyCounts {
-  uint64_t calls = 0;    // of StateMachine::Apply
-  uint64_t entries = 0;  // that they applied
-  uint64_t reads = 0;    // linearizable ones that waited for it
+  uint64_t calls = 0;    // of LogStore::Append
+  uint64_t entries = 0;  // that were applied
+  uint64_t reads = 0;    // linearizable ones that waited for those
 };
 
-// Whether many writes are under way at once, judged by how many share one Apply: every member sees
-// that, the leader and the others. Pure. Threads: one at a time.
+// Whether many writes are under way at once, judged by how many share one write of the log: every
+// member sees that, the leader and the others. Pure. Threads: one at a time.
 class BatchJudge {
  public:
-  static constexpr uint64_t kEntriesToBegin = 8;  // an Apply, in the mean of one look's time
+  static constexpr uint64_t kEntriesToBegin = 8;  // a call, in the mean of one look's time
   static constexpr uint64_t kEntriesToEnd = 4;
   static constexpr uint64_t kCallsMin = 3;  // fewer say nothing; they end it
   // Reads are judged by their number in one look: a member that interrupts its callers sees each

@@ -71,7 +71,9 @@ WatchHubImpl::~WatchHubImpl() {
 bool WatchHubImpl::WantsEvents() {
   // For the whole batch, so that a revision is not half of one kind.
   collecting_previous_ = previous_watches_.load(std::memory_order_relaxed) > 0;
-  return watches_.load(std::memory_order_relaxed) > 0;
+  const bool is_watched = watches_.load(std::memory_order_relaxed) > 0;
+  member_.machine->SetWatched(is_watched);
+  return is_watched;
 }
 
 void WatchHubImpl::OnEvent(const storage::EventView& event) {

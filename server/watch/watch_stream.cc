@@ -212,6 +212,7 @@ void WatchHubImpl::Create(StreamState& stream, const WatchCreateRequest& request
       stream.watches[terms.id] = watch;
       stream.key_bytes += watch->key_bytes();
       watches_.fetch_add(1);
+      member_.machine->NoteClientRead();
       if (terms.prev_kv) previous_watches_.fetch_add(1);
       const int64_t now = Newest();
       WatchResponse created;

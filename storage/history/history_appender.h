@@ -49,6 +49,7 @@ class HistoryAppender {
               uint64_t previous_position);
 
   size_t buffered_bytes() const { return pending_.size(); }
+  void ReleaseMemory() { pending_.shrink_to_fit(); }
 
   // What the commit must store in RocksDB: the completed blocks, each with the revision of its last
   // event, and the new end of the history.

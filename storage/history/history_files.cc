@@ -15,7 +15,8 @@ namespace holdfast::storage::mvcc {
 namespace {
 
 constexpr size_t kCopyBytes = size_t{1} << 20;
-// Store D5. The page cache keeps between one and two such steps at the end of a segment.
+// Store D5. The page cache keeps this much of the history's end, and up to one step more.
+constexpr uint64_t kCachedBytes = uint64_t{32} << 20;
 constexpr uint64_t kCacheStepBytes = uint64_t{4} << 20;
 
 }  // namespace
@@ -123,15 +124,33 @@ absl::Status HistoryFiles::Append(std::string_view bytes) {
   if (absl::Status status = file->WriteAt(offset, bytes); !status.ok())
     return RecordFailure(status);
   if (from < to) file->StartWriteBack(from, to - from);
-  const uint64_t steps = size / kCacheStepBytes;
-  if (steps > std::max<uint64_t>(offset / kCacheStepBytes, 1))
-    file->DropCache(0, (steps - 1) * kCacheStepBytes);
   lock.lock();
   segments_.back().end += bytes.size();
   segments_.back().file_bytes = size;
   bytes_ += bytes.size();
   if (unsynced_.empty() || unsynced_.back() != file) unsynced_.push_back(file);
+  const uint64_t end = segments_.back().end;
+  lock.unlock();
+  if (end >= kCachedBytes && (end - bytes.size()) / kCacheStepBytes < end / kCacheStepBytes)
+    DropCacheBefore(end - kCachedBytes);
   return absl::OkStatus();
+}
+
+void HistoryFiles::DropCacheBefore(uint64_t position) {
+  std::vector<uint64_t> begins;
+  {
+    const std::lock_guard lock(mutex_);
+    for (const Segment& segment : segments_) {
+      if (segment.end > dropped_before_ && segment.header.name.begin < position)
+        begins.push_back(segment.header.name.begin);
+    }
+  }
+  dropped_before_ = position;
+  for (const uint64_t begin : begins) {
+    // It is only a hint, and a compaction may have removed the file.
+    if (const auto file = fs_->Open(PathOf(begin), OpenMode::kExisting); file.ok())
+      (*file)->DropCache(0, position - begin);
+  }
 }
 
 absl::Status HistoryFiles::Sync() {

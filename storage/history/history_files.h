@@ -86,6 +86,9 @@ class HistoryFiles {
   uint64_t bytes() const;  // The total size of the files.
 
  private:
+  // Store D5. Only the thread that appends calls it.
+  void DropCacheBefore(uint64_t position);
+
   struct Segment {
     SegmentHeader header;
     uint64_t end = 0;
@@ -117,6 +120,7 @@ class HistoryFiles {
   bool names_unsynced_ = false;
   mutable std::vector<Handle> open_;  // The most recently used is last.
   absl::Status failure_;
+  uint64_t dropped_before_ = 0;  // Only DropCacheBefore uses it.
 };
 
 }  // namespace holdfast::storage::mvcc

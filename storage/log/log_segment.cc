@@ -39,8 +39,8 @@ std::optional<uint32_t> ParseSpareName(std::string_view name) {
 
 }  // namespace
 
-SegmentDir::SegmentDir(FileSystem* fs, std::string dir, uint64_t segment_bytes)
-    : fs_(fs), dir_(std::move(dir)), segment_bytes_(segment_bytes) {}
+SegmentDir::SegmentDir(FileSystem* fs, std::string dir, uint64_t segment_bytes, size_t spares_max)
+    : fs_(fs), dir_(std::move(dir)), segment_bytes_(segment_bytes), spares_max_(spares_max) {}
 
 std::string SegmentDir::SegmentPath(uint32_t number) const {
   return fmt::format("{}/{:0{}}{}", dir_, number, kNumberDigits, kSegmentSuffix);
@@ -99,7 +99,7 @@ absl::StatusOr<std::vector<uint32_t>> SegmentDir::ScanSpares(const std::vector<u
     if (!file.ok()) return file.status();
     const absl::StatusOr<uint64_t> size = (*file)->Size();
     if (!size.ok()) return size.status();
-    if (*size == segment_bytes_ && kept.size() < kSpareSegmentsMax) {
+    if (*size == segment_bytes_ && kept.size() < spares_max_) {
       kept.push_back(number);
       disk_bytes_ += *size;
     } else if (absl::Status s = fs_->Remove(path); !s.ok()) {
@@ -114,6 +114,7 @@ absl::StatusOr<Segment> SegmentDir::Create(uint32_t number, std::string_view ope
   Segment segment = {.number = number,
                      .path = SegmentPath(number),
                      .size_bytes = std::max(segment_bytes_, bytes_min)};
+  keeps_spares_ = true;
   // After an error it is not given back: the log takes no more writes then.
   const std::optional<uint32_t> spare =
       segment.size_bytes == segment_bytes_ ? TakeSpare() : std::nullopt;
@@ -142,6 +143,14 @@ std::optional<uint32_t> SegmentDir::TakeSpare() {
   return number;
 }
 
+absl::StatusOr<bool> SegmentDir::RemoveUnwantedSpare() {
+  const std::optional<uint32_t> spare = keeps_spares_ ? std::nullopt : TakeSpare();
+  if (!spare.has_value()) return false;
+  if (absl::Status s = fs_->RemoveGently(SparePath(*spare)); !s.ok()) return s;
+  disk_bytes_ -= segment_bytes_;
+  return true;
+}
+
 absl::Status SegmentDir::Retire(Segment segment) {
   // Whoever still reads this segment found it in the table before it left there, and nobody can
   // find it any more: alone means alone for good.
@@ -149,7 +158,7 @@ absl::Status SegmentDir::Retire(Segment segment) {
   segment.file.reset();
   const auto wanted = [this] {
     absl::MutexLock lock(&spares_mutex_);
-    return spares_.size() < kSpareSegmentsMax;
+    return keeps_spares_ && spares_.size() < spares_max_;
   };
   if (alone && segment.size_bytes == segment_bytes_ && wanted()) {
     if (absl::Status s = fs_->Rename(segment.path, SparePath(segment.number)); !s.ok()) return s;

@@ -10,7 +10,8 @@
 // Retirement syncs the directory after every single file, oldest first: a crash cannot leave a
 // hole in the sequence, in whatever order the disk writes its metadata.
 //
-// Threads: one (the log thread), except Retire, of which one runs beside it, and disk_bytes(), any.
+// Threads: one (the log thread), except Retire and RemoveUnwantedSpare, of which one runs beside
+// it, and StopKeepingSpares and disk_bytes(), any.
 #pragma once
 
 #include <atomic>
@@ -28,9 +29,9 @@
 
 namespace holdfast::storage {
 
-// Spares make the next segments cheap (no block allocation, no size change in fdatasync). Two are
-// enough: a roll takes one, and a compaction gives some back.
-inline constexpr size_t kSpareSegmentsMax = 2;
+// Spares make the next segments cheap (no block allocation, no size change in fdatasync). A roll
+// takes one, and a compaction gives some back. This many are kept by default.
+inline constexpr size_t kSpareSegments = 2;
 
 struct Segment {
   uint32_t number = 0;
@@ -43,7 +44,8 @@ struct Segment {
 class SegmentDir {
  public:
   // Does nothing on disk. `segment_bytes`: size of a normal segment.
-  SegmentDir(FileSystem* fs, std::string dir, uint64_t segment_bytes);
+  SegmentDir(FileSystem* fs, std::string dir, uint64_t segment_bytes,
+             size_t spares_max = kSpareSegments);
 
   struct Found {
     std::vector<Segment> segments;  // ascending by number, opened
@@ -58,6 +60,10 @@ class SegmentDir {
 
   // Ends a segment's life, durably: it becomes a spare or is removed.
   absl::Status Retire(Segment segment);
+  // No spare is wanted from now until the next Create.
+  void StopKeepingSpares() { keeps_spares_ = false; }
+  // Removes one spare that is not wanted. Returns false if there is none.
+  absl::StatusOr<bool> RemoveUnwantedSpare();
 
   uint64_t disk_bytes() const { return disk_bytes_.load(std::memory_order_relaxed); }
   const std::string& dir() const { return dir_; }
@@ -72,8 +78,10 @@ class SegmentDir {
   FileSystem* const fs_;
   const std::string dir_;
   const uint64_t segment_bytes_;
+  const size_t spares_max_;
+  std::atomic<bool> keeps_spares_{true};
   absl::Mutex spares_mutex_;  // never held while the disk works
-  // Numbers from a former life; at most kSpareSegmentsMax.
+  // Numbers from a former life; at most spares_max_.
   std::vector<uint32_t> spares_ ABSL_GUARDED_BY(spares_mutex_);
   std::atomic<uint64_t> disk_bytes_{0};
 };

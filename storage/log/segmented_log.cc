@@ -20,6 +20,9 @@ constexpr uint64_t kSegmentBytesMin = 1024;
 constexpr uint64_t kSegmentBytesMax = uint64_t{1} << 30;  // recovery holds one in memory
 // Neighbours in a file are read together up to here: a lagging member is fed by long scans.
 constexpr uint64_t kReadSpanBytesMax = uint64_t{1} << 20;
+// Store D5: what is synced leaves the page cache in steps of this size.
+constexpr uint64_t kLogCacheStepBytes = uint64_t{4} << 20;
+constexpr uint64_t kPageBytes = 4096;
 
 size_t EntryBytes(const LogSlot& slot) { return sizeof(Entry) + slot.bytes - EntryRecordBytes(0); }
 
@@ -60,7 +63,7 @@ absl::StatusOr<std::unique_ptr<LogStore>> SegmentedLog::Open(Options options) {
 SegmentedLog::SegmentedLog(Options options, std::unique_ptr<FileLock> lock)
     : options_(std::move(options)),
       lock_(std::move(lock)),
-      segment_dir_(options_.fs, options_.dir, options_.segment_bytes),
+      segment_dir_(options_.fs, options_.dir, options_.segment_bytes, options_.spare_segments),
       failure_(absl::FailedPreconditionError("the raft log is not open")) {}
 
 SegmentedLog::~SegmentedLog() {
@@ -236,19 +239,28 @@ absl::Status SegmentedLog::WriteFrame(size_t body_bytes,
   };
   load_last();
   if (frame_bytes > room) {
+    file->DropCache(0, /*bytes=*/0);
     if (absl::Status s = Roll(frame_bytes); !s.ok()) return Fail(s);
     load_last();
   }
-  FrameBuilder builder(SegmentSalt::For(log_id_, number), next_write_number_, frame_bytes);
+  // A write that enters a new page fills it with zeros. Otherwise the kernel would first read the
+  // rest of that page of a recycled segment from the disk.
+  const uint64_t end = end_offset_ + frame_bytes;
+  const uint64_t padding = -end % kPageBytes;
+  const bool pads = end + padding >= end_offset_ + kPageBytes && frame_bytes + padding <= room;
+  const size_t write_bytes = frame_bytes + (pads ? padding : 0);
+  FrameBuilder builder(SegmentSalt::For(log_id_, number), next_write_number_, write_bytes);
   add_records(builder);
   if (add_hint) builder.AddHardState(hard_state_);
-  const std::string bytes = std::move(builder).Finish();
+  std::string bytes = std::move(builder).Finish();
   CHECK(bytes.size() == frame_bytes);
+  bytes.resize(write_bytes);
   absl::Status s = file->WriteAt(end_offset_, bytes);
   if (s.ok()) s = file->SyncData();
   if (!s.ok()) return Fail(s);
-  last_frame_offset_ = end_offset_;
-  end_offset_ += frame_bytes;
+  if (end_offset_ / kLogCacheStepBytes < end / kLogCacheStepBytes)
+    file->DropCache(0, end / kLogCacheStepBytes * kLogCacheStepBytes);
+  last_frame_offset_ = std::exchange(end_offset_, end);
   ++next_write_number_;
   hint_unwritten_ = false;
   return absl::OkStatus();
@@ -319,12 +331,25 @@ absl::StatusOr<bool> SegmentedLog::FreeSpace() {
   Segment oldest;
   {
     absl::MutexLock lock(&tables_mutex_);
-    if (retired_.empty()) return false;
-    oldest = std::move(retired_.front());
-    retired_.pop_front();
+    if (!retired_.empty()) {
+      oldest = std::move(retired_.front());
+      retired_.pop_front();
+    }
   }
+  if (oldest.file == nullptr) return segment_dir_.RemoveUnwantedSpare();
   if (absl::Status s = segment_dir_.Retire(std::move(oldest)); !s.ok()) return s;
   return true;
+}
+
+Index SegmentedLog::TailBeginsAfter(Index lowest, Index last, uint64_t bytes) const {
+  absl::ReaderMutexLock lock(&tables_mutex_);
+  if (last > index_.last()) return lowest;  // The reset for a snapshot is still on its way.
+  uint64_t total = 0;
+  for (Index index = last; index > lowest && index >= index_.first(); index = index - 1) {
+    total += index_.At(index).bytes;
+    if (total > bytes) return index;
+  }
+  return lowest;
 }
 
 absl::Status SegmentedLog::Fail(const absl::Status& error) {

@@ -40,6 +40,8 @@ class SegmentedLog : public LogStore {
     std::string dir;
     // 64 MiB: a roll costs three syncs, so it should be rare; space comes back in such pieces.
     uint64_t segment_bytes = uint64_t{64} << 20;
+    // How many segments behind the mark are kept, to be reused for later ones.
+    size_t spare_segments = kSpareSegments;
     // Entries held in all, compacted or not: the index in memory takes 12 bytes for each. Beyond,
     // Append answers ResourceExhausted and changes nothing.
     size_t entries_max = size_t{1} << 27;
@@ -66,6 +68,8 @@ class SegmentedLog : public LogStore {
   absl::Status Append(absl::Span<const LogBatch> batches) override;
   absl::Status Compact(const LogMark& mark) override;
   absl::StatusOr<bool> FreeSpace() override;
+  void StopKeepingSpares() override { segment_dir_.StopKeepingSpares(); }
+  Index TailBeginsAfter(Index lowest, Index last, uint64_t bytes) const override;
   // Also serves entries at or below the mark while their segment is there. `last` may be above the
   // last index. DataLoss with a storage::Damage: the disk gave back something else than was
   // written, or nothing.

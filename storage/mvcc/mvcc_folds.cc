@@ -21,7 +21,11 @@ class FoldBatch {
  public:
   FoldBatch(Database& database, const WriteBuffer& buffer, const CommitState& from,
             const CommitState& to)
-      : database_(database), buffer_(buffer), from_(from), to_(to), batch_(to.bytes - from.bytes) {}
+      : database_(database),
+        buffer_(buffer),
+        from_(from),
+        to_(to),
+        batch_(ReservedBytes(to.bytes - from.bytes)) {}
 
   absl::Status Write() {
     Collect(ColumnFamily::kCurrent, {});
@@ -42,6 +46,9 @@ class FoldBatch {
   }
 
  private:
+  // The batch also has the index of keys. If it outgrew its memory, it would be copied as a whole.
+  static size_t ReservedBytes(uint64_t buffer_bytes) { return buffer_bytes + buffer_bytes / 2; }
+
   void RecordStatus(const rocksdb::Status& status) {
     if (!status.ok()) status_.Update(ToStatus(status, "cannot build the batch for a flush"));
   }
@@ -200,8 +207,8 @@ std::shared_ptr<const WriteBuffers> FoldPipeline::buffers() const {
 }
 
 absl::Status FoldPipeline::Commit(const CommitState& commit,
-                                  std::shared_ptr<const WriteBuffers>* buffers) {
-  const bool full = (*buffers)->front()->bytes() >= buffer_bytes_;
+                                  std::shared_ptr<const WriteBuffers>* buffers, Seal seal) {
+  const bool full = seal == Seal::kAlways || (*buffers)->front()->bytes() >= buffer_bytes_;
   std::shared_ptr<WriteBuffer> next = full ? std::make_shared<WriteBuffer>() : nullptr;
   // Both are released outside the lock, because they may hold the last reference to a buffer.
   const std::shared_ptr<const WriteBuffers> buffers_before = *buffers;

@@ -98,11 +98,14 @@ class FoldPipeline {
   // Returns the current write buffers, newest first. The writer writes to the first one.
   std::shared_ptr<const WriteBuffers> buffers() const;
 
+  // When a commit seals the buffer that it was written to.
+  enum class Seal : uint8_t { kIfFull, kAlways };
   // Makes this commit visible to views that are created from now on. `buffers` must hold the list
   // that the commit was written to, and is set to the list that the writer must use next. Fails
   // only if the database has already failed.
   // REQUIRES: `commit.number` is one more than the newest commit's.
-  absl::Status Commit(const CommitState& commit, std::shared_ptr<const WriteBuffers>* buffers);
+  absl::Status Commit(const CommitState& commit, std::shared_ptr<const WriteBuffers>* buffers,
+                      Seal seal = Seal::kIfFull);
   // Folds all commits up to `number` on the caller's thread. New commits can continue meanwhile. A
   // failure is permanent: all later commits and folds fail too.
   // REQUIRES: `number` is not after the newest commit.

@@ -63,6 +63,7 @@ void RecordCache::Store(const HashedKey& hashed, std::string_view bytes, int64_t
   absl::MutexLock lock(&shard.mutex);
   CHECK(revision >= shard.folded);
   shard.folded = revision;
+  bool had_record = false;
   if (const auto it = shard.entries.find(hashed); it != shard.entries.end()) {
     Entry& entry = *it->entry;
     Record record;
@@ -72,9 +73,10 @@ void RecordCache::Store(const HashedKey& hashed, std::string_view bytes, int64_t
       entry.used = true;
       return;
     }
+    had_record = entry.record_bytes > 0;
     Erase(shard, it);
   }
-  Put(shard, hashed, bytes);
+  if (had_record || shard.bytes < shard_bytes_max_ / kNewKeysDivisor) Put(shard, hashed, bytes);
 }
 
 void RecordCache::Put(Shard& shard, const HashedKey& key, std::string_view bytes) {

@@ -10,7 +10,9 @@
 // A tombstone that a compaction removes may live on here: it says no less than its absence.
 //
 // Memory: `max_bytes` at most, with the overhead of an entry counted as kEntryOverhead; who was not
-// used for longest goes, roughly (CLOCK). A record larger than kRecordBytesMax is not kept.
+// used for longest goes, roughly (CLOCK). A record larger than kRecordBytesMax is not kept. The
+// records of keys that nobody has looked up take at most an eighth, so that the cache follows the
+// keys that are used, and not those of an import.
 // Threads: Find and Offer any; Store one at a time.
 #pragma once
 
@@ -57,6 +59,7 @@ class RecordCache {
 
  private:
   static constexpr size_t kShards = 64;
+  static constexpr size_t kNewKeysDivisor = 8;
 
   // Key and record lie right behind it: to look at one is one line of memory, not three.
   struct Entry {

@@ -105,6 +105,8 @@ class RocksMvccStore : public MvccStore {
 
   int64_t last_dropping_revision() const override { return database_->last_dropping_revision(); }
 
+  uint64_t written_bytes() const override { return folds_.progress().newest.bytes; }
+
   uint64_t disk_bytes() const override {
     return database_->SumProperty(rocksdb::DB::Properties::kTotalSstFilesSize) +
            database_->SumProperty(rocksdb::DB::Properties::kSizeAllMemTables) + UnfoldedBytes() +

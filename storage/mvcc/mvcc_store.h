@@ -343,6 +343,9 @@ class MvccStore {
     // Everything at once, the applied state included; views made after this see it. Then the
     // writer may be used again. One that goes without a commit leaves nothing.
     virtual absl::Status Commit(Index index, Term term) = 0;
+    // Frees the writer's buffers, and has the commits in memory folded so that theirs go too. An
+    // error is final, as Commit's. REQUIRES: nothing was written since the last commit.
+    virtual absl::Status ReleaseMemory() = 0;
   };
 
   virtual ~MvccStore() = default;
@@ -385,6 +388,8 @@ class MvccStore {
   // that needs one is OutOfRange, kCompactedText. Compacting to this revision makes that regular.
   virtual int64_t last_dropping_revision() const { return 0; }
 
+  // The keys, records and state that were committed since the store was opened.
+  virtual uint64_t written_bytes() const { return 0; }
   virtual uint64_t disk_bytes() const = 0;  // files, and what is on its way to them
   // The same without what is kept only for those who still read it: what a quota counts.
   virtual uint64_t current_bytes() const { return disk_bytes(); }

@@ -332,8 +332,24 @@ absl::Status RocksWriter::Commit(Index index, Term term) {
     SetMeta(EncodeNotesKey(notes_.last()), Version::Kind::kValue, notes_.Finish());
     notes_.Clear();
   }
+  return Publish(FoldPipeline::Seal::kIfFull);
+}
+
+absl::Status RocksWriter::ReleaseMemory() {
+  CHECK(!open_ && !written_);
+  appender_.ReleaseMemory();
+  std::exchange(known_metas_, {});
+  known_metas_bytes_ = 0;
+  if (absl::Status status = Publish(FoldPipeline::Seal::kAlways); !status.ok()) return status;
+  if (absl::Status status = folds_.FoldUpTo(next_.number - 1); !status.ok()) return status;
+  layers_ = folds_.buffers();
+  sight_.buffers = layers_.get();
+  return absl::OkStatus();
+}
+
+absl::Status RocksWriter::Publish(FoldPipeline::Seal seal) {
   previous_.pin.Reset();
-  if (absl::Status status = folds_.Commit(next_, &layers_); !status.ok()) return status;
+  if (absl::Status status = folds_.Commit(next_, &layers_, seal); !status.ok()) return status;
   sight_.buffers = layers_.get();
   written_ = false;
   room_for_deleted_.reset();

@@ -61,8 +61,10 @@ class RocksWriter : public MvccStore::Writer {
                              const MvccStore::KeyVisitor& visit) const override;
   void SetEventSink(EventSink sink) override { sink_ = std::move(sink); }
   absl::Status Commit(Index index, Term term) override;
+  absl::Status ReleaseMemory() override;
 
  private:
+  absl::Status Publish(FoldPipeline::Seal seal);
   // The place of the next event in the open revision.
   ModRevision NextMod();
   // The newest layer's table, for a version of so many bytes.

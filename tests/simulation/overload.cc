@@ -1,5 +1,6 @@
 // Steps in which one writer, one reader or one disk reaches a limit. That must not stop the others
 // or erase recent history, and a member must stay within its disk and its memory (G14, G19).
+#include <filesystem>
 #include <fstream>
 #include <memory>
 #include <utility>
@@ -247,6 +248,32 @@ void RewriteOnSmallDisk(World& world, Dice dice) {
   }
   Judge<"G19/member-outgrows-its-disk">().Expect(status.ok(), "with one key: {}",
                                                  status.ToString());
+}
+
+void RestAfterBurst(World& world, Dice dice) {
+  constexpr uint64_t kSegmentBytes = 4 * kMebibyte;  // With the flag below.
+  LoneMember alone(world);
+  const auto check_after_a_minute = [&](std::string_view cause) {
+    Sleep(absl::Minutes(1));
+    uint64_t bytes = 0;
+    for (const auto& file : std::filesystem::directory_iterator(alone.member().DataDir() + "/log"))
+      bytes += file.file_size();
+    Judge<"G14/log-is-not-freed">()
+        .When(true, cause)
+        .Expect(bytes <= 3 * kSegmentBytes, "it takes {} MiB", bytes / kMebibyte);
+  };
+  alone.Start({"--log-bytes=64M"});
+  Load(world, alone.member(), "/first/", 8 * kSegmentBytes, dice).IgnoreError();
+  check_after_a_minute("after-writes");
+  Load(world, alone.member(), "/second/", 8 * kSegmentBytes, dice).IgnoreError();
+  const Values written = alone.Read("/second/1");
+  alone.Stop();
+  alone.Start({"--log-bytes=64M"});
+  check_after_a_minute("after-a-restart");
+  alone.Stop();
+  alone.Start({"--log-bytes=64M"});
+  Judge<"G14/rest-loses-data">().Expect(!written.empty() && alone.Read("/second/1") == written,
+                                        "the keys have changed");
 }
 
 void StrainMemory(World& world, Dice dice) {

@@ -182,8 +182,8 @@ class Planner {
     Start("StartLoginService");
     AddAt(dice_.Seconds(3, 10),
           dice_.Pick({"FloodStore", "FloodLimitedPrefix", "DeleteByMistake", "ReplaceDataSet",
-                      "SqueezeOneDisk", "KeepDiskShort", "RewriteOnSmallDisk", "StrainMemory",
-                      "ImportOverSlowLinks", "OverwriteLimitedPrefix"}));
+                      "SqueezeOneDisk", "KeepDiskShort", "RewriteOnSmallDisk", "RestAfterBurst",
+                      "StrainMemory", "ImportOverSlowLinks", "OverwriteLimitedPrefix"}));
   }
 
   // Most kinds of fault are disabled in a run, so that the remaining ones happen often.

@@ -139,6 +139,7 @@ const std::map<std::string_view, StepKind> kStepKinds = {
     {"RevokeGuestInOutage", {.plain = RevokeGuestInOutage, .needs = "auth"}},
     {"RewriteLargeValue", {.plain = RewriteLargeValue}},
     {"RewriteOnSmallDisk", {.plain = RewriteOnSmallDisk}},
+    {"RestAfterBurst", {.plain = RestAfterBurst}},
     {"RunBackupJob",
      {.with_options = RunBackupJob,
       .options = "keep=7 mishap=none|rebuilt-machine|lost-increment|empty-store|large-delete"}},

@@ -254,6 +254,7 @@ void DeleteByMistake(World& world, Dice dice);
 void ReplaceDataSet(World& world, Dice dice);
 void SqueezeOneDisk(World& world, Dice dice);
 void RewriteOnSmallDisk(World& world, Dice dice);
+void RestAfterBurst(World& world, Dice dice);
 void StrainMemory(World& world, Dice dice);
 
 // These run before the steps.

@@ -3,7 +3,7 @@ holdfast_as_test(holdfast_stepped_port holdfast_wire holdfast_test_certificates)
 
 holdfast_test(wire_test server
   DETERMINISTIC bounds_test.cc calls_test.cc fairness_test.cc http_request_parser_test.cc
-  REAL_TIME handshake_test.cc local_call_test.cc
+  REAL_TIME handshake_test.cc inline_work_test.cc local_call_test.cc
   LIBS holdfast_stepped_port OpenSSL::SSL)
 
 # Built by ./dev fuzz, with clang.

@@ -408,6 +408,71 @@ TEST_F(Gathering, EndsWhenItIsTurnedOff) {
   EXPECT_EQ(Sent(), 2u);
 }
 
+// C12. Member 1 leads, and clients wait for commits at member 2 but not at member 3.
+class UnawaitedCommits : public ::testing::Test {
+ protected:
+  void SetUp() override {
+    ASSERT_TRUE(group_.Elect(1));
+    group_[3]->SetCanWait(true);
+    group_.Tick(2);
+    group_.Propose(1, "first");
+    group_.Settle();
+    group_.sent.clear();
+  }
+  void Write(int count) {
+    for (int i = 0; i < count; ++i) {
+      group_.Propose(1, "x");
+      group_.Settle();
+    }
+  }
+  size_t NoticesTo(uint64_t id) const {
+    return std::ranges::count_if(group_.sent, [id](const Message& m) {
+      return m.type == MessageType::kHeartbeat && m.to == NodeId(id);
+    });
+  }
+  uint64_t LagOf(uint64_t id) { return group_[1]->commit().value - group_[id]->applied().value; }
+
+  // No heartbeat is due within a test.
+  Group group_{std::vector<Past>(3, Past(MembersOf(3))), [](CoreOptions& options) {
+                 options.heartbeat_ticks = 10;
+                 options.election_ticks = 100;
+               }};
+};
+
+TEST_F(UnawaitedCommits, TheFirstOfATickIsNotDelayed) { EXPECT_EQ(LagOf(3), 0u); }
+
+TEST_F(UnawaitedCommits, LaterOnesWaitForTheNextTickAndAreAppliedTogether) {
+  Write(5);
+  EXPECT_EQ(NoticesTo(2), 5u);
+  EXPECT_EQ(LagOf(2), 0u);
+  EXPECT_EQ(NoticesTo(3), 0u);
+  EXPECT_EQ(LagOf(3), 5u);
+  group_.Tick(2);
+  EXPECT_EQ(NoticesTo(3), 1u);
+  EXPECT_EQ(LagOf(3), 0u);
+}
+
+TEST_F(UnawaitedCommits, AReadGetsThemAtOnceEvenIfAnOlderReplyFollowsIt) {
+  group_[3].hold_disk = true;
+  Write(1);
+  group_[3]->SetCanWait(false);
+  group_[3]->StartRead(1);
+  group_.Settle();
+  ASSERT_EQ(group_[3].reads.size(), 1u);
+  for (const Message& reply : group_[3].FinishWrites()) {
+    ASSERT_TRUE(reply.can_wait);
+    for (const Message& notice : group_[1].Step(reply)) group_[notice.to.value].Step(notice);
+  }
+  EXPECT_EQ(group_[3]->applied(), group_[3].reads[0].index);
+}
+
+TEST_F(UnawaitedCommits, AFollowerThatGetsAClientCatchesUpWithTheNextWrite) {
+  Write(5);
+  group_[3]->SetCanWait(false);
+  Write(1);
+  EXPECT_EQ(LagOf(3), 0u);
+}
+
 // ---------------------------------------------------------------- proposals
 
 TEST(Proposals, WithoutALeaderAreRefusedAtOnce) {

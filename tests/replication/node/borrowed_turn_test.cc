@@ -16,6 +16,7 @@
 #include "absl/synchronization/blocking_counter.h"
 #include "absl/synchronization/mutex.h"
 #include "absl/synchronization/notification.h"
+#include "base/inline_work.h"
 #include "replication/raft_node.h"
 #include "storage/log/memory_log.h"
 
@@ -42,6 +43,7 @@ class ListMachine : public StateMachine {
       if (entry->type == EntryType::kNormal) payloads_.push_back(entry->payload);
     }
     applied_ = entries.back()->index;
+    applied_on = std::this_thread::get_id();
     return absl::OkStatus();
   }
   Index applied() const override {
@@ -65,6 +67,8 @@ class ListMachine : public StateMachine {
     EXPECT_TRUE(mutex_.AwaitWithTimeout(absl::Condition(&enough), kSoon)) << payloads_.size();
     return payloads_;
   }
+
+  std::atomic<std::thread::id> applied_on;
 
  private:
   mutable absl::Mutex mutex_;
@@ -126,6 +130,30 @@ TEST_F(BorrowedTurn, ALoneReadIsAnsweredOnItsCallersThread) {
       here();
     });
   });
+}
+
+TEST_F(BorrowedTurn, ALoneWriteIsStoredAndAppliedOnAThreadThatTakesInlineWork) {
+  size_t proposed = 0;
+  UntilHere([&](const std::function<void()>& here) {
+    base::InlineWork work;
+    node_->Propose("lone", [](const absl::Status&) { FAIL(); });
+    int pieces = 0;
+    for (; work.has_work(); ++pieces) work.Run();
+    machine_.WaitFor(++proposed);
+    const bool was_here = pieces == 2 && machine_.applied_on == std::this_thread::get_id();
+    was_here ? here() : std::thread(here).join();
+  });
+}
+
+TEST_F(BorrowedTurn, InlineWorkThatIsDeclinedIsDoneByTheWorkers) {
+  for (size_t proposed = 1; proposed <= 100; ++proposed) {
+    base::InlineWork work;
+    node_->Propose("lone", [](const absl::Status&) { FAIL(); });
+    if (proposed % 2 == 0 && work.has_work()) work.Run();
+    work.Decline();
+    ASSERT_EQ(machine_.WaitFor(proposed).size(), proposed);
+    EXPECT_NE(machine_.applied_on, std::this_thread::get_id());
+  }
 }
 
 TEST_F(BorrowedTurn, ACallbackMayAskAgainAndWhatItAsksIsNotLeftBehind) {

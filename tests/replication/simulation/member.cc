@@ -86,6 +86,7 @@ void Member::Start() {
   }
   node_ = *std::move(started);
   if ((id_.value + life_) % 2 == 0) node_->SetGathering(true);
+  machine_.SetHasClients((id_.value + life_) % 3 == 0);
   if (core().term() < before.term ||
       (core().term() == before.term && before.vote && core().vote() != before.vote)) {
     world_.witness.Fail(

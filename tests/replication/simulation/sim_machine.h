@@ -68,11 +68,13 @@ class SimMachine final : public raft::StateMachine {
 
   absl::Status Apply(absl::Span<const storage::EntryRef> entries) override;
   Index applied() const override { return state_.applied; }
+  bool TakeClientActivity() override { return has_clients_; }
   absl::StatusOr<Index> Flush() override;
   absl::StatusOr<Checkpoint> TakeCheckpoint() override;
   absl::Status InstallCheckpoint(const std::string& dir, const storage::LogMark& mark) override;
   std::optional<storage::LogMark> installed_mark() const override { return installed_; }
 
+  void SetHasClients(bool has_clients) { has_clients_ = has_clients; }
   // A flush may begin now, and end when Flush() is called: what is applied between is not in it.
   void BeginFlush() { flushing_ = state_; }
   Index durable() const { return flushed_.applied; }
@@ -102,6 +104,7 @@ class SimMachine final : public raft::StateMachine {
   std::optional<storage::LogMark> installed_;
   bool apply_fails_ = false, flush_fails_ = false, checkpoint_fails_ = false, broken_ = false;
   uint64_t installs_ = 0, flushes_ = 0, applied_entries_ = 0;
+  bool has_clients_ = true;
 };
 
 }  // namespace holdfast::sim

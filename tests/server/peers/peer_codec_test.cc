@@ -42,6 +42,7 @@ raft::Message RandomMessage(base::Rng& rng, MessageType type) {
   m.urgent = rng.OneIn(2);
   m.pre_vote = rng.OneIn(2);
   m.forced = rng.OneIn(2);
+  m.can_wait = rng.OneIn(2);
   m.propose_id = rng.Next();
   if (type == MessageType::kAppend) {
     for (uint64_t i = rng.Below(20), at = 1; at <= i; ++at) {
@@ -79,6 +80,7 @@ void ExpectEqual(const raft::Message& a, const raft::Message& b) {
   EXPECT_EQ(a.urgent, b.urgent);
   EXPECT_EQ(a.pre_vote, b.pre_vote);
   EXPECT_EQ(a.forced, b.forced);
+  EXPECT_EQ(a.can_wait, b.can_wait);
   EXPECT_EQ(a.propose_id, b.propose_id);
   EXPECT_EQ(a.payloads, b.payloads);
   ASSERT_EQ(a.entries.size(), b.entries.size());

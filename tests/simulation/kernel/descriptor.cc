@@ -51,6 +51,12 @@ class Epoll final : public Descriptor {
   void Enqueue(EpollInterest* interest) {
     if (!std::exchange(interest->queued, true)) queue_.push_back(interest);
     Wake(this, 1);
+    NotifyWaiters(EPOLLIN);
+  }
+
+  uint32_t Ready() const override {
+    const auto is_ready = [](const EpollInterest* interest) { return EventsOf(*interest) != 0; };
+    return std::ranges::any_of(queue_, is_ready) ? uint32_t{EPOLLIN} : 0;
   }
 
   int Collect(std::span<epoll_event> into) {

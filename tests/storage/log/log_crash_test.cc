@@ -36,8 +36,9 @@ struct Coverage {
 class CrashRun {
  public:
   CrashRun(uint64_t seed, Coverage& coverage) : rng_(seed), fs_(seed), coverage_(coverage) {
+    // Only a segment of more than one page has writes that are padded.
     options_ = {.dir = "log",
-                .segment_bytes = 1024 + 512 * rng_.Below(6),
+                .segment_bytes = seed % 4 == 0 ? 8192 : 1024 + 512 * rng_.Below(6),
                 .fs = &fs_,
                 .new_log_id = rng_.Next()};
   }

@@ -5,6 +5,7 @@
 #include <gtest/gtest.h>
 #include <unistd.h>
 
+#include <algorithm>
 #include <atomic>
 #include <filesystem>
 #include <optional>
@@ -158,6 +159,50 @@ TEST_F(SegmentedLogTest, CompactionRecyclesTwoSegmentsAndRemovesTheRest) {
   log = MustOpen();
   EXPECT_EQ(log->recovered().last, Index(next_ - 1));
   EXPECT_EQ(log->disk_bytes(), 3 * 1024u);
+}
+
+TEST_F(SegmentedLogTest, SparesGoAtRestAndAreKeptAgainOnceTheLogGrows) {
+  options_.spare_segments = 3;
+  auto log = MustOpen();
+  FillSegments(*log, 6);
+  CompactAndFree(*log, MarkAt(next_ - 1));
+  EXPECT_EQ(CountFiles("spare"), 3u);
+  log->StopKeepingSpares();
+  ASSERT_TRUE(FreeAllSpace(*log).ok());
+  EXPECT_EQ(CountFiles("spare"), 0u);
+  EXPECT_EQ(log->disk_bytes(), options_.segment_bytes);
+  FillSegments(*log, 3);
+  CompactAndFree(*log, MarkAt(next_ - 1));
+  EXPECT_EQ(CountFiles("spare"), 2u);
+}
+
+TEST_F(SegmentedLogTest, AWriteThatEntersAPageFillsIt) {
+  constexpr size_t kPage = 4096;
+  options_.segment_bytes = 3 * kPage;
+  auto log = MustOpen();
+  ASSERT_TRUE(log->Append({OneEntry(1, "small")}).ok());
+  const std::vector<std::string> paths = fs_.Paths();
+  const std::string path =
+      *std::ranges::find_if(paths, [](const std::string& name) { return name.ends_with(".log"); });
+  fs_.Overwrite(path, fs_.Bytes(path).substr(0, kPage) + std::string(2 * kPage, 's'));
+  ASSERT_TRUE(log->Append({OneEntry(2, std::string(kPage, 'x'))}).ok());
+  EXPECT_EQ(fs_.Bytes(path).substr(2 * kPage - 100),
+            std::string(100, '\0') + std::string(kPage, 's'));
+  ASSERT_TRUE(log->Append({OneEntry(3, "after the padded write")}).ok());
+  log.reset();
+  fs_.PowerCut();
+  EXPECT_EQ(MustOpen()->recovered().last, Index(3));
+}
+
+TEST_F(SegmentedLogTest, TheSizeOfATailIsKnownAfterARestart) {
+  FillSegments(*MustOpen(), 4);
+  const auto log = MustOpen();
+  const Index last(next_ - 1);
+  const uint64_t three = 3 * EntryRecordBytes(100);
+  EXPECT_EQ(log->TailBeginsAfter(Index(), last, three), last - 3);
+  EXPECT_EQ(log->TailBeginsAfter(Index(), last, three - 1), last - 2);
+  EXPECT_EQ(log->TailBeginsAfter(last - 1, last, three), last - 1);
+  EXPECT_EQ(log->TailBeginsAfter(Index(), last, UINT64_MAX), Index());
 }
 
 TEST_F(SegmentedLogTest, WhatARecycledSegmentStillHoldsNeverCounts) {

@@ -177,6 +177,20 @@ TEST_F(Folding, ABufferThatIsSealedDuringAFoldIsFoldedCompletely) {
   EXPECT_EQ(Newest("key"), "aaaaaaaaaa");
 }
 
+TEST_F(Folding, AWriterThatReleasesItsMemoryLetsGoOfItsBufferAndWritesOn) {
+  MustPut(*writer_, "key", "before");
+  ASSERT_TRUE(Commit().ok());
+  const std::weak_ptr<WriteBuffer> buffer = folds_->buffers()->front();
+  const AppliedState applied = folds_->progress().newest.applied;
+  ASSERT_TRUE(writer_->ReleaseMemory().ok());
+  EXPECT_TRUE(buffer.expired());
+  EXPECT_EQ(folds_->progress().newest.applied, applied);
+  EXPECT_EQ(Newest("key"), "before");
+  MustPut(*writer_, "key", "after");
+  ASSERT_TRUE(Commit().ok());
+  EXPECT_EQ(Newest("key"), "after");
+}
+
 TEST_F(Folding, AFoldSkipsUncommittedWrites) {
   MustPut(*writer_, "key", "one");
   ASSERT_TRUE(Commit().ok());

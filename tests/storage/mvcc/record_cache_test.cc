@@ -107,6 +107,22 @@ TEST_F(RecordCacheTest, AFullOneKeepsWhatABatchHasPrefetched) {
   EXPECT_GT(found, kBatch * 9 / 10);
 }
 
+TEST_F(RecordCacheTest, AnImportFillsOnlyAPartAndKeysThatAreUsedGetTheRest) {
+  const auto key = [](int i) { return fmt::format("key{}", i); };
+  constexpr int kKeys = 3000;
+  for (int i = 0; i < kKeys; ++i) {
+    cache_.Offer(key(i), "", 7);  // The writer looks for the previous record.
+    cache_.Store(HashedKey(key(i)), Encoded(7, std::string(100, 'v')), 7);
+  }
+  EXPECT_LT(cache_.bytes(), (size_t{1} << 20) / 7);
+  for (int i = 0; i < kKeys; ++i) cache_.Offer(key(i), Encoded(7, std::string(100, 'v')), 7);
+  for (int i = 0; i < kKeys; ++i) cache_.Store(HashedKey(key(i)), Encoded(8, "newer"), 8);
+  for (int i = 0; i < kKeys; ++i) {
+    ASSERT_EQ(Find(key(i), 8), Answer::kFound) << i;
+    ASSERT_EQ(bytes_, Encoded(8, "newer"));
+  }
+}
+
 TEST_F(RecordCacheTest, ALargeRecordPutsAnEnd) {
   cache_.Offer("k", Encoded(1, "small"), 1);
   cache_.Store(HashedKey("k"), Encoded(2, std::string(RecordCache::kRecordBytesMax, 'v')), 2);
