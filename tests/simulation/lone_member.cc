@@ -16,8 +16,8 @@ LoneMember::LoneMember(World& world, Host* host)
 CommandResult LoneMember::Restore(const std::string& backup, std::vector<std::string> arguments) {
   arguments.insert(
       arguments.begin(),
-      {"snapshot", "restore", backup, fmt::format("--data-dir={}/{}", member_.name(), directory_),
-       "--name=" + member_.name(), "--initial-advertise-peer-urls=" + member_.PeerUrl(),
+      {"snapshot", "restore", backup, "--data-dir=" + DataDir(), "--name=" + member_.name(),
+       "--initial-advertise-peer-urls=" + member_.PeerUrl(),
        "--initial-cluster-token=" + directory_, "--initial-cluster=" + member_.initial_cluster});
   return Run(arguments);
 }

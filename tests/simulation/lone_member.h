@@ -29,6 +29,7 @@ class LoneMember {
   // Returns the keys of a prefix. The run ends with a violation if they cannot be read.
   Values Read(const std::string& prefix);
   const Member& member() const { return member_; }
+  std::string DataDir() const { return member_.name() + "/" + directory_; }
 
  private:
   World& world_;

@@ -256,7 +256,7 @@ void RestAfterBurst(World& world, Dice dice) {
   const auto check_after_a_minute = [&](std::string_view cause) {
     Sleep(absl::Minutes(1));
     uint64_t bytes = 0;
-    for (const auto& file : std::filesystem::directory_iterator(alone.member().DataDir() + "/log"))
+    for (const auto& file : std::filesystem::directory_iterator(alone.DataDir() + "/log"))
       bytes += file.file_size();
     Judge<"G14/log-is-not-freed">()
         .When(true, cause)

@@ -179,18 +179,20 @@ TEST_F(ConcurrencyFaults, CallersGoAtAnyMoment) {
   std::vector<int64_t> leases;
   for (int i = 0; i < kCallers; ++i) leases.push_back(client_->Grant());
   for (int round = 0; round < kRounds; ++round) {
+    // A put that was under way at a cut may arrive after its round, and would hold the lock.
+    const std::string name = fmt::format("{}-{}", name_, round);
     std::vector<std::unique_ptr<PendingLock>> calls;
     std::vector<std::unique_ptr<Observer>> observers;
     ASSERT_TRUE(Eventually([&] {
-      const auto holder = client_->Lock(name_, holder_lease);
+      const auto holder = client_->Lock(name, holder_lease);
       return holder->Done() && holder->status().ok();
     }));
     for (int i = 0; i < kCallers; ++i) {
       const int64_t lease = random() % 4 == 0 ? 0 : leases[i];
-      calls.push_back(client_->Lock(name_, lease, absl::Microseconds(random() % 60'000)));
+      calls.push_back(client_->Lock(name, lease, absl::Microseconds(random() % 60'000)));
       if (random() % 4 == 0) calls.back()->Cancel();
       if (random() % 10 == 0) {
-        observers.push_back(std::make_unique<Observer>(client_->services_channel, name_));
+        observers.push_back(std::make_unique<Observer>(client_->services_channel, name));
       }
     }
     const bool cut = round % 2 == 1;
@@ -202,10 +204,9 @@ TEST_F(ConcurrencyFaults, CallersGoAtAnyMoment) {
     }
     observers.clear();
     ASSERT_TRUE(Eventually([&] { return ours_->calls().size() == 0; }));
-    const etcdserverpb::RangeResponse left = client_->Keys(name_);
+    const etcdserverpb::RangeResponse left = client_->Keys(name);
     // A put that was under way when the link was cut may have happened without anybody's knowing.
     EXPECT_TRUE(cut || left.kvs_size() == 1) << left.kvs_size();
-    for (const mvccpb::KeyValue& kv : left.kvs()) client_->Delete(kv.key());
   }
 }
 

@@ -43,7 +43,9 @@ class KeyIndexTest : public testing::Test {
   RangeResult Read(const RangeOptions& options) {
     const auto view = store_->NewView();
     view->SetWorkMeter([this](size_t work) { return (work_ += work) > 0; });
-    return MustRange(*view, options);
+    RangeResult result;
+    CHECK_OK(view->Range(options, &result));
+    return result;
   }
   int64_t Count(int64_t revision = 0) {
     return Read({.key = "k", .range_end = "l", .revision = revision, .count_only = true}).count;
