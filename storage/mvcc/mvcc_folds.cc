@@ -230,15 +230,24 @@ absl::Status FoldPipeline::Commit(const CommitState& commit,
   return absl::OkStatus();
 }
 
+void FoldPipeline::TrimCacheSoon() {
+  absl::MutexLock lock(&mu_);
+  trim_is_due_ = true;
+  changed_.SignalAll();
+}
+
 void FoldPipeline::Run() {
   for (;;) {
     CommitNumber due = 0;
+    bool trims = false;
     {
       absl::MutexLock lock(&mu_);
-      while (sealed_.empty() && !stopping_) changed_.Wait(&mu_);
+      while (sealed_.empty() && !trim_is_due_ && !stopping_) changed_.Wait(&mu_);
       if (stopping_) return;
-      due = sealed_.front().number;
+      trims = std::exchange(trim_is_due_, false);
+      if (!sealed_.empty()) due = sealed_.front().number;
     }
+    if (trims) database_.records().DropUnread();
     // The next commit or flush reports a failure.
     if (!FoldUpTo(due).ok()) return;
   }

@@ -110,6 +110,8 @@ class FoldPipeline {
   // failure is permanent: all later commits and folds fail too.
   // REQUIRES: `number` is not after the newest commit.
   absl::Status FoldUpTo(CommitNumber number);
+  // Has the fold thread call RecordCache::DropUnread, which takes too long for the writer.
+  void TrimCacheSoon();
 
  private:
   void Run();
@@ -120,7 +122,7 @@ class FoldPipeline {
   const size_t buffer_bytes_;
   absl::Mutex fold_mu_ ABSL_ACQUIRED_BEFORE(mu_);  // Allows one fold at a time.
   mutable absl::Mutex mu_;                         // Never held during a write to RocksDB.
-  absl::CondVar changed_;  // Signaled when sealed_, stopping_ or failed_ changes.
+  absl::CondVar changed_;  // Signaled when sealed_ or one of the flags changes.
   Progress progress_ ABSL_GUARDED_BY(mu_);
   // These hold every commit after progress_.folded.
   std::shared_ptr<const WriteBuffers> buffers_ ABSL_GUARDED_BY(mu_);
@@ -130,6 +132,7 @@ class FoldPipeline {
   std::shared_ptr<const rocksdb::Snapshot> snapshot_ ABSL_GUARDED_BY(mu_);
   // The state of progress_.newest. Null until a view asks for it.
   mutable std::shared_ptr<const PinnedState> pinned_ ABSL_GUARDED_BY(mu_);
+  bool trim_is_due_ ABSL_GUARDED_BY(mu_) = false;
   bool stopping_ ABSL_GUARDED_BY(mu_) = false;
   bool failed_ ABSL_GUARDED_BY(mu_) = false;  // database_.failure() has the reason.
   base::Thread thread_;

@@ -28,6 +28,7 @@ RecordCache::Answer RecordCache::Find(const HashedKey& key, int64_t at, std::str
   // Younger than the view: what the view has lies behind it, in the database.
   if (entry.mod > at) return Answer::kUnknown;
   entry.used = true;
+  entry.is_unread = false;
   if (entry.record_bytes == 0) return Answer::kNone;
   if (bytes != nullptr) bytes->assign(entry.record());
   return Answer::kFound;
@@ -55,7 +56,7 @@ void RecordCache::Offer(std::string_view key, std::string_view bytes, int64_t at
   absl::MutexLock lock(&shard.mutex);
   // A fold that the view does not have may have changed this very key.
   if (at < shard.folded || shard.entries.contains(hashed)) return;
-  Put(shard, hashed, bytes);
+  Put(shard, hashed, bytes, /*is_unread=*/false);
 }
 
 void RecordCache::Store(const HashedKey& hashed, std::string_view bytes, int64_t revision) {
@@ -76,16 +77,31 @@ void RecordCache::Store(const HashedKey& hashed, std::string_view bytes, int64_t
     had_record = entry.record_bytes > 0;
     Erase(shard, it);
   }
-  if (had_record || shard.bytes < shard_bytes_max_ / kNewKeysDivisor) Put(shard, hashed, bytes);
+  Put(shard, hashed, bytes, /*is_unread=*/!had_record);
 }
 
-void RecordCache::Put(Shard& shard, const HashedKey& key, std::string_view bytes) {
+// All of them go, because a few survivors would keep most pages of their memory in use.
+void RecordCache::DropUnread() {
+  for (Shard& shard : shards_) {
+    absl::MutexLock lock(&shard.mutex);
+    if (shard.bytes <= shard_bytes_max_ / kSmallDivisor) continue;
+    for (auto slot = shard.entries.begin(); slot != shard.entries.end();) {
+      const auto current = slot++;
+      if (current->entry->is_unread) Erase(shard, current);
+    }
+    shard.entries.rehash(0);
+    shard.ring.shrink_to_fit();
+  }
+}
+
+void RecordCache::Put(Shard& shard, const HashedKey& key, std::string_view bytes, bool is_unread) {
   if (key.key.size() + bytes.size() > kRecordBytesMax) return;
   Record record;
   // Bytes of no record: whoever reads them from the database says so.
   if (!bytes.empty() && !DecodeRecord(bytes, &record)) return;
   EntryPtr entry(Entry::New(key.key, bytes));
   entry->mod = record.mod.main;
+  entry->is_unread = is_unread;
   entry->place = static_cast<uint32_t>(shard.ring.size());
   shard.ring.push_back(entry.get());
   shard.bytes += entry->bytes();

@@ -10,10 +10,8 @@
 // A tombstone that a compaction removes may live on here: it says no less than its absence.
 //
 // Memory: `max_bytes` at most, with the overhead of an entry counted as kEntryOverhead; who was not
-// used for longest goes, roughly (CLOCK). A record larger than kRecordBytesMax is not kept. The
-// records of keys that nobody has looked up take at most an eighth, so that the cache follows the
-// keys that are used, and not those of an import.
-// Threads: Find and Offer any; Store one at a time.
+// used for longest goes, roughly (CLOCK). A record larger than kRecordBytesMax is not kept.
+// Threads: Find, Offer and DropUnread any; Store one at a time.
 #pragma once
 
 #include <array>
@@ -55,11 +53,15 @@ class RecordCache {
   // The key's record in a fold of everything up to `revision`.
   void Store(const HashedKey& hashed, std::string_view bytes, int64_t revision);
 
+  // Frees the records that were written once and never looked up, such as those of an import
+  // (Store R1). A cache that is at most an eighth full keeps them.
+  void DropUnread();
+
   size_t bytes() const;  // for metrics and tests
 
  private:
   static constexpr size_t kShards = 64;
-  static constexpr size_t kNewKeysDivisor = 8;
+  static constexpr size_t kSmallDivisor = 8;
 
   // Key and record lie right behind it: to look at one is one line of memory, not three.
   struct Entry {
@@ -70,6 +72,7 @@ class RecordCache {
     // Since the hand last came by. Not at first: who is read once must not drive out who is read
     // often.
     bool used = false;
+    bool is_unread = false;  // A fold has brought it, and nothing has asked for it since.
 
     static Entry* New(std::string_view key, std::string_view record);
     char* memory() { return reinterpret_cast<char*>(this + 1); }
@@ -120,7 +123,7 @@ class RecordCache {
   };
 
   Shard& ShardOf(const HashedKey& key) { return shards_[(key.hash >> 48) % kShards]; }
-  void Put(Shard& shard, const HashedKey& key, std::string_view bytes)
+  void Put(Shard& shard, const HashedKey& key, std::string_view bytes, bool is_unread)
       ABSL_EXCLUSIVE_LOCKS_REQUIRED(shard.mutex);
   static void Erase(Shard& shard, Slots::iterator slot) ABSL_EXCLUSIVE_LOCKS_REQUIRED(shard.mutex);
   static void Evict(Shard& shard) ABSL_EXCLUSIVE_LOCKS_REQUIRED(shard.mutex);

@@ -344,6 +344,7 @@ absl::Status RocksWriter::ReleaseMemory() {
   if (absl::Status status = folds_.FoldUpTo(next_.number - 1); !status.ok()) return status;
   layers_ = folds_.buffers();
   sight_.buffers = layers_.get();
+  folds_.TrimCacheSoon();
   return absl::OkStatus();
 }
 

@@ -107,20 +107,21 @@ TEST_F(RecordCacheTest, AFullOneKeepsWhatABatchHasPrefetched) {
   EXPECT_GT(found, kBatch * 9 / 10);
 }
 
-TEST_F(RecordCacheTest, AnImportFillsOnlyAPartAndKeysThatAreUsedGetTheRest) {
+TEST_F(RecordCacheTest, RecordsOfAnImportStayUntilTheUnreadAreDropped) {
   const auto key = [](int i) { return fmt::format("key{}", i); };
   constexpr int kKeys = 3000;
-  for (int i = 0; i < kKeys; ++i) {
-    cache_.Offer(key(i), "", 7);  // The writer looks for the previous record.
+  for (int i = 0; i < kKeys; ++i)
     cache_.Store(HashedKey(key(i)), Encoded(7, std::string(100, 'v')), 7);
-  }
-  EXPECT_LT(cache_.bytes(), (size_t{1} << 20) / 7);
-  for (int i = 0; i < kKeys; ++i) cache_.Offer(key(i), Encoded(7, std::string(100, 'v')), 7);
-  for (int i = 0; i < kKeys; ++i) cache_.Store(HashedKey(key(i)), Encoded(8, "newer"), 8);
-  for (int i = 0; i < kKeys; ++i) {
-    ASSERT_EQ(Find(key(i), 8), Answer::kFound) << i;
-    ASSERT_EQ(bytes_, Encoded(8, "newer"));
-  }
+  for (int i = 0; i < kKeys; i += 2) ASSERT_EQ(Find(key(i), 7), Answer::kFound) << i;
+  cache_.DropUnread();
+  for (int i = 0; i < kKeys; ++i)
+    ASSERT_EQ(Find(key(i), 7), i % 2 == 0 ? Answer::kFound : Answer::kUnknown) << i;
+}
+
+TEST_F(RecordCacheTest, ASmallCacheKeepsItsUnreadRecords) {
+  cache_.Store(HashedKey("key"), Encoded(7, "value"), 7);
+  cache_.DropUnread();
+  EXPECT_EQ(Find("key", 7), Answer::kFound);
 }
 
 TEST_F(RecordCacheTest, ALargeRecordPutsAnEnd) {
