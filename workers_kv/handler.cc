@@ -85,7 +85,7 @@ void Handler::Handle(server::HttpRequest request, Respond respond) {
     const std::lock_guard lock(state_->mutex);
     ++state_->running;
   }
-  state_->Run(std::move(request), std::move(respond));
+  state_->Run(std::move(request), std::move(respond)).Start();
 }
 
 }  // namespace holdfast::workers_kv

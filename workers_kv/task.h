@@ -52,15 +52,25 @@ class [[nodiscard]] Task {
   Handle handle_;
 };
 
-// The outermost coroutine. It starts at once and frees itself, so it must own its parameters.
-struct DetachedTask {
+// The outermost coroutine. It frees itself, so it must own its parameters.
+//
+// It must not start before the call that creates it has returned. With GCC, that call and the
+// coroutine share a count of references that is not atomic, and the coroutine may end on any
+// thread.
+struct [[nodiscard]] DetachedTask {
   struct promise_type {
-    DetachedTask get_return_object() { return {}; }
-    std::suspend_never initial_suspend() noexcept { return {}; }
+    DetachedTask get_return_object() {
+      return {std::coroutine_handle<promise_type>::from_promise(*this)};
+    }
+    std::suspend_always initial_suspend() noexcept { return {}; }
     std::suspend_never final_suspend() noexcept { return {}; }
     void return_void() {}
     void unhandled_exception() { std::terminate(); }
   };
+
+  void Start() const&& { handle.resume(); }
+
+  std::coroutine_handle<> handle;
 };
 
 // Turns a callback into something to await. The callback must be called exactly once, on any
