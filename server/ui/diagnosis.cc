@@ -140,7 +140,7 @@ class ClusterExaminer {
                          "another member's has {2}",
                          base::EscapeForMessage(port), own->second, most),
              "Give every member the current revocation lists "
-             "(docs/run/production.md#revoke-a-certificate)",
+             "(docs/run/routine.md#revoke-a-certificate)",
              ""},
             problems_);
       }

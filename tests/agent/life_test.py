@@ -68,11 +68,11 @@ class Checks(WithStore):
     def test_the_check_of_the_manual(self) -> None:
         check = Path(self.script("check", ""))
         check.write_text(re.search(r"(?s)```python\n(.*?)```", (SOURCE / "docs/use/agent.md").read_text("utf-8"))[1])
-        self.store.put("/config/limits", "200")
+        self.store.put("/config/pool-size", "200")
         agent = self.agent(prefix(check=[str(check)]))
-        self.store.put("/config/limits", "many")
-        agent.await_log("rejected.*limits must be a whole number")
-        self.assertEqual(agent.client().get("/config/limits").value, "200")
+        self.store.put("/config/pool-size", "many")
+        agent.await_log("rejected.*pool-size must be a whole number")
+        self.assertEqual(agent.client().get("/config/pool-size").value, "200")
 
     def test_a_rejected_update_is_never_served(self) -> None:
         self.store.put("/strict/k", "good")

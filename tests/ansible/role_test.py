@@ -113,7 +113,7 @@ class Operator(unittest.TestCase):
     @staticmethod
     def await_agent(machine, value):
         eventually(lambda: value == machine.attempt(
-            "sudo holdfastctl --endpoints unix:///run/holdfast-agent/agent.sock get /config/limits "
+            "sudo holdfastctl --endpoints unix:///run/holdfast-agent/agent.sock get /config/pool-size "
             "--print-value-only").stdout.strip(), f"the agent to serve {value}")
 
     @contextlib.contextmanager
@@ -163,7 +163,7 @@ class Life(Operator):
     def test_1_the_cluster_is_secured_and_a_second_run_changes_nothing(self):
         self.assertLess(self.seconds, 300)
         self.assertIn("permission denied", self.admin.attempt(
-            ". prod/clients/edge/env; holdfastctl put /config/limits 0").stdout)
+            ". prod/clients/edge/env; holdfastctl put /config/pool-size 0").stdout)
         self.assertIn("certificate required", self.admin.attempt(
             "curl -sS --http1.1 --cacert prod/client-ca/ca.crt https://10.0.0.1:2379/version").stdout)
         self.admin.run("holdfastctl backup verify prod-backup; systemctl is-active holdfast-backup@ops.timer")
@@ -266,7 +266,7 @@ class Life(Operator):
         self.play()
         listed = json.loads(self.ctl("member list -w json"))["members"]
         self.assertEqual(sorted((one["name"], one["role"]) for one in listed), [(name, "voter") for name in "abd"])
-        self.ctl("put /config/limits 300")
+        self.ctl("put /config/pool-size 300")
         self.await_agent(a, "300")
 
     def test_7_an_agent_survives_bad_settings_and_a_reboot(self):
@@ -278,7 +278,7 @@ class Life(Operator):
         eventually(a.finish_reboot, "the machine to shut down")
         eventually(lambda: a.run("curl -fs 127.0.0.1:2381/readyz"), "the member", tolerate=AssertionError)
         self.assertNotEqual(self.starts(a), before)
-        self.ctl("put /config/limits 400")
+        self.ctl("put /config/pool-size 400")
         self.await_agent(a, "400")
 
     def test_8_it_goes_back_only_when_told_to(self):
@@ -321,7 +321,7 @@ class Life(Operator):
         self.play(inventory=staging, site="mine/all.yml")
         self.assertNotIn("issued certificates", self.output)
         self.assertEqual(machines[0].run(f"{put} /jobs/1 done"), "OK")
-        self.assertIn("permission denied", machines[0].attempt(f"{put} /config/limits 0").stdout)
+        self.assertIn("permission denied", machines[0].attempt(f"{put} /config/pool-size 0").stdout)
         self.assertEqual(self.play(), 0)
 
 
@@ -350,7 +350,7 @@ class SiteAgents(Operator):
         try:
             self.play(command.strip().removeprefix(PLAYBOOK))
             self.assertIn("WARNING: The cluster is down", self.output)
-            self.assertEqual(d.run("sudo holdfastctl --endpoints unix:///run/holdfast-agent/agent.sock get /config/limits "
+            self.assertEqual(d.run("sudo holdfastctl --endpoints unix:///run/holdfast-agent/agent.sock get /config/pool-size "
                                    "--consistency stale --print-value-only"), "200")
             unknown = copy.deepcopy(self.inventory)
             unknown["all"]["vars"]["holdfast_services"]["new"] = {"read": ["/config/"]}
@@ -360,7 +360,7 @@ class SiteAgents(Operator):
         finally:
             for member in self.members:
                 member.run("sudo systemctl start --no-block holdfastd")
-        self.ctl("--timeout 60s put /config/limits 300")
+        self.ctl("--timeout 60s put /config/pool-size 300")
         self.await_agent(d, "300")
 
     def test_2_they_follow_the_certificates_and_the_services_without_a_restart(self):
@@ -405,7 +405,7 @@ class TakeOver(Operator):
         recipe = (SOURCE / "docs/run/production.md").read_text()
         steps = ["\n".join(re.findall(r"(?m)^\$ (.*)", block)) or block
                  for block in blocks(recipe, "sh|console")[2:8]]  # From step 3 to the first service.
-        self.admin.run("\n".join([*steps, "holdfastctl put /config/limits 100"]))
+        self.admin.run("\n".join([*steps, "holdfastctl put /config/pool-size 100"]))
         d, = self.boot("d")
         self.inventory["holdfast_agents"]["hosts"] = {"d": {"holdfast_service": "edge"}}
         with self.load():

@@ -83,7 +83,7 @@ class Unpacked(unittest.TestCase):
         members = [self.start_member(number) for number in (1, 2, 3)]
         for member in members:
             member.await_status("/readyz")
-        self.ctl("put", "/config/limits", "200")
+        self.ctl("put", "/config/pool-size", "200")
         self.assertEqual(members[0].metrics()["etcd_server_has_leader"], 1)
         return members
 
@@ -100,7 +100,7 @@ class Unpacked(unittest.TestCase):
 
     def read(self, port):
         return run(*self.command("holdfastctl", f"--endpoints=127.0.0.1:{port}", "--timeout=30s", "get",
-                                 "/config/limits", "--print-value-only"))
+                                 "/config/pool-size", "--print-value-only"))
 
 
 class Contents(Unpacked):
@@ -163,7 +163,7 @@ class BareRoot(OnlyGlibc):
         files = {"directory": "/files", "owner": "web", "group": "readers"}
         self.configure_agent(2479, files=files)
         agent = self.start_agent()
-        written = eventually(lambda: next(self.root.glob("files/**/limits"), None), "the file").stat()
+        written = eventually(lambda: next(self.root.glob("files/**/pool-size"), None), "the file").stat()
         self.assertEqual((written.st_uid, written.st_gid), (1234, 4321))
         self.assertTrue(any(name.startswith("holdfast_agent_connections") for name in agent.metrics()))
 
@@ -221,7 +221,7 @@ class FirstSteps(OnlyGlibc):
         with self.assertRaisesRegex(AssertionError, "another program listens on port 2379"):
             run(*self.shell("mkdir other; cd other; /current/cluster up"))
         self.assertIn("put", run(*self.shell("/current/bin/holdfast-bench put --endpoints 127.0.0.1:2379 --duration 1s")))
-        run(*self.shell("/current/bin/holdfastctl put /config/edge/limits 200"))
+        run(*self.shell("/current/bin/holdfastctl put /config/edge/pool-size 200"))
 
         # The manual's program is built on this machine, and runs in the root.
         source = re.search(r"(?s)```c\n(.*?)```", (self.top / "docs/use/c-and-python.md").read_text())[1]
@@ -233,12 +233,12 @@ class FirstSteps(OnlyGlibc):
         self.assertRegex(run(*self.shell("HOLDFAST_CACHE_DIR=cache /limits")), "^200, at most")
 
         run(*self.shell("kill -9 $(cat .cluster/node2.pid .cluster/node3.pid)"))
-        self.assertEqual(run(*self.shell("/current/bin/holdfastctl get /config/edge/limits --print-value-only "
+        self.assertEqual(run(*self.shell("/current/bin/holdfastctl get /config/edge/pool-size --print-value-only "
                                          "--consistency stale-if-down")), "200")
         self.assertIn("stopped node1", run(*self.shell("/current/cluster down")))
         self.assertRegex(run(*self.shell("HOLDFAST_CACHE_DIR=cache /limits")), "^200, at most")
         self.assertEqual(run(*self.shell("/current/cluster up >/dev/null; /current/bin/holdfastctl get "
-                                         "/config/edge/limits --print-value-only")), "200")
+                                         "/config/edge/pool-size --print-value-only")), "200")
         run(*self.shell("/current/cluster down --wipe; test ! -e .cluster"))
 
     def test_sudo_on_rhel_finds_the_installed_programs(self):
@@ -277,14 +277,14 @@ class Emulated(Unpacked):
         first.kill()
         for member in others:
             member.await_status("/readyz")
-        self.ctl("put", "/config/limits", "300")
+        self.ctl("put", "/config/pool-size", "300")
         self.start_member(1).await_status("/readyz")
         self.login[1] = self.endpoints[0]
-        self.assertEqual(self.ctl("get", "/config/limits", "--print-value-only"), "300")
+        self.assertEqual(self.ctl("get", "/config/pool-size", "--print-value-only"), "300")
         self.configure_agent(2479)
         self.start_agent()
         self.login = ["--endpoints=127.0.0.1:2479"]
-        self.assertEqual(self.ctl("get", "/config/limits", "--print-value-only"), "300")
+        self.assertEqual(self.ctl("get", "/config/pool-size", "--print-value-only"), "300")
 
 
 if __name__ == "__main__":

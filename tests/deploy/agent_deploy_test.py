@@ -33,7 +33,7 @@ SOCKET = service_manager.unit(f"{SOURCE}/deploy/systemd/holdfast-agent.socket")
 FILE = "/etc/holdfast/agent.json"
 DISK_DIR = "/var/lib/holdfast-agent/copies"  # The default for the user of its parent.
 STOP_SECONDS = 13  # The maximum seconds that an agent needs to exit after SIGTERM (Agent H3).
-KEY = "/config/limits"
+KEY = "/config/pool-size"
 
 
 def text_of(path: str) -> str:

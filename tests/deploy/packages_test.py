@@ -320,7 +320,7 @@ class Packages(unittest.TestCase):
         member = self.start("alone", HOLDFAST_LISTEN_CLIENT_URLS=f"http://{endpoint}",
                             HOLDFAST_LISTEN_PEER_URLS=f"http://{peer}")
         member.wait_until_ready()
-        machine.run("holdfastctl", "--timeout", f"{PATIENCE}s", "--endpoints", endpoint, "put", "/config/limits", "200")
+        machine.run("holdfastctl", "--timeout", f"{PATIENCE}s", "--endpoints", endpoint, "put", "/config/pool-size", "200")
         self.point_agent_at(endpoint)
         agent = Agent(machine)
         self.addCleanup(agent.close)
@@ -329,12 +329,12 @@ class Packages(unittest.TestCase):
         member.stop()
         self.assertEqual(agent.stop(), 0)
         agent.start_unit()
-        response = read(agent.address, "/config/limits")
+        response = read(agent.address, "/config/pool-size")
         self.assertEqual((response.value(), response.source), ("200", "disk"))
 
         machine.run("useradd", "--user-group", "service")
         ask = [*as_user("service"), "curl", "-fsS", "--unix-socket", agent.path, "http://localhost/v3/kv/range",
-               "-d", '{"key": "L2NvbmZpZy9saW1pdHM="}']
+               "-d", '{"key": "L2NvbmZpZy9wb29sLXNpemU="}']
         self.assertRaisesRegex(AssertionError, "exit code 7", machine.run, *ask)
         machine.run("usermod", "-aG", "holdfast-readers", "service")
         self.assertIn('"MjAw"', machine.run(*ask))
@@ -351,7 +351,7 @@ class Packages(unittest.TestCase):
         new = agent.reload_unit()
         self.assertTrue(os.path.samefile(f"/proc/{new}/exe", machine.path("/usr/bin/holdfast-agent")), agent.log())
         self.assertEqual(agent.main, old)
-        self.assertEqual(read(agent.address, "/config/limits").value(), "200")
+        self.assertEqual(read(agent.address, "/config/pool-size").value(), "200")
         self.assertEqual(agent.stop(), 0)
 
         calls, output = self.systemctl_calls("apt-get", "remove", "-y", "holdfast-agent", active=True)

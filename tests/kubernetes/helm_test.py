@@ -303,7 +303,7 @@ class WithNodes(WithApiServer):
         for heading in headings:
             self.sh("".join(blocks(heading)))
 
-    def value(self, key: str = "/config/limits") -> str:
+    def value(self, key: str = "/config/pool-size") -> str:
         return self.sh('ctl get --print-value-only "$1"', key).strip()
 
     def secrets(self) -> dict[str, dict]:
@@ -327,13 +327,13 @@ class WithNodes(WithApiServer):
 
 class Manual(WithNodes):
     def await_agents(self, value: str) -> None:
-        get = "get /config/limits --consistency stale --print-value-only"
+        get = "get /config/pool-size --consistency stale --print-value-only"
         for command in ("kubectl exec deploy/example -c service -- holdfastctl",
                         f"holdfastctl --endpoints unix://{self.folder}/c1/run/holdfast-agent.default.holdfast/agent.sock"):
             eventually(lambda: self.sh(f"{command} {get}").strip() == value, command, interval=1)
 
     def await_backup(self) -> None:
-        revision = json.loads(self.sh("ctl get /config/limits -w json"))["header"]["revision"]
+        revision = json.loads(self.sh("ctl get /config/pool-size -w json"))["header"]["revision"]
         eventually(lambda: list(self.nodes.pod("holdfast-backup").volumes["backups"].glob(f"backups/*-{int(revision):012}*.hfb")))
 
     def await_pause(self) -> None:
@@ -399,15 +399,15 @@ class Manual(WithNodes):
         self.addCleanup(terminal.kill)
         terminal.run([*self.kubectl, *forward.split()[1:]])
         terminal.await_log("Forwarding")
-        self.assertEqual(self.sh(login + get), "/config/limits\n200\n")
+        self.assertEqual(self.sh(login + get), "/config/pool-size\n200\n")
 
     def add_clients(self) -> None:
         self.follow("Add a service")
         self.sh('change --wait --set-json "$1"', "clients.odd=" + json.dumps({"readwrite": [ODD_PREFIX]}))
         edge, odd, peer = (self.secrets()[f"holdfast-{name}"] for name in ("client-edge", "client-odd", "peer"))
-        self.assertEqual(self.as_client(edge, "get", "/config/limits"), "/config/limits\n200\n")
-        self.assertIn("permission denied", self.as_client(edge, "put", "/config/limits", "0"))
-        self.assertIn("certificate", self.as_client(peer, "get", "/config/limits"))
+        self.assertEqual(self.as_client(edge, "get", "/config/pool-size"), "/config/pool-size\n200\n")
+        self.assertIn("permission denied", self.as_client(edge, "put", "/config/pool-size", "0"))
+        self.assertIn("certificate", self.as_client(peer, "get", "/config/pool-size"))
         self.assertEqual(self.as_client(odd, "put", "--", ODD_PREFIX + "k", "1"), "OK\n")
         self.sh("helm rollback holdfast --wait")
         self.assertIn("permission denied", self.as_client(odd, "put", "--", ODD_PREFIX + "k", "2"))
@@ -448,13 +448,13 @@ class Manual(WithNodes):
             self.sh(f"ip -n {first.network} route add blackhole {other.address}")
         self.await_endpoints(*MEMBERS[1:])
         self.assert_no_eviction(survivor, healthy=2)
-        self.sh("ctl put /config/limits 300")
+        self.sh("ctl put /config/pool-size 300")
         self.await_agents("300")
         first.is_down = last.is_down = True
         self.await_endpoints()
         edge, peers = self.secrets()["holdfast-client-edge"], "holdfast-peers.default.svc"
-        self.assertIn("/config/limits\n300\n", self.as_client(edge, "get", "/config/limits", "--consistency=stale", service=peers))
-        self.assertIn("no leader", self.as_client(edge, "get", "/config/limits", service=peers))
+        self.assertIn("/config/pool-size\n300\n", self.as_client(edge, "get", "/config/pool-size", "--consistency=stale", service=peers))
+        self.assertIn("no leader", self.as_client(edge, "get", "/config/pool-size", service=peers))
         self.await_agents("300")
         self.assert_no_eviction(survivor, healthy=0)
 
@@ -470,7 +470,7 @@ class Manual(WithNodes):
         self.follow("End the pause", "Restart the members")
         self.assertEqual([len(self.nodes.pod(name).containers) for name in MEMBERS], [1, 1, 1])
         self.assertEqual((self.sh("ctl member list").count("voter"), self.value()), (3, value))
-        self.sh(f"ctl put /config/limits {int(value) + 100}")
+        self.sh(f"ctl put /config/pool-size {int(value) + 100}")
         self.await_agents(str(int(value) + 100))
         self.await_backup()
 
@@ -506,7 +506,7 @@ class Manual(WithNodes):
         self.assertIn("cannot be changed", self.sh(f"! {install} --set members.count=1 2>&1"))
         self.sh(install)
         self.assertEqual(self.recorded_state(), "existing")
-        self.assertEqual(self.as_client(edge, "get", "/config/limits"), "/config/limits\n500\n")
+        self.assertEqual(self.as_client(edge, "get", "/config/pool-size"), "/config/pool-size\n500\n")
 
     def lose_everything(self) -> None:
         self.uninstall()
@@ -517,7 +517,7 @@ class Manual(WithNodes):
         self.follow("Restore a backup")
         self.assertEqual(self.value(), "400")
         self.sh(blocks("End the pause")[0] + "kubectl rollout status deployment/holdfast-access")
-        self.assertEqual(self.as_client(self.secrets()["holdfast-client-edge"], "get", "/config/limits"), "/config/limits\n400\n")
+        self.assertEqual(self.as_client(self.secrets()["holdfast-client-edge"], "get", "/config/pool-size"), "/config/pool-size\n400\n")
 
 
 class Rendered(WithNodes):
@@ -536,7 +536,7 @@ class Rendered(WithNodes):
         (self.folder / "holdfast-values.yaml").write_text("image: {repository: holdfast}")
         self.apply()
         self.functions += self.sh(blocks("Install")[1] + "declare -f")
-        self.sh("kubectl rollout status deployment/holdfast-backup; ctl put /config/limits 200")
+        self.sh("kubectl rollout status deployment/holdfast-backup; ctl put /config/pool-size 200")
         before = self.secrets()
         self.assertEqual(len(before), 9)
         self.apply()
@@ -566,7 +566,7 @@ class Rendered(WithNodes):
         self.sh("kubectl delete -f objects.yaml --ignore-not-found --cascade=foreground")
         self.apply()
         self.sh("kubectl rollout status deployment/holdfast-backup")
-        self.assertIn("no such key", self.sh("! ctl get /config/limits 2>&1"))
+        self.assertIn("no such key", self.sh("! ctl get /config/pool-size 2>&1"))
         self.assertEqual(self.recorded_state(), "existing")
 
 

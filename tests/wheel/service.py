@@ -13,6 +13,6 @@ with holdfast.Client(endpoints=endpoints.split(","), tls={"ca_file": ca_file}, d
     mirror = client.mirror("/config/")
     for line in sys.stdin:
         if value := line.strip():
-            mirror.wait_for(client.put("/config/limits", value).token, 60)
-        read = mirror.get("/config/limits")
+            mirror.wait_for(client.put("/config/pool-size", value).token, 60)
+        read = mirror.get("/config/pool-size")
         print(read.value.decode(), read.freshness(), flush=True)
