@@ -11,7 +11,7 @@ holdfast_test(client_test client PROGRAM client_tests
 holdfast_test(cache_test client
   DETERMINISTIC cache_append_test.cc cache_ctl_test.cc cache_format_test.cc cache_sharing_test.cc
     cache_revocations_test.cc descriptor_test.cc old_cache_test.cc override_file_test.cc
-  REAL_TIME last_good_test.cc
+  REAL_TIME last_good_age_test.cc last_good_probation_test.cc last_good_test.cc
   LIBS holdfast_ctl holdfast_client holdfast_base holdfast_api holdfast_warnings)
 
 # It replaces the C library's file calls.

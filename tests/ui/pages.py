@@ -175,3 +175,40 @@ def entry(revision: int) -> str:
 
 def rollout(number: int) -> str:
     return f'#view li[data-id="{number}"]'
+
+
+class CheckedPages(Pages):
+    """Checks that in each test the page calls no other origin, obeys its CSP and throws nothing."""
+
+    def tearDown(self):
+        origin = self.members[0].url + "/"
+        for url in (event["request"]["url"] for event in self.tab.events("Network.requestWillBeSent")):
+            self.assertTrue(url.startswith((origin + "ui/", origin + "v3/", "blob:" + origin)), url)
+        # The browser logs each call that is rejected or gets no response, and tests cause such
+        # calls.
+        logged = [event["entry"] for event in self.tab.events("Log.entryAdded") if event["entry"]["level"] != "verbose"]
+        self.assertEqual([line for line in logged if line["source"] != "network" or "/v3/" not in line["url"]], [])
+        self.assertEqual(self.tab.events("Runtime.exceptionThrown"), [])
+        self.assertIsNone(self.tab.js("window.hacked"))
+
+    def confirm(self, label, why=""):
+        self.tab.until(lambda: self.tab.texts("dialog[open] input:focus"), "the field for the reason")
+        self.tab.type(why)
+        self.tab.click(label, "dialog")
+
+    def diff(self, within="dialog"):
+        return self.tab.until(lambda: self.tab.texts(f"{within} .diff pre > div"), "a diff")
+
+    def lose_next_response(self, path, act):
+        """Lets the member execute the request that `act` triggers, and drops the response."""
+        before = len(self.tab.events("Fetch.requestPaused"))
+        self.tab.send("Fetch.enable", patterns=[{"urlPattern": f"*/v3/{path}", "requestStage": "Response"}])
+        act()
+        [paused] = self.tab.until(lambda: self.tab.events("Fetch.requestPaused")[before:], "the answer")
+        self.tab.send("Fetch.failRequest", requestId=paused["requestId"], errorReason="ConnectionReset")
+        self.tab.send("Fetch.disable")
+
+    def assert_fits_a_phone(self):
+        self.tab.resize(360, 700)
+        self.assertLessEqual(self.tab.js("document.documentElement.scrollWidth"), 360)
+        self.tab.resize(1200, 800)
