@@ -33,6 +33,11 @@ add_library(holdfast_ctl STATIC
   clients/doctor_command.cc
   command_line.cc
   commands.cc
+  exit_code.cc
+  sha256.cc
+  keys/key_commands.cc
+  members/status_commands.cc
+  migrate/marker.cc
   remote/login.cc
   maintenance/maintenance_commands.cc
   members/member_admin.cc

@@ -21,6 +21,7 @@
 #include "client/ctl/cluster/cluster_command.h"
 #include "client/ctl/commands.h"
 #include "client/ctl/files/file_commands.h"
+#include "client/ctl/keys/key_commands.h"
 #include "client/ctl/keys/watch_command.h"
 #include "client/ctl/maintenance/maintenance_commands.h"
 #include "client/ctl/members/store_commands.h"

@@ -8,6 +8,8 @@
 #include <nlohmann/json.hpp>
 
 #include "client/ctl/commands.h"
+#include "client/ctl/keys/key_commands.h"
+#include "client/ctl/members/status_commands.h"
 #include "tests/client/fake_server.h"
 
 namespace holdfast::ctl {

@@ -5,6 +5,7 @@
 #include <gtest/gtest.h>
 
 #include "client/ctl/commands.h"
+#include "client/ctl/keys/key_commands.h"
 #include "client/ctl/keys/txn_script.h"
 
 namespace holdfast::ctl {

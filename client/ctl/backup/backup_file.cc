@@ -2,7 +2,6 @@
 
 #include <fcntl.h>
 #include <fmt/format.h>
-#include <openssl/evp.h>
 #include <sys/stat.h>
 #include <unistd.h>
 
@@ -218,20 +217,6 @@ absl::StatusOr<BackupInfo> ReadBeginning(const std::string& path,
 }
 
 }  // namespace
-
-Sha256::Sha256() : context_(EVP_MD_CTX_new()) {
-  EVP_DigestInit_ex(static_cast<EVP_MD_CTX*>(context_), EVP_sha256(), nullptr);
-}
-Sha256::~Sha256() { EVP_MD_CTX_free(static_cast<EVP_MD_CTX*>(context_)); }
-void Sha256::Add(std::string_view bytes) {
-  EVP_DigestUpdate(static_cast<EVP_MD_CTX*>(context_), bytes.data(), bytes.size());
-}
-std::string Sha256::Finish() {
-  std::string digest(protocol::kBackupHashBytes, '\0');
-  EVP_DigestFinal_ex(static_cast<EVP_MD_CTX*>(context_),
-                     reinterpret_cast<unsigned char*>(digest.data()), nullptr);
-  return digest;
-}
 
 absl::Status SyncDirectory(const std::string& path) { return base::SyncDirectory(path, FileError); }
 

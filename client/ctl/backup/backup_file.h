@@ -28,25 +28,13 @@
 #include "base/atomic_file.h"
 #include "base/file.h"
 #include "base/frames.h"
+#include "client/ctl/sha256.h"
 #include "client/disk/termination.h"
 #include "holdfast/backup.pb.h"
 #include "protocol/backup_rules.h"
 #include "protocol/store_id.h"
 
 namespace holdfast::ctl {
-
-class Sha256 {
- public:
-  Sha256();
-  ~Sha256();
-  Sha256(const Sha256&) = delete;
-  Sha256& operator=(const Sha256&) = delete;
-  void Add(std::string_view bytes);
-  std::string Finish();  // 32 bytes; nothing may be added any more
-
- private:
-  void* context_;
-};
 
 // All of `bytes`; `path` is for the text of an error.
 absl::Status WriteAll(int fd, const std::string& path, std::string_view bytes);

@@ -4,9 +4,9 @@
 
 #include "absl/strings/escaping.h"
 #include "base/user_text.h"
-#include "client/ctl/backup/backup_file.h"
 #include "client/ctl/changes/line_diff.h"
 #include "client/ctl/changes/moment.h"
+#include "client/ctl/sha256.h"
 #include "client/ctl/shell_line.h"
 
 namespace holdfast::ctl {

@@ -2,26 +2,25 @@
 
 #include <algorithm>
 #include <chrono>
-#include <condition_variable>
 #include <csignal>
-#include <deque>
-#include <map>
-#include <mutex>
 #include <optional>
 #include <set>
 #include <thread>
 #include <utility>
 
 #include <fmt/format.h>
-#include <nlohmann/json.hpp>
 
 #include "absl/strings/escaping.h"
 #include "base/prefix_end.h"
 #include "base/steady.h"
 #include "base/strings.h"
-#include "base/timer.h"
+#include "client/ctl/migrate/key_scan.h"
+#include "client/ctl/migrate/lease_copier.h"
+#include "client/ctl/migrate/marker.h"
 #include "client/ctl/migrate/migrate_users.h"
+#include "client/ctl/migrate/migration_limits.h"
 #include "client/ctl/migrate/ordered_writer.h"
+#include "client/ctl/migrate/revision_inbox.h"
 #include "client/ctl/remote/remote.h"
 #include "holdfast/members.grpc.pb.h"
 #include "protocol/etcd_texts.h"
@@ -34,21 +33,11 @@ namespace holdfast::ctl {
 namespace {
 
 using etcdserverpb::RequestOp;
-using nlohmann::json;
 
-// Keys of one page; fewer if the page before was large.
-constexpr int64_t kPageKeysMax = 1000;
-constexpr int64_t kPageKeysMin = 10;
-constexpr size_t kPageBytes = size_t{1} << 20;
 // Of one transaction: below etcd's and our request limit of 1.5 MiB with room for its own.
 constexpr size_t kTxnBytesMax = size_t{1} << 20;
 constexpr uint64_t kStagingKeysShownMax = 20;
 constexpr absl::Duration kReportEvery = absl::Seconds(1);
-constexpr absl::Duration kKeepAliveEvery = absl::Milliseconds(500);
-constexpr absl::Duration kSourceGiveUp = absl::Seconds(60);
-// Revisions that were received and not yet written. The watch waits beyond it, and the source keeps
-// what it has not sent.
-constexpr size_t kAheadBytesMax = size_t{32} << 20;
 
 volatile std::sig_atomic_t g_interrupted = 0;
 void OnSignal(int) { g_interrupted = 1; }
@@ -64,274 +53,11 @@ ExitCode Fail(const absl::Status& status, Io io) {
   return absl::IsAborted(status) ? kMaybeCommitted : ExitCodeOf(status);
 }
 
-std::string MarkerKey() { return std::string(kMarkerKey, kMarkerKeyBytes); }
-
-bool IsOfMigration(const std::string& key) {
-  return key.starts_with('\0') && (key == MarkerKey() || key.starts_with(UserMarkerPrefix()));
-}
-
-// What the marker in the target says.
-struct Marker {
-  uint64_t source_cluster = 0;
-  std::string prefix;
-  int64_t revision = 0;  // copied, or to be copied, at this one; then applied up to it
-  bool copying = false;
-  std::string next_key;  // while copying: what is below is there
-  int part = 0;          // of `revision`, if that had to be split: so many are there
-  int mends = 0;         // steps that brought back what expired while nobody kept it alive
-
-  // A state of the source at or after `revision`. Its revision is 0 in an earlier release's marker.
-  StoreState seen = {};
-  protocol::StoreId replaced_by = {};  // The source has been seen with this newer store.
-
-  std::string Encode() const {
-    json out = {{"format", 1},
-                {"source", fmt::format("{:x}", source_cluster)},
-                {"prefix", absl::Base64Escape(prefix)},
-                {"revision", revision}};
-    if (copying) out["copying_from"] = absl::Base64Escape(next_key);
-    if (part != 0) out["part"] = part;
-    if (mends != 0) out["mends"] = mends;
-    out["seen"] = {seen.store.incarnation, seen.revision, seen.epoch, seen.store.since_ms};
-    if (replaced_by.known()) out["replaced_by"] = replaced_by.ToText();
-    return out.dump();
-  }
-  static std::optional<Marker> Decode(const std::string& text) {
-    const json in = json::parse(text, nullptr, /*allow_exceptions=*/false);
-    if (!in.is_object()) return std::nullopt;
-    Marker marker;
-    try {
-      if (in.at("format").get<int>() != 1) return std::nullopt;
-      marker.source_cluster = std::stoull(in.at("source").get<std::string>(), nullptr, 16);
-      marker.revision = in.at("revision").get<int64_t>();
-      marker.copying = in.contains("copying_from");
-      marker.part = in.value("part", 0);
-      marker.mends = in.value("mends", 0);
-      marker.replaced_by =
-          protocol::StoreId::Parse(in.value("replaced_by", "")).value_or(protocol::StoreId());
-      if (const auto seen = in.find("seen"); seen != in.end()) {
-        marker.seen = {{marker.source_cluster, seen->at(0)}, seen->at(1), seen->at(2)};
-        if (seen->size() > 3) marker.seen.store.since_ms = seen->at(3);
-      }
-      if (!absl::Base64Unescape(in.at("prefix").get<std::string>(), &marker.prefix)) {
-        return std::nullopt;
-      }
-      if (marker.copying &&
-          !absl::Base64Unescape(in.at("copying_from").get<std::string>(), &marker.next_key)) {
-        return std::nullopt;
-      }
-    } catch (const std::exception&) {
-      return std::nullopt;
-    }
-    return marker;
-  }
-};
-
-size_t BytesOf(const mvccpb::KeyValue& kv) {
-  return kv.key().size() + kv.value().size() + kv.holdfast_metadata().size() + 32;
-}
-
 bool HasExpired(const mvccpb::KeyValue& kv) {
   constexpr absl::Duration kClockError = absl::Seconds(5);
   return kv.holdfast_expires() != 0 &&
          absl::FromUnixSeconds(kv.holdfast_expires()) <= absl::Now() + kClockError;
 }
-
-// All keys of a range at one revision, one after the other, by pages.
-class Scan {
- public:
-  // `revision` 0: the newest, and of all pages the same.
-  Scan(Remote* remote, std::string from, std::string end, int64_t revision)
-      : remote_(*remote), from_(std::move(from)), end_(std::move(end)), revision_(revision) {}
-
-  // False: no more. The marker is passed over.
-  absl::StatusOr<bool> Next(mvccpb::KeyValue* kv) {
-    while (true) {
-      if (at_ == page_.kvs_size()) {
-        if (last_page_) return false;
-        if (absl::Status status = Fetch(); !status.ok()) return status;
-        continue;
-      }
-      *kv = std::move(*page_.mutable_kvs(at_++));
-      if (!IsOfMigration(kv->key())) return true;
-    }
-  }
-  // The same, and so are the keys of rules and rollouts.
-  absl::StatusOr<bool> NextCopied(mvccpb::KeyValue* kv) {
-    absl::StatusOr<bool> more = Next(kv);
-    while (more.value_or(false) && protocol::IsStagingKey(kv->key())) more = Next(kv);
-    return more;
-  }
-  int64_t revision() const { return revision_; }
-
- private:
-  absl::Status Fetch() {
-    etcdserverpb::RangeRequest request;
-    request.set_key(from_);
-    request.set_range_end(end_);
-    request.set_revision(revision_);
-    request.set_limit(limit_);
-    at_ = 0;
-    const absl::Duration begin = base::SteadyNow();
-    absl::Status status = remote_.Range(request, &page_);
-    while ((absl::IsUnavailable(status) || absl::IsUnauthenticated(status)) &&
-           base::SteadyNow() - begin < kSourceGiveUp) {
-      std::this_thread::sleep_for(absl::ToChronoMilliseconds(kKeepAliveEvery));
-      status = remote_.Range(request, &page_);
-    }
-    if (!status.ok()) return status;
-    if (revision_ == 0) revision_ = page_.header().revision();
-    last_page_ = !page_.more() || page_.kvs().empty();
-    size_t bytes = 0;
-    for (const mvccpb::KeyValue& kv : page_.kvs()) bytes += BytesOf(kv);
-    if (!page_.kvs().empty()) {
-      from_ = page_.kvs(page_.kvs_size() - 1).key() + '\0';
-      const int64_t fit = static_cast<int64_t>(kPageBytes / (bytes / page_.kvs_size() + 1));
-      limit_ = std::clamp(fit, kPageKeysMin, kPageKeysMax);
-    }
-    return absl::OkStatus();
-  }
-
-  Remote& remote_;
-  std::string from_;
-  const std::string end_;
-  int64_t revision_;
-  int64_t limit_ = kPageKeysMin;
-  etcdserverpb::RangeResponse page_;
-  int at_ = 0;
-  bool last_page_ = false;
-};
-
-// The leases of the target that come from the source: granted before a key needs them, kept alive
-// as long as the source has them.
-//
-// Threads: Ensure from one, the rest on a thread of its own.
-class LeaseCopier {
- public:
-  LeaseCopier(Remote* source, Remote* target) : source_(*source), target_(*target) {}
-
-  // Of a key that is about to be written; false: the source has no such lease any more. Then a
-  // deletion of the key is on its way.
-  absl::StatusOr<bool> Ensure(int64_t lease) {
-    {
-      std::lock_guard lock(mutex_);
-      if (known_.contains(lease)) return true;
-    }
-    const auto told = source_.TimeToLive(lease);
-    if (!told.ok()) return told.status();
-    if (told->ttl() <= 0) return false;
-    if (absl::Status status = target_.Grant(lease, told->grantedttl()); !status.ok()) return status;
-    Adopt(lease, told->grantedttl());
-    return true;
-  }
-  // One that the target has.
-  void Adopt(int64_t lease, int64_t ttl_s) {
-    std::lock_guard lock(mutex_);
-    // It may be about to expire: its turn comes at once.
-    known_[lease] = {ttl_s, -absl::InfiniteDuration()};
-    if (!renewing_)
-      renewing_.emplace(base::Runtime::System(), kKeepAliveEvery, [this] { Renew(); });
-  }
-  size_t size() {
-    std::lock_guard lock(mutex_);
-    return known_.size();
-  }
-
- private:
-  struct Known {
-    int64_t ttl_s = 0;
-    absl::Duration renewed = -absl::InfiniteDuration();
-  };
-
-  void Renew() {
-    std::unique_lock lock(mutex_);
-    std::vector<int64_t> due;
-    const absl::Duration now = base::SteadyNow();
-    for (const auto& [id, lease] : known_) {
-      if (now - lease.renewed > absl::Seconds(lease.ttl_s) / 3) due.push_back(id);
-    }
-    lock.unlock();
-    std::vector<int64_t> alive, gone;
-    // One question for all of them; a member that lags may not list the newest.
-    const absl::StatusOr<std::vector<int64_t>> listed =
-        due.empty() ? std::vector<int64_t>() : source_.Leases();
-    const std::set<int64_t> there =
-        listed.ok() ? std::set<int64_t>(listed->begin(), listed->end()) : std::set<int64_t>();
-    for (const int64_t id : due) {
-      if (!listed.ok() || there.contains(id)) {
-        alive.push_back(id);
-        continue;
-      }
-      const auto told = source_.TimeToLive(id);
-      // Not told: rather too long than too short.
-      (told.ok() && told->ttl() <= 0 ? gone : alive).push_back(id);
-    }
-    const bool renewed = target_.KeepAlive(alive).ok();
-    lock.lock();
-    for (const int64_t id : gone) known_.erase(id);
-    for (const int64_t id : alive) {
-      if (renewed) known_[id].renewed = now;
-    }
-  }
-
-  Remote& source_;
-  Remote& target_;
-  std::mutex mutex_;
-  std::map<int64_t, Known> known_;
-  std::optional<base::Ticker> renewing_;  // from the first lease on; last: it uses the rest
-};
-
-// Revisions on their way from the watch to the writer.
-class Inbox {
- public:
-  // Blocks while it is full; false: nobody wants more.
-  bool Put(WatchedRevision revision) {
-    size_t bytes = 0;
-    for (const mvccpb::Event& event : revision.events) bytes += BytesOf(event.kv());
-    std::unique_lock lock(mutex_);
-    changed_.wait(lock, [&] { return closed_ || bytes_ < kAheadBytesMax; });
-    if (closed_) return false;
-    bytes_ += bytes;
-    revisions_.emplace_back(std::move(revision), bytes);
-    changed_.notify_all();
-    return true;
-  }
-  // nullopt: nothing came in `wait`.
-  std::optional<WatchedRevision> Take(absl::Duration wait) {
-    std::unique_lock lock(mutex_);
-    changed_.wait_for(lock, absl::ToChronoMilliseconds(wait),
-                      [this] { return !revisions_.empty() || !end_.ok(); });
-    if (revisions_.empty()) return std::nullopt;
-    std::optional<WatchedRevision> revision = std::move(revisions_.front().first);
-    bytes_ -= revisions_.front().second;
-    revisions_.pop_front();
-    changed_.notify_all();
-    return revision;
-  }
-  void Close() {
-    std::lock_guard lock(mutex_);
-    closed_ = true;
-    changed_.notify_all();
-  }
-  void SetEnd(absl::Status status) {
-    std::lock_guard lock(mutex_);
-    end_ = std::move(status);
-    changed_.notify_all();
-  }
-  // Of the watch, once it has ended; what it brought before is taken first.
-  absl::Status end() {
-    std::lock_guard lock(mutex_);
-    return revisions_.empty() ? end_ : absl::OkStatus();
-  }
-
- private:
-  std::mutex mutex_;
-  std::condition_variable changed_;
-  std::deque<std::pair<WatchedRevision, size_t>> revisions_;
-  size_t bytes_ = 0;
-  bool closed_ = false;
-  absl::Status end_;
-};
 
 class Migration {
  public:
