@@ -1,4 +1,4 @@
-# libholdfast, holdfastctl and the examples. Knows api/, protocol/ and base/ only.
+# libholdfast and its examples. Knows api/, protocol/ and base/ only.
 include(GNUInstallDirs)
 include(CMakePackageConfigHelpers)
 
@@ -141,10 +141,6 @@ install(EXPORT holdfast_c_targets NAMESPACE holdfast:: FILE holdfastCTargets.cma
 
 add_subdirectory(testing)
 if(PROJECT_IS_TOP_LEVEL)
-  # A prefix as files, for holdfastctl and the agent.
-  add_library(holdfast_key_files STATIC files/file_check.cc files/key_files.cc)
-  target_link_libraries(holdfast_key_files PUBLIC holdfast_host)
-  add_subdirectory(ctl)
   add_subdirectory(python)
 
   add_executable(holdfast_example_config_service examples/config_service.cc)

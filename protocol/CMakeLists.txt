@@ -12,3 +12,7 @@ target_link_libraries(holdfast_recovery_request PUBLIC holdfast_crypto)
 # Only members and site agents need this, so it stays out of the client library.
 add_library(holdfast_deny_file STATIC deny_file.cc operator_file.cc)
 target_link_libraries(holdfast_deny_file PUBLIC holdfast_base)
+
+# A prefix as files, for holdfastctl and the agent.
+add_library(holdfast_key_files STATIC file_check.cc key_files.cc)
+target_link_libraries(holdfast_key_files PUBLIC holdfast_host)

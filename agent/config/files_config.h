@@ -7,8 +7,8 @@
 #include <vector>
 
 #include "absl/time/time.h"
-#include "client/files/key_files.h"
 #include "holdfast/options.h"
+#include "protocol/key_files.h"
 
 namespace holdfast::internal {
 class ConfigFields;

@@ -8,8 +8,8 @@
 #include "base/log.h"
 #include "base/strings.h"
 #include "base/user_text.h"
-#include "client/files/file_check.h"
 #include "client/versions/version_store.h"
+#include "protocol/file_check.h"
 
 namespace holdfast::agent {
 namespace {

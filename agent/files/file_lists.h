@@ -13,7 +13,7 @@
 #include "absl/status/status.h"
 #include "absl/status/statusor.h"
 #include "agent/files/file_tree.h"
-#include "client/files/key_files.h"
+#include "protocol/key_files.h"
 
 namespace holdfast::agent {
 

@@ -18,7 +18,7 @@
 #include "absl/status/status.h"
 #include "absl/status/statusor.h"
 #include "base/file.h"
-#include "client/files/key_files.h"
+#include "protocol/key_files.h"
 
 namespace holdfast::agent {
 

@@ -13,8 +13,8 @@
 #include "bench/cluster/connect.h"
 #include "bench/cluster/endpoint.h"
 #include "client/config/service_dir.h"
-#include "client/ctl/passwords.h"
-#include "client/ctl/piped_secrets.h"
+#include "ctl/common/passwords.h"
+#include "ctl/common/piped_secrets.h"
 #include "holdfast/options.h"
 
 namespace holdfast::bench {

@@ -12,7 +12,7 @@
 #include "bench/cluster/connect.h"
 #include "bench/harness/auth_calls.h"
 #include "bench/harness/session.h"
-#include "client/ctl/progress.h"
+#include "ctl/common/progress.h"
 #include "etcd/rpc.pb.h"
 
 namespace holdfast::bench {

@@ -10,7 +10,7 @@
 #include "bench/cluster/connect.h"
 #include "bench/cluster/endpoint.h"
 #include "bench/harness/auth_calls.h"
-#include "client/ctl/progress.h"
+#include "ctl/common/progress.h"
 
 namespace holdfast::bench {
 namespace {

@@ -12,7 +12,7 @@
 #include "agent/command_line.h"
 #include "base/version.h"
 #include "bench/harness/options.h"
-#include "client/ctl/command_line.h"
+#include "ctl/command_line/command_line.h"
 #include "deploy/manual/bash_completion.h"
 #include "deploy/manual/man_page.h"
 #include "server/config/flag_table.h"

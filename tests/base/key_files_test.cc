@@ -1,4 +1,4 @@
-#include "client/files/key_files.h"
+#include "protocol/key_files.h"
 
 #include <gmock/gmock.h>
 #include <gtest/gtest.h>

@@ -24,13 +24,13 @@
 
 #include "absl/cleanup/cleanup.h"
 #include "base/rng.h"
-#include "client/ctl/clients/cache_command.h"
 #include "client/disk/cache_directory.h"
 #include "client/disk/changed_keys.h"
 #include "client/disk/generation_file.h"
 #include "client/disk/last_good.h"
 #include "client/disk/write_turn.h"
 #include "client/versions/store_records.h"
+#include "ctl/clients/cache_command.h"
 #include "tests/client/cache_log_fixture.h"
 #include "tests/seed.h"
 

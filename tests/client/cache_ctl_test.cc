@@ -1,5 +1,5 @@
 // holdfastctl cache: what it prints and what it tells the script that called it.
-#include "client/ctl/clients/cache_command.h"
+#include "ctl/clients/cache_command.h"
 
 #include <sys/stat.h>
 

@@ -1,5 +1,5 @@
 // holdfastctl clients: every endpoint is asked, and the newest word of each client counts.
-#include "client/ctl/clients/clients_command.h"
+#include "ctl/clients/clients_command.h"
 
 #include <memory>
 #include <sstream>

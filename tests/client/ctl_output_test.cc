@@ -1,12 +1,12 @@
 // Tests the output of `holdfastctl -w json`. Older fields keep the form that scripts rely on, and
 // fields in the uniform format appear next to them. The ids are above 2^53, so a reader that rounds
 // numbers would change them.
-#include "client/ctl/output.h"
+#include "ctl/output/output.h"
 
 #include <gtest/gtest.h>
 #include <nlohmann/json.hpp>
 
-#include "client/ctl/json_fields.h"
+#include "ctl/common/json_fields.h"
 
 namespace holdfast::ctl {
 namespace {

@@ -7,9 +7,9 @@
 #include <gtest/gtest.h>
 #include <nlohmann/json.hpp>
 
-#include "client/ctl/commands.h"
-#include "client/ctl/keys/key_commands.h"
-#include "client/ctl/members/status_commands.h"
+#include "ctl/common/commands.h"
+#include "ctl/keys/key_commands.h"
+#include "ctl/members/status_commands.h"
 #include "tests/client/fake_server.h"
 
 namespace holdfast::ctl {

@@ -4,9 +4,9 @@
 #include <gmock/gmock.h>
 #include <gtest/gtest.h>
 
-#include "client/ctl/commands.h"
-#include "client/ctl/keys/key_commands.h"
-#include "client/ctl/keys/txn_script.h"
+#include "ctl/common/commands.h"
+#include "ctl/keys/key_commands.h"
+#include "ctl/keys/txn_script.h"
 
 namespace holdfast::ctl {
 namespace {

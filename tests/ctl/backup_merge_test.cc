@@ -1,5 +1,5 @@
 // Compares the merge of a full backup and its increments with a model of the store.
-#include "client/ctl/backup/backup_merge.h"
+#include "ctl/backup/backup_merge.h"
 
 #include <cstdint>
 #include <filesystem>

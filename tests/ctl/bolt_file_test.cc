@@ -1,6 +1,6 @@
 // Tests the reader of bbolt files, etcd's database format, with files that the test builds itself.
 // migrate_users_test.py reads the files of a real etcd.
-#include "client/ctl/migrate/bolt_file.h"
+#include "ctl/migrate/bolt_file.h"
 
 #include <sys/mman.h>
 #include <unistd.h>
@@ -13,7 +13,7 @@
 #include <gmock/gmock.h>
 
 #include "base/rng.h"
-#include "client/ctl/backup/backup_file.h"
+#include "ctl/backup/backup_file.h"
 #include "tests/seed.h"
 
 namespace holdfast::ctl {

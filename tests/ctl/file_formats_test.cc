@@ -13,10 +13,10 @@
 
 #include "absl/strings/str_replace.h"
 #include "base/rng.h"
-#include "client/ctl/files/apply_plan.h"
-#include "client/ctl/files/directory_tree.h"
-#include "client/ctl/files/formats.h"
-#include "client/ctl/files/source_tree.h"
+#include "ctl/files/apply_plan.h"
+#include "ctl/files/directory_tree.h"
+#include "ctl/files/formats.h"
+#include "ctl/files/source_tree.h"
 #include "tests/scratch_dir.h"
 
 namespace holdfast::ctl {

@@ -1,5 +1,5 @@
 // Tests that the diff of two texts is correct for any input, and that its cost is bounded.
-#include "client/ctl/changes/line_diff.h"
+#include "ctl/output/line_diff.h"
 
 #include <algorithm>
 #include <cstdio>

@@ -1,5 +1,5 @@
 // Tests how holdfastctl parses revisions and times as people type them.
-#include "client/ctl/changes/moment.h"
+#include "ctl/common/moment.h"
 
 #include <string>
 #include <utility>

@@ -1,4 +1,4 @@
-#include "client/ctl/certs/settings_text.h"
+#include "ctl/certs/settings_text.h"
 
 #include <gmock/gmock.h>
 #include <gtest/gtest.h>

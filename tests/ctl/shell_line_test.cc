@@ -1,6 +1,6 @@
 // Tests how holdfastctl quotes the commands that it prints. changes_test.py passes such lines to a
 // real shell.
-#include "client/ctl/shell_line.h"
+#include "ctl/common/shell_line.h"
 
 #include <gtest/gtest.h>
 

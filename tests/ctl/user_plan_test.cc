@@ -1,5 +1,5 @@
 // Tests how `holdfastctl migrate` plans the changes to the target's users and roles.
-#include "client/ctl/migrate/user_plan.h"
+#include "ctl/migrate/user_plan.h"
 
 #include <gmock/gmock.h>
 

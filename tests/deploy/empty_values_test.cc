@@ -9,7 +9,7 @@
 #include "agent/command_line.h"
 #include "base/command_line.h"
 #include "bench/harness/options.h"
-#include "client/ctl/command_line.h"
+#include "ctl/command_line/command_line.h"
 #include "server/config/flag_table.h"
 #include "server/config/flags.h"
 

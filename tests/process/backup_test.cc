@@ -12,10 +12,10 @@
 #include <nlohmann/json.hpp>
 
 #include "absl/time/clock.h"
-#include "client/ctl/backup/backup_directory.h"
-#include "client/ctl/backup/backup_file.h"
-#include "client/ctl/migrate/migrate.h"
-#include "client/ctl/remote/remote.h"
+#include "ctl/backup/backup_directory.h"
+#include "ctl/backup/backup_file.h"
+#include "ctl/migrate/migrate.h"
+#include "ctl/remote/remote.h"
 #include "tests/outside_programs.h"
 #include "tests/process/member_calls.h"
 #include "tests/process/process_util.h"

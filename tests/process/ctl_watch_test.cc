@@ -8,7 +8,7 @@
 
 #include <gtest/gtest.h>
 
-#include "client/ctl/keys/watch_command.h"
+#include "ctl/keys/watch_command.h"
 #include "tests/process/process_util.h"
 
 namespace holdfast::ctl {

@@ -11,7 +11,7 @@
 #include <fmt/format.h>
 #include <grpcpp/grpcpp.h>
 
-#include "client/ctl/clients/clients_command.h"
+#include "ctl/clients/clients_command.h"
 #include "etcd/rpc.grpc.pb.h"
 #include "holdfast/client.grpc.pb.h"
 #include "protocol/record_digest.h"

@@ -1,6 +1,6 @@
 // Steps in which the operator revokes access (G6). They change the permissions of the user `guest`,
 // and the credentials that gateways mirror.
-#include "client/ctl/exit_code.h"
+#include "ctl/common/exit_code.h"
 #include "tests/simulation/data_clients.h"
 #include "tests/simulation/steps.h"
 

@@ -14,7 +14,7 @@
 #include "absl/strings/ascii.h"
 #include "absl/strings/str_split.h"
 #include "base/file.h"
-#include "client/ctl/run.h"
+#include "ctl/command_line/run.h"
 #include "etcd/auth.grpc.pb.h"
 #include "etcd/rpc.grpc.pb.h"
 #include "holdfast/client.grpc.pb.h"

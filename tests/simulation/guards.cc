@@ -5,7 +5,7 @@
 #include <deque>
 #include <utility>
 
-#include "client/ctl/exit_code.h"
+#include "ctl/common/exit_code.h"
 #include "holdfast/client.h"
 #include "tests/simulation/data_clients.h"
 #include "tests/simulation/guard_model.h"

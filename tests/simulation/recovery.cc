@@ -10,7 +10,7 @@
 #include "absl/strings/str_split.h"
 #include "base/check.h"
 #include "base/file.h"
-#include "client/ctl/backup/backup_file.h"
+#include "ctl/backup/backup_file.h"
 #include "tests/simulation/data_clients.h"
 #include "tests/simulation/first_quorum.h"
 #include "tests/simulation/history_recorder.h"

@@ -9,7 +9,7 @@ holdfast_test(wire_test server
 # Built by ./dev fuzz, with clang.
 add_executable(holdfast-fuzz EXCLUDE_FROM_ALL fuzz/targets.cc fuzz/formats.cc)
 foreach(parser env_file lookalikes properties_file source_tree)
-  target_sources(holdfast-fuzz PRIVATE ${PROJECT_SOURCE_DIR}/client/ctl/files/${parser}.cc)
+  target_sources(holdfast-fuzz PRIVATE ${PROJECT_SOURCE_DIR}/ctl/files/${parser}.cc)
 endforeach()
 # The rest of Workers KV has coroutines, which clang 14 cannot compile with these sanitizers.
 foreach(parser errors form input json)

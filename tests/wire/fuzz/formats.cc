@@ -4,8 +4,8 @@
 
 #include "base/check.h"
 #include "base/user_text.h"
-#include "client/ctl/files/env_file.h"
-#include "client/ctl/files/properties_file.h"
+#include "ctl/files/env_file.h"
+#include "ctl/files/properties_file.h"
 #include "workers_kv/form.h"
 #include "workers_kv/json.h"
 

@@ -1,0 +1,141 @@
+#include "ctl/cluster/cluster_restore.h"
+
+#include <algorithm>
+#include <filesystem>
+#include <ranges>
+
+#include <fmt/format.h>
+#include <fmt/ranges.h>
+
+#include "base/user_text.h"
+#include "ctl/backup/backup_chain.h"
+#include "ctl/cluster/machines.h"
+#include "ctl/common/moment.h"
+
+namespace holdfast::ctl {
+namespace {
+
+namespace fs = std::filesystem;
+using Members = std::vector<PlannedMember>;
+
+// `$options` has several words, none of which needs quotes.
+constexpr std::string_view kPrepareScript = R"sh(
+rm -rf "$data.restoring"
+holdfastctl snapshot restore "$source" --data-dir "$data.restoring" --name "$name" \
+  --initial-advertise-peer-urls "$peer_url" --initial-cluster "$members" \
+  --initial-cluster-token "$new_token" --replace-source $options >/dev/null
+chown -R holdfast: "$data.restoring")sh";
+
+// The settings come first, because they keep a member without data from starting an empty cluster.
+constexpr std::string_view kSwitchScript = R"sh(
+install_files
+systemctl stop holdfastd
+[ ! -e "$data" ] || mv -T "$data" "$(mktemp -d "$data.old-$(date +%s)-XXX")"
+mv -T "$data.restoring" "$data"
+sync "$data/..")sh";
+
+std::string OptionsOf(const RestoreArgs& args) {
+  std::vector<std::string> words;
+  if (args.point.revision != 0) words.push_back(fmt::format("--revision={}", args.point.revision));
+  if (args.point.generation != 0)
+    words.push_back(fmt::format("--generation={}", args.point.generation));
+  if (args.point.unix_ms != 0) words.push_back("--at=" + ctl::TimeText(args.point.unix_ms));
+  if (args.skip_room_check) words.emplace_back("--skip-room-check");
+  return fmt::format("{}", fmt::join(words, " "));
+}
+
+// Verifies the backup here, and shows what is about to happen.
+absl::Status Confirm(const ClusterWork& work, const RestoreChain& chosen, const Members& members) {
+  const absl::StatusOr<VerifiedChain> chain = VerifyChain(chosen, /*dir=*/"");
+  if (!chain.ok()) return chain.status();
+  const backup::v1::Header& header = chain->sources.back().info.header;
+  Io io = work.io;
+  io.err << fmt::format(
+      "This stops {}, moves their data aside, and restores revision {}, from a backup that was "
+      "taken at {}.\n",
+      fmt::join(members | std::views::transform(&PlannedMember::name), ", "), chain->revision,
+      ctl::TimeText(header.wall_time_unix_ms()));
+  if (std::ranges::none_of(members, [&header](const PlannedMember& member) {
+        return std::ranges::contains(header.peer_urls(), PeerUrlOf(member));
+      })) {
+    io.err << "holdfastctl: WARNING: none of these members was in the cluster that was backed up\n";
+  }
+  if (work.args.is_confirmed || (io.terminal && SaysYes(io))) return absl::OkStatus();
+  return absl::InvalidArgumentError(
+      io.terminal ? "nothing was changed"
+                  : "nothing was changed: there is no terminal to ask for confirmation; add --yes "
+                    "to proceed");
+}
+
+absl::Status PrepareOnEach(const ClusterWork& work, const RestoreChain& chain,
+                           const Members& members, const Members& all) {
+  const fs::path source = work.args.restore.source;
+  std::error_code ignored;
+  MachineJob job = {.script = kPrepareScript,
+                    .variables = {{"source", fs::is_directory(source, ignored)
+                                                 ? "backup"
+                                                 : "backup/" + source.filename().string()},
+                                  {"members", InitialClusterOf(all)},
+                                  {"new_token", "restored-" + RandomToken()},
+                                  {"options", OptionsOf(work.args.restore)}},
+                    .backup_files = chain.paths};
+  if (!chain.following_path.empty()) job.backup_files.push_back(chain.following_path);
+  for (const PlannedMember& member : members) {
+    job.variables["name"] = member.name;
+    job.variables["peer_url"] = PeerUrlOf(member);
+    const absl::Status status = RunOnMachine(work.directory, member, job, work.io);
+    if (!status.ok()) {
+      Complain(status, work.io.err);
+      return {status.code(),
+              "no member was stopped. Run this again when that is fixed, or name a majority of the "
+              "members with --members"};
+    }
+    work.io.out << fmt::format("{} at {}: has the backup\n", member.name, member.hosts.front());
+  }
+  return absl::OkStatus();
+}
+
+absl::Status SwitchOnEach(const ClusterWork& work, const Members& members) {
+  absl::Status status = work.directory.RecordMembers().status();
+  if (status.ok()) status = work.directory.SetRestoreUnfinished(true);
+  if (!status.ok()) return status;
+  for (const PlannedMember& member : members) {
+    status = RunOnMachine(work.directory, member, {.script = kSwitchScript}, work.io);
+    if (!status.ok()) return About("the restore is unfinished, so run this again", status);
+    work.io.out << fmt::format("{} at {}: is stopped, and restored\n", member.name,
+                               member.hosts.front());
+  }
+  return work.directory.SetRestoreUnfinished(false);
+}
+
+}  // namespace
+
+ChangedMembers RestoreMembers(const ClusterWork& work) {
+  const absl::StatusOr<Members> all = work.directory.Members();
+  if (!all.ok()) return all.status();
+  const absl::StatusOr<Members> members = SelectMembers(work.directory, work.args.members);
+  if (!members.ok()) return members.status();
+  if (members->size() <= all->size() / 2) {
+    return absl::InvalidArgumentError(
+        fmt::format("a restore needs at least {} of the members", (all->size() / 2) + 1));
+  }
+  const std::string& source = work.args.restore.source;
+  if (std::error_code ignored;
+      !fs::is_directory(source, ignored) && !fs::is_regular_file(source, ignored)) {
+    return absl::InvalidArgumentError(fmt::format(
+        "\"{}\" is neither a directory nor a regular file", base::EscapeForMessage(source)));
+  }
+  const absl::StatusOr<RestoreChain> chain = ChainOfSource(work.args.restore, work.io);
+  absl::Status status = chain.status();
+  if (status.ok()) status = Confirm(work, *chain, *members);
+  if (status.ok()) status = PrepareOnEach(work, *chain, *members, *all);
+  if (status.ok()) status = SwitchOnEach(work, *members);
+  if (!status.ok()) return status;
+  work.io.out << "Next, run: " << ClusterCommandLine("start", work.directory);
+  if (!work.args.members.empty())
+    work.io.out << fmt::format(" --members {}", fmt::join(work.args.members, ","));
+  work.io.out << "\n";
+  return *members | std::views::transform(&PlannedMember::name) | std::ranges::to<std::vector>();
+}
+
+}  // namespace holdfast::ctl
