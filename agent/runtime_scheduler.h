@@ -11,7 +11,7 @@
 #include "absl/time/time.h"
 #include "base/pool.h"
 #include "base/runtime.h"
-#include "client/disk/scheduler.h"
+#include "client/process/scheduler.h"
 
 namespace holdfast::agent {
 

@@ -19,7 +19,7 @@
 namespace holdfast::base {
 
 // Closes its descriptor when it is destroyed or assigned to. A child of fork() inherits the
-// descriptor, so the client library uses client/common/descriptor.h instead.
+// descriptor, so the client library uses client/process/descriptor.h instead.
 class OwnedFd {
  public:
   explicit OwnedFd(int fd = -1) : fd_(fd) {}

@@ -40,7 +40,7 @@
 #include "bench/suites/sites.h"
 #include "bench/suites/watch.h"
 #include "bench/suites/write_path.h"
-#include "client/status/mirror_log.h"
+#include "client/mirror/mirror_log.h"
 
 namespace holdfast::bench {
 namespace {

@@ -7,9 +7,9 @@ include(CMakePackageConfigHelpers)
 add_library(holdfast_accounts OBJECT
   accounts/account_snapshot.cc accounts/digests.cc accounts/fields.cc accounts/grant.cc
   accounts/make_records.cc accounts/names.cc accounts/read_records.cc accounts/accounts.cc
-  accounts/c_accounts.cc accounts/verification_cache.cc accounts/signing.cc
+  c/c_accounts.cc accounts/verification_cache.cc accounts/signing.cc
   accounts/account_checker.cc accounts/account_store.cc accounts/user_changes.cc
-  accounts/c_account_writes.cc)
+  c/c_account_writes.cc)
 target_include_directories(holdfast_accounts PRIVATE include)
 target_link_libraries(holdfast_accounts PRIVATE
   holdfast_base holdfast_messages OpenSSL::Crypto nlohmann_json::nlohmann_json)
@@ -29,8 +29,8 @@ endif()
 # that a service links libholdfast.a and its dependencies, whether in this tree or installed.
 add_library(holdfast_client STATIC
   c/c_api.cc client.cc config/config_json.cc config/endpoint.cc engine.cc common/error.cc common/freshness.cc common/observer.cc config/options.cc
-  common/descriptor.cc config/login_secret.cc config/named_file.cc config/policy.cc common/process.cc config/tls_files.cc
-  config/service_dir.cc common/threads.cc call/channel.cc call/channel_sockets.cc
+  process/descriptor.cc config/login_secret.cc config/named_file.cc config/policy.cc process/process.cc config/tls_files.cc
+  config/service_dir.cc process/threads.cc call/channel.cc call/channel_sockets.cc
   config/host_address.cc
   call/call.cc call/call_failover.cc call/call_errors.cc call/call_stats.cc call/connections.cc call/credentials.cc
   call/dispatcher.cc call/endpoint_set.cc call/event_loop.cc call/exchange_link.cc
@@ -42,30 +42,30 @@ add_library(holdfast_client STATIC
   call/steady_timers.cc call/try_table.cc call/wire.cc
   call/address_keeper.cc call/endpoint_monitor.cc reach/address_file.cc reach/probe_record.cc reach/seen_stores.cc
   call/member_follower.cc reach/known_members.cc reach/learned_endpoints.cc reach/members_file.cc
-  disk/cache_directory.cc disk/disk_file.cc disk/disk_keeper.cc
+  disk/cache_directory.cc process/disk_file.cc disk/disk_keeper.cc
   disk/generation_file.cc disk/last_good.cc disk/cache_reader.cc mirror/cache_endpoints.cc
   mirror/endpoint_aliases.cc
   disk/override_file.cc disk/cache_tip.cc disk/cache_writer.cc disk/old_cache.cc
   disk/probation_record.cc disk/retention.cc disk/revision_floor.cc disk/write_turn.cc
   disk/cache_writer_upkeep.cc disk/change_log.cc disk/changed_keys.cc
-  disk/scheduler.cc disk/slot_file.cc disk/stored_claim.cc disk/surroundings.cc
-  disk/termination.cc disk/trial_file.cc disk/log_file.cc disk/record_log.cc
-  mirror/reconnect_schedule.cc mirror/guards.cc mirror/snapshot_history.cc mirror/judge.cc mirror/live_keys.cc
+  process/scheduler.cc disk/slot_file.cc disk/stored_claim.cc disk/surroundings.cc
+  process/termination.cc disk/trial_file.cc disk/log_file.cc disk/record_log.cc
+  mirror/reconnect_schedule.cc core/guards.cc core/snapshot_history.cc mirror/judge.cc mirror/live_keys.cc
   mirror/mirror_disk.cc mirror/mirror_impl.cc mirror/mirror_live.cc mirror/mirror_read.cc
-  mirror/mirror_set.cc mirror/override_layer.cc mirror/probation.cc mirror/published.cc
-  mirror/uplink.cc mirror/denial_tracker.cc mirror/mirror_auth.cc mirror/approval_tracker.cc
+  mirror/mirror_set.cc core/override_layer.cc core/probation.cc mirror/published.cc
+  mirror/uplink.cc mirror/denial_tracker.cc mirror/mirror_auth.cc core/approval_tracker.cc
   mirror/mirror_callbacks.cc mirror/mirror_report.cc mirror/mirror_start.cc mirror/mirror_moves.cc
-  mirror/mirror_check_in.cc mirror/rollout_participant.cc mirror/quarantine.cc
-  mirror/core/change_guards.cc mirror/core/core_cache.cc mirror/core/core_trials.cc
-  mirror/core/track_rejected.cc mirror/core/mirror_core.cc mirror/core/overrides.cc
-  mirror/core/versions.cc mirror/core/withdrawal.cc mirror/core/core_overrides.cc
+  mirror/mirror_check_in.cc core/rollout_participant.cc core/quarantine.cc
+  core/change_guards.cc core/core_cache.cc core/core_trials.cc
+  core/track_rejected.cc core/mirror_core.cc core/overrides.cc
+  core/versions.cc core/withdrawal.cc core/core_overrides.cc
   disk/live_value_file.cc mirror/last_valid_records.cc mirror/live_handle.cc
-  disk/orderly_exit.cc mirror/core/core_start.cc mirror/mirror_open.cc
-  status/cache_listing.cc status/mirror_log.cc mirror/mirror_metrics.cc mirror/mirror_fork.cc
+  process/orderly_exit.cc core/core_start.cc mirror/mirror_open.cc
+  mirror/cache_listing.cc mirror/mirror_log.cc mirror/mirror_metrics.cc mirror/mirror_fork.cc
   mirror/exit_report.cc mirror/lost_revocations.cc mirror/mirror_restores.cc
   disk/cluster_caches.cc disk/time_file.cc mirror/mirror_time.cc mirror/own_write_wait.cc
   mirror/confirmations.cc
-  mirror/core/override_ends.cc mirror/mirror_site.cc mirror/site_route.cc call/site_monitor.cc
+  core/override_ends.cc mirror/mirror_site.cc mirror/site_route.cc call/site_monitor.cc
   versions/block_heap.cc versions/expiry_index.cc versions/record_batch.cc versions/store_records.cc
   versions/key_tree.cc versions/pins.cc versions/shard_table.cc versions/snapshot.cc
   versions/version_store.cc c/c_bridge.cc c/c_txn.cc c/c_watch.cc

@@ -19,11 +19,11 @@
 #include "client/call/session.h"
 #include "client/call/wire.h"
 #include "client/common/claim.h"
-#include "client/common/process.h"
 #include "client/config/tls_files.h"
 #include "client/engine.h"
 #include "client/mirror/mirror_set.h"
 #include "client/mirror/own_write_wait.h"
+#include "client/process/process.h"
 #include "etcd/rpc.pb.h"
 #include "protocol/etcd_texts.h"
 

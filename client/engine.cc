@@ -4,10 +4,10 @@
 
 #include "base/rng.h"
 #include "client/common/fixed_endpoints.h"
-#include "client/common/fork_support.h"
-#include "client/common/process.h"
 #include "client/disk/machine_clock.h"
-#include "client/status/mirror_log.h"
+#include "client/mirror/mirror_log.h"
+#include "client/process/fork_support.h"
+#include "client/process/process.h"
 #include "holdfast/client.h"
 
 namespace holdfast::internal {

@@ -11,8 +11,8 @@
 #include "client/call/grpc_use.h"
 #include "client/call/session.h"
 #include "client/call/session_exit.h"
-#include "client/disk/scheduler.h"
 #include "client/mirror/mirror_set.h"
+#include "client/process/scheduler.h"
 #include "holdfast/options.h"
 
 namespace holdfast::internal {

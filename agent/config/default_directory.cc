@@ -6,7 +6,7 @@
 #include <cstdlib>
 #include <string_view>
 
-#include "client/common/process.h"
+#include "client/process/process.h"
 
 namespace holdfast::agent {
 namespace {

@@ -19,7 +19,7 @@
 #include "absl/functional/any_invocable.h"
 #include "absl/time/time.h"
 #include "agent/copy/position.h"
-#include "client/disk/scheduler.h"
+#include "client/process/scheduler.h"
 
 namespace holdfast::agent {
 

@@ -10,8 +10,8 @@
 #include "agent/copy/local_read.h"
 #include "base/invariant.h"
 #include "base/strings.h"
-#include "client/mirror/override_layer.h"
-#include "client/mirror/rollout_participant.h"
+#include "client/core/override_layer.h"
+#include "client/core/rollout_participant.h"
 
 namespace holdfast::agent {
 namespace {

@@ -11,7 +11,7 @@
 #include <grpcpp/support/status.h>
 
 #include "absl/time/time.h"
-#include "client/disk/scheduler.h"
+#include "client/process/scheduler.h"
 
 namespace holdfast::agent {
 

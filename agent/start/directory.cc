@@ -15,7 +15,7 @@
 #include "base/atomic_file.h"
 #include "base/log.h"
 #include "base/strings.h"
-#include "client/disk/disk_file.h"
+#include "client/process/disk_file.h"
 
 namespace holdfast::agent {
 namespace {

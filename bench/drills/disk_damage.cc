@@ -13,7 +13,7 @@
 #include "bench/drills/service.h"
 #include "bench/drills/standard.h"
 #include "client/disk/last_good.h"
-#include "client/status/cache_listing.h"
+#include "client/mirror/cache_listing.h"
 
 namespace holdfast::bench {
 namespace {

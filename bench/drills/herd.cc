@@ -14,9 +14,9 @@
 #include "client/common/claim.h"
 #include "client/config/endpoint.h"
 #include "client/disk/machine_clock.h"
-#include "client/disk/scheduler.h"
 #include "client/mirror/mirror_set.h"
 #include "client/mirror/uplink.h"
+#include "client/process/scheduler.h"
 
 namespace holdfast::bench {
 namespace {

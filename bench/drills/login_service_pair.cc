@@ -7,7 +7,7 @@
 
 #include "absl/strings/str_join.h"
 #include "client/disk/last_good.h"
-#include "client/status/cache_listing.h"
+#include "client/mirror/cache_listing.h"
 
 namespace holdfast::bench {
 namespace {

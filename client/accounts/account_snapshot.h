@@ -18,7 +18,7 @@
 #include "absl/time/time.h"
 #include "client/accounts/grant.h"
 #include "client/accounts/parse_memo.h"
-#include "client/mirror/rejected_records.h"
+#include "client/core/rejected_records.h"
 #include "client/versions/version_store.h"
 #include "holdfast/account_records.h"
 #include "holdfast/accounts.h"

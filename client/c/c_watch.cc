@@ -19,7 +19,7 @@
 #include "base/file.h"
 #include "base/user_text.h"
 #include "client/c/c_bridge.h"
-#include "client/common/process.h"
+#include "client/process/process.h"
 #include "client/versions/version_store.h"
 
 struct hf_watch {

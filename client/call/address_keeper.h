@@ -25,7 +25,7 @@
 #include "client/call/event_loop.h"
 #include "client/call/rpc.h"
 #include "client/config/endpoint.h"
-#include "client/disk/scheduler.h"
+#include "client/process/scheduler.h"
 #include "client/reach/address_file.h"
 
 namespace holdfast::internal {

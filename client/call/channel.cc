@@ -15,8 +15,8 @@
 #include "client/call/credentials.h"
 #include "client/call/grpc_internals.h"
 #include "client/call/grpc_time.h"
-#include "client/common/threads.h"
 #include "client/config/host_address.h"
+#include "client/process/threads.h"
 #include "protocol/member_probes.h"
 
 namespace holdfast::internal {

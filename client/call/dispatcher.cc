@@ -13,10 +13,10 @@
 #include "base/user_text.h"
 #include "client/call/exchange_wire.h"
 #include "client/common/claim.h"
-#include "client/common/process.h"
-#include "client/common/threads.h"
 #include "client/config/host_address.h"
 #include "client/config/tls_files.h"
+#include "client/process/process.h"
+#include "client/process/threads.h"
 
 namespace holdfast::internal {
 namespace {

@@ -8,7 +8,7 @@
 #include <grpcpp/alarm.h>
 
 #include "base/check.h"
-#include "client/common/threads.h"
+#include "client/process/threads.h"
 
 namespace holdfast::internal {
 namespace {

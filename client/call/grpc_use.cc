@@ -29,9 +29,9 @@
 #include "client/call/grpc_internals.h"
 #include "client/call/grpc_log.h"
 #include "client/call/grpc_time.h"
-#include "client/common/process.h"
-#include "client/common/threads.h"
 #include "client/config/host_address.h"
+#include "client/process/process.h"
+#include "client/process/threads.h"
 #include "etcd/rpc.grpc.pb.h"
 
 namespace holdfast::internal {

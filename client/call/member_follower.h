@@ -22,7 +22,7 @@
 #include "client/call/event_loop.h"
 #include "client/call/rpc.h"
 #include "client/config/endpoint.h"
-#include "client/disk/scheduler.h"
+#include "client/process/scheduler.h"
 #include "client/reach/learned_endpoints.h"
 
 namespace holdfast::internal {

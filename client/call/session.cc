@@ -16,7 +16,7 @@
 #include "base/strings.h"
 #include "client/call/grpc_time.h"
 #include "client/common/claim.h"
-#include "client/common/process.h"
+#include "client/process/process.h"
 #include "etcd/rpc.pb.h"
 #include "holdfast/client.pb.h"
 #include "holdfast/error.h"

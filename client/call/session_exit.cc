@@ -7,7 +7,7 @@
 #include "absl/time/time.h"
 #include "client/call/dispatcher.h"
 #include "client/call/session.h"
-#include "client/common/threads.h"
+#include "client/process/threads.h"
 
 namespace holdfast::internal {
 

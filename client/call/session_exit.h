@@ -7,8 +7,8 @@
 #include <memory>
 #include <optional>
 
-#include "client/disk/orderly_exit.h"
-#include "client/disk/termination.h"
+#include "client/process/orderly_exit.h"
+#include "client/process/termination.h"
 
 namespace holdfast::internal {
 

@@ -1,8 +1,8 @@
 #include "client/call/steady_timers.h"
 
 #include "base/check.h"
-#include "client/common/process.h"
-#include "client/common/threads.h"
+#include "client/process/process.h"
+#include "client/process/threads.h"
 
 namespace holdfast::internal {
 

@@ -13,7 +13,7 @@
 #include "absl/time/clock.h"
 #include "base/steady.h"
 #include "base/strings.h"
-#include "client/common/threads.h"
+#include "client/process/threads.h"
 
 namespace holdfast::internal {
 namespace {

@@ -8,7 +8,7 @@
 #include <fmt/format.h>
 
 #include "base/file.h"
-#include "client/common/descriptor.h"
+#include "client/process/descriptor.h"
 
 namespace holdfast::internal {
 

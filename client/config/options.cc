@@ -9,9 +9,9 @@
 #include "absl/strings/numbers.h"
 #include "base/strings.h"
 #include "base/user_text.h"
-#include "client/common/process.h"
 #include "client/config/endpoint.h"
 #include "client/config/tls_files.h"
+#include "client/process/process.h"
 #include "protocol/client_limits.h"
 #include "protocol/labels.h"
 

@@ -13,7 +13,7 @@
 
 #include <fmt/format.h>
 
-#include "client/disk/disk_file.h"
+#include "client/process/disk_file.h"
 #include "protocol/record_digest.h"
 
 namespace holdfast::internal {

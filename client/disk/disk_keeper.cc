@@ -3,7 +3,7 @@
 #include <algorithm>
 #include <utility>
 
-#include "client/common/threads.h"
+#include "client/process/threads.h"
 
 namespace holdfast::internal {
 

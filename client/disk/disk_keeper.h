@@ -19,7 +19,7 @@
 #include "absl/functional/any_invocable.h"
 #include "absl/time/time.h"
 #include "client/disk/last_good.h"
-#include "client/disk/scheduler.h"
+#include "client/process/scheduler.h"
 
 namespace holdfast::internal {
 

@@ -4,7 +4,7 @@
 // A generation is one file with all records at one revision. Later versions are appended to its
 // log, as steps, and so are the claims for the newest data. Beside it, a file holds each process's
 // *trial*: what it has begun to serve and has not yet proven good. This class only stores them.
-// client/mirror/quarantine.h decides what a crash means.
+// client/core/quarantine.h decides what a crash means.
 // A LastGood that is destroyed in an orderly way, or whose process exits with code 0, takes its
 // trial back: that is no crash. Another exit code, kill -9 and a power cut are.
 //
@@ -36,11 +36,11 @@
 #include "base/wall_reading.h"
 #include "client/common/claim.h"
 #include "client/disk/changed_keys.h"
-#include "client/disk/disk_file.h"
 #include "client/disk/override_file.h"
 #include "client/disk/snapshot_summary.h"
 #include "client/disk/time_file.h"
 #include "client/disk/trial_file.h"
+#include "client/process/disk_file.h"
 #include "client/versions/record_batch.h"
 #include "client/versions/version_store.h"
 #include "holdfast/entry.h"

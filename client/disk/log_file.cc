@@ -10,7 +10,7 @@
 
 #include "base/crc32c.h"
 #include "client/disk/byte_codec.h"
-#include "client/disk/disk_file.h"
+#include "client/process/disk_file.h"
 
 namespace holdfast::internal {
 namespace {

@@ -14,7 +14,7 @@
 #include "absl/functional/function_ref.h"
 #include "absl/status/status.h"
 #include "absl/status/statusor.h"
-#include "client/common/descriptor.h"
+#include "client/process/descriptor.h"
 
 namespace holdfast::internal {
 

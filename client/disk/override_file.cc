@@ -23,7 +23,7 @@
 #include "base/strings.h"
 #include "base/user_text.h"
 #include "client/disk/cache_directory.h"
-#include "client/disk/disk_file.h"
+#include "client/process/disk_file.h"
 
 namespace holdfast::internal {
 namespace {

@@ -1,6 +1,6 @@
 // What one process has in probation under one prefix, and the records that crashed processes have
 // left (docs/internals/disk-cache.md, "Which file a process starts from"). This class only stores
-// them. client/mirror/quarantine.h decides what a crash means.
+// them. client/core/quarantine.h decides what a crash means.
 //
 // ProbationRecord is thread-safe. Noting something takes a few microseconds, because it only writes
 // to the page cache. LastGood documents the methods that it has too.

@@ -11,7 +11,7 @@
 
 #include "absl/strings/numbers.h"
 #include "absl/strings/str_split.h"
-#include "client/disk/disk_file.h"
+#include "client/process/disk_file.h"
 
 namespace holdfast::internal {
 namespace {

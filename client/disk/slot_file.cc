@@ -9,7 +9,7 @@
 #include "base/crc32c.h"
 #include "base/strings.h"
 #include "client/disk/byte_codec.h"
-#include "client/disk/disk_file.h"
+#include "client/process/disk_file.h"
 
 namespace holdfast::internal {
 namespace {

@@ -1,6 +1,6 @@
 // A summary of a snapshot that a mirror (a client's in-memory copy of a prefix) served earlier: its
 // size and a sample of its keys. The mirror's guards, which reject mass deletions and sudden
-// growth, use the summaries to recognize a revert (client/mirror/snapshot_history.h). Cache files
+// growth, use the summaries to recognize a revert (client/core/snapshot_history.h). Cache files
 // store them too.
 #pragma once
 

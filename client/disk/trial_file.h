@@ -5,7 +5,7 @@
 // is a dead process's, whoever has its pid by now. An orderly end removes the file: it is no crash.
 // A dead process's file stays, as the record of what is suspect, until it is forgotten.
 //
-// A child made by fork() does not hold the lock (client/common/descriptor.h): a parent's death
+// A child made by fork() does not hold the lock (client/process/descriptor.h): a parent's death
 // shows at once, whoever of its children still runs.
 #pragma once
 
@@ -24,8 +24,8 @@
 #include "absl/status/statusor.h"
 #include "absl/time/time.h"
 #include "client/disk/cache_directory.h"
-#include "client/disk/disk_file.h"
-#include "client/disk/termination.h"
+#include "client/process/disk_file.h"
+#include "client/process/termination.h"
 #include "protocol/record_digest.h"
 
 namespace holdfast::internal {

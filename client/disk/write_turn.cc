@@ -7,7 +7,7 @@
 
 #include <cerrno>
 
-#include "client/disk/disk_file.h"
+#include "client/process/disk_file.h"
 
 namespace holdfast::internal {
 

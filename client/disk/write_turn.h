@@ -16,8 +16,8 @@
 #include "absl/status/statusor.h"
 #include "absl/time/time.h"
 #include "base/clock.h"
-#include "client/common/descriptor.h"
 #include "client/disk/cache_directory.h"
+#include "client/process/descriptor.h"
 
 namespace holdfast::internal {
 

@@ -15,7 +15,7 @@
 #include "base/user_text.h"
 #include "client/config/tls_files.h"
 #include "client/disk/cluster_caches.h"
-#include "client/disk/disk_file.h"
+#include "client/process/disk_file.h"
 #include "protocol/record_digest.h"
 #include "protocol/store_family.h"
 

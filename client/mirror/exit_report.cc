@@ -9,9 +9,9 @@
 #include "client/call/grpc_time.h"
 #include "client/call/grpc_use.h"
 #include "client/call/rpc.h"
-#include "client/common/process.h"
-#include "client/common/threads.h"
-#include "client/disk/orderly_exit.h"
+#include "client/process/orderly_exit.h"
+#include "client/process/process.h"
+#include "client/process/threads.h"
 #include "holdfast/rollouts.grpc.pb.h"
 
 namespace holdfast::internal {

@@ -14,7 +14,7 @@
 
 #include "base/check.h"
 #include "base/strings.h"
-#include "client/common/threads.h"
+#include "client/process/threads.h"
 
 namespace holdfast::internal {
 namespace {

@@ -15,7 +15,7 @@
 #include "absl/status/status.h"
 #include "absl/status/statusor.h"
 #include "absl/time/time.h"
-#include "client/disk/scheduler.h"
+#include "client/process/scheduler.h"
 #include "holdfast/policy.h"
 #include "holdfast/snapshot.h"
 #include "protocol/record_digest.h"

@@ -13,7 +13,7 @@
 #include <string>
 #include <string_view>
 
-#include "client/mirror/version.h"
+#include "client/core/version.h"
 #include "holdfast/client.pb.h"
 #include "protocol/account_changes.h"
 

@@ -4,7 +4,7 @@
 #include <utility>
 
 #include "base/user_text.h"
-#include "client/mirror/rollout_participant.h"
+#include "client/core/rollout_participant.h"
 #include "client/mirror/trial_use.h"
 #include "client/versions/version_store.h"
 

@@ -12,10 +12,10 @@
 #include <optional>
 #include <vector>
 
-#include "client/disk/scheduler.h"
-#include "client/mirror/core/effects.h"
+#include "client/core/effects.h"
 #include "client/mirror/judge.h"
 #include "client/mirror/live_keys.h"
+#include "client/process/scheduler.h"
 #include "holdfast/mirror.h"
 #include "holdfast/policy.h"
 

@@ -17,9 +17,9 @@
 
 #include "absl/functional/function_ref.h"
 #include "client/config/endpoint.h"
+#include "client/core/mirror_core.h"
 #include "client/disk/disk_keeper.h"
 #include "client/disk/last_good.h"
-#include "client/mirror/core/mirror_core.h"
 #include "client/mirror/last_valid_records.h"
 #include "client/mirror/lost_revocations.h"
 #include "client/mirror/mirror_callbacks.h"

@@ -9,12 +9,12 @@
 #include "base/prefix_end.h"
 #include "base/strings.h"
 #include "client/common/claim.h"
-#include "client/common/threads.h"
-#include "client/mirror/core/freshness_proofs.h"
+#include "client/core/freshness_proofs.h"
+#include "client/core/override_layer.h"
+#include "client/core/rollout_participant.h"
 #include "client/mirror/mirror_impl.h"
-#include "client/mirror/override_layer.h"
-#include "client/mirror/rollout_participant.h"
 #include "client/mirror/trial_use.h"
+#include "client/process/threads.h"
 #include "protocol/key_attributes.h"
 
 namespace holdfast::internal {

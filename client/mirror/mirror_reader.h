@@ -24,13 +24,13 @@
 #include <vector>
 
 #include "base/clock.h"
-#include "client/common/process.h"
+#include "client/core/rejected_records.h"
+#include "client/core/rejection_cause.h"
 #include "client/disk/last_good.h"
-#include "client/disk/scheduler.h"
 #include "client/mirror/confirmations.h"
 #include "client/mirror/mirror_tap.h"
-#include "client/mirror/rejected_records.h"
-#include "client/mirror/rejection_cause.h"
+#include "client/process/process.h"
+#include "client/process/scheduler.h"
 #include "client/versions/version_store.h"
 #include "holdfast/mirror.h"
 #include "holdfast/observer.h"

@@ -6,9 +6,9 @@
 #include <fmt/format.h>
 #include <fmt/ranges.h>
 
+#include "client/core/guards.h"
 #include "client/disk/cache_directory.h"
 #include "client/mirror/cache_endpoints.h"
-#include "client/mirror/guards.h"
 #include "client/mirror/mirror_impl.h"
 
 namespace holdfast::internal {

@@ -17,7 +17,7 @@
 #include "absl/time/time.h"
 #include "client/config/endpoint.h"
 #include "client/config/login_secret.h"
-#include "client/disk/scheduler.h"
+#include "client/process/scheduler.h"
 #include "etcd/rpc.pb.h"
 #include "holdfast/client.pb.h"
 #include "holdfast/rollouts.pb.h"

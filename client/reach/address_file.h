@@ -26,7 +26,7 @@ bool IsIpTarget(const std::string& target);
 // nullopt if the file is missing, unreadable, oversized or corrupt.
 std::optional<KnownAddress> ReadAddressFile(const std::string& dir, const std::string& name);
 // Creates `dir` if needed, and replaces the file atomically. The errors are those of
-// client/disk/disk_file.h.
+// client/process/disk_file.h.
 absl::Status WriteAddressFile(const std::string& dir, const std::string& name,
                               const KnownAddress& address);
 

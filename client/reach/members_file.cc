@@ -14,7 +14,7 @@
 #include "base/atomic_file.h"
 #include "base/file.h"
 #include "client/disk/cache_directory.h"
-#include "client/disk/disk_file.h"
+#include "client/process/disk_file.h"
 
 namespace holdfast::internal {
 namespace {

@@ -11,7 +11,7 @@
 
 #include "base/atomic_file.h"
 #include "base/file.h"
-#include "client/disk/disk_file.h"
+#include "client/process/disk_file.h"
 #include "protocol/store_family.h"
 #include "protocol/store_order.h"
 #include "protocol/store_origin.h"

@@ -21,7 +21,7 @@
 #include "base/steady.h"
 #include "base/strings.h"
 #include "base/user_text.h"
-#include "client/disk/disk_file.h"
+#include "client/process/disk_file.h"
 #include "ctl/backup/backup_file.h"
 #include "ctl/common/json_fields.h"
 #include "ctl/common/passwords.h"

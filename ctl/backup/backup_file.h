@@ -28,7 +28,7 @@
 #include "base/atomic_file.h"
 #include "base/file.h"
 #include "base/frames.h"
-#include "client/disk/termination.h"
+#include "client/process/termination.h"
 #include "ctl/common/sha256.h"
 #include "holdfast/backup.pb.h"
 #include "protocol/backup_rules.h"

@@ -23,9 +23,9 @@
 #include "client/common/claim.h"
 #include "client/disk/cache_directory.h"
 #include "client/disk/cluster_caches.h"
-#include "client/disk/disk_file.h"
 #include "client/disk/override_file.h"
-#include "client/status/cache_listing.h"
+#include "client/mirror/cache_listing.h"
+#include "client/process/disk_file.h"
 #include "ctl/common/json_fields.h"
 #include "ctl/output/output.h"
 

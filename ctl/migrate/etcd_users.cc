@@ -9,7 +9,7 @@
 #include <fmt/format.h>
 
 #include "base/strings.h"
-#include "client/disk/disk_file.h"
+#include "client/process/disk_file.h"
 #include "ctl/backup/backup_file.h"
 #include "ctl/backup/snapshot_stream.h"
 #include "ctl/common/exit_code.h"

@@ -8,7 +8,7 @@
 #include <gmock/gmock.h>
 
 #include "base/rng.h"
-#include "client/mirror/rollout_participant.h"
+#include "client/core/rollout_participant.h"
 #include "client/mirror/trial_use.h"
 #include "tests/agent/watch_world.h"
 #include "tests/scratch_dir.h"

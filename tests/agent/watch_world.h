@@ -14,7 +14,7 @@
 #include <gtest/gtest.h>
 
 #include "agent/copy/watch_hub.h"
-#include "client/mirror/override_layer.h"
+#include "client/core/override_layer.h"
 
 namespace holdfast::agent {
 

@@ -1,6 +1,6 @@
 // Tests ApprovalTracker, which logs a mirror's changes and finds those that an approval covers. The
 // reference is a complete list of events.
-#include "client/mirror/approval_tracker.h"
+#include "client/core/approval_tracker.h"
 
 #include <gtest/gtest.h>
 

@@ -13,8 +13,8 @@
 
 #include <gtest/gtest.h>
 
+#include "client/core/quarantine.h"
 #include "client/mirror/mirror_impl.h"
-#include "client/mirror/quarantine.h"
 #include "tests/client/cache_fixture.h"
 #include "tests/client/cached_mirror.h"
 #include "tests/scratch_dir.h"

@@ -1,6 +1,6 @@
 // Tests that file locks end with the process that took them. A helper process that it forked, and
 // that outlives it, must not keep any of them from its successor.
-#include "client/common/descriptor.h"
+#include "client/process/descriptor.h"
 
 #include <fcntl.h>
 #include <signal.h>

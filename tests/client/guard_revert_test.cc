@@ -9,7 +9,7 @@
 #include <memory>
 
 #include "base/rng.h"
-#include "client/mirror/snapshot_history.h"
+#include "client/core/snapshot_history.h"
 #include "client/versions/version_store.h"
 #include "tests/client/guarded_fixture.h"
 #include "tests/seed.h"

@@ -21,7 +21,7 @@
 #include "client/disk/cache_directory.h"
 #include "client/disk/generation_file.h"
 #include "client/disk/stored_claim.h"
-#include "client/status/cache_listing.h"
+#include "client/mirror/cache_listing.h"
 #include "tests/client/cache_fixture.h"
 #include "tests/client/last_good_fixture.h"
 #include "tests/seed.h"

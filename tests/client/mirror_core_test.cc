@@ -1,7 +1,7 @@
 // Feeds random events to MirrorCore, the pure state machine of a mirror, without threads or a disk.
 // The test receives the effects that MirrorImpl would carry out, and checks the invariants of
 // docs/internals/mirror.md on them.
-#include "client/mirror/core/mirror_core.h"
+#include "client/core/mirror_core.h"
 
 #include <gtest/gtest.h>
 

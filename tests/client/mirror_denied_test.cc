@@ -3,7 +3,7 @@
 #include <map>
 #include <string>
 
-#include "client/status/cache_listing.h"
+#include "client/mirror/cache_listing.h"
 #include "tests/client/mirror_set_fixture.h"
 
 namespace holdfast::test {

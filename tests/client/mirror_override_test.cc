@@ -5,8 +5,8 @@
 #include <fstream>
 #include <mutex>
 
-#include "client/mirror/override_layer.h"
-#include "client/status/cache_listing.h"
+#include "client/core/override_layer.h"
+#include "client/mirror/cache_listing.h"
 #include "tests/client/mirror_set_fixture.h"
 
 namespace holdfast::test {

@@ -4,7 +4,7 @@
 
 #include <string>
 
-#include "client/mirror/probation.h"
+#include "client/core/probation.h"
 #include "client/versions/version_store.h"
 
 namespace holdfast::internal {

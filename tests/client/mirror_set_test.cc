@@ -5,7 +5,7 @@
 
 #include <gtest/gtest.h>
 
-#include "client/mirror/guards.h"
+#include "client/core/guards.h"
 #include "client/versions/version_store.h"
 #include "tests/client/mirror_set_fixture.h"
 

@@ -16,9 +16,9 @@
 
 #include "absl/time/time.h"
 #include "base/clock.h"
-#include "client/disk/scheduler.h"
 #include "client/mirror/mirror_set.h"
 #include "client/mirror/uplink.h"
+#include "client/process/scheduler.h"
 
 namespace holdfast::test {
 

@@ -13,7 +13,7 @@
 #include <thread>
 
 #include "client/disk/override_file.h"
-#include "client/status/mirror_log.h"
+#include "client/mirror/mirror_log.h"
 #include "tests/client/accept_fixture.h"
 
 namespace holdfast::test {

@@ -6,7 +6,7 @@
 #include <gtest/gtest.h>
 
 #include "absl/synchronization/notification.h"
-#include "client/disk/scheduler.h"
+#include "client/process/scheduler.h"
 #include "tests/client/fake_server.h"
 
 namespace holdfast::internal {

@@ -16,7 +16,7 @@
 #include "absl/time/clock.h"
 #include "base/rng.h"
 #include "base/strings.h"
-#include "client/status/mirror_log.h"
+#include "client/mirror/mirror_log.h"
 #include "tests/simulation/plan.h"
 #include "tests/simulation/runner.h"
 #include "tests/simulation/scenario_runs.h"

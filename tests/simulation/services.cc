@@ -13,7 +13,7 @@
 #include "base/strings.h"
 #include "client/disk/cache_directory.h"
 #include "client/disk/change_log.h"
-#include "client/disk/orderly_exit.h"
+#include "client/process/orderly_exit.h"
 #include "holdfast/client.h"
 #include "tests/simulation/steps.h"
 #include "tests/simulation/values.h"
