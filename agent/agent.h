@@ -16,10 +16,10 @@
 #include <vector>
 
 #include "absl/status/status.h"
+#include "agent/common/runtime_scheduler.h"
 #include "agent/config/config.h"
-#include "agent/runtime_scheduler.h"
+#include "agent/listener.h"
 #include "agent/serve/agent_context.h"
-#include "agent/serve/listener.h"
 #include "agent/start/directory.h"
 #include "agent/start/graceful_reload.h"
 #include "base/runtime.h"

@@ -6,7 +6,7 @@
 #include <memory>
 
 #include "agent/config/config.h"
-#include "agent/copy/agent_mirror.h"
+#include "agent/mirror/agent_mirror.h"
 #include "agent/serve/endless_streams.h"
 #include "agent/site/site_loads.h"
 #include "agent/site/site_readers.h"

@@ -2,7 +2,7 @@
 
 #include <utility>
 
-#include "agent/messages.h"
+#include "agent/common/messages.h"
 #include "agent/serve/strand.h"
 #include "client/call/rpc.h"
 

@@ -2,7 +2,7 @@
 
 #include <fmt/format.h>
 
-#include "agent/messages.h"
+#include "agent/common/messages.h"
 #include "base/user_text.h"
 #include "holdfast/rollouts.pb.h"
 

@@ -8,8 +8,8 @@
 
 #include <fmt/format.h>
 
-#include "agent/copy/local_read.h"
-#include "agent/messages.h"
+#include "agent/common/messages.h"
+#include "agent/mirror/local_read.h"
 #include "agent/serve/forward.h"
 #include "agent/serve/trailers.h"
 #include "base/strings.h"

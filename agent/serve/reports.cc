@@ -5,7 +5,7 @@
 #include <string>
 #include <utility>
 
-#include "agent/messages.h"
+#include "agent/common/messages.h"
 #include "agent/serve/forward.h"
 #include "agent/store/feeder_call.h"
 #include "base/strings.h"

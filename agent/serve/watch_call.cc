@@ -7,7 +7,7 @@
 #include <set>
 #include <utility>
 
-#include "agent/messages.h"
+#include "agent/common/messages.h"
 #include "agent/serve/reports.h"
 #include "agent/serve/resumable_watches.h"
 #include "agent/serve/strand.h"

@@ -8,7 +8,7 @@
 #include <fmt/format.h>
 
 #include "absl/strings/match.h"
-#include "agent/messages.h"
+#include "agent/common/messages.h"
 #include "agent/serve/forward.h"
 #include "agent/serve/reads.h"
 #include "agent/serve/trailers.h"

@@ -10,7 +10,7 @@
 
 #include "absl/status/status.h"
 #include "absl/time/time.h"
-#include "agent/key_span.h"
+#include "agent/common/key_span.h"
 #include "base/certificate_id.h"
 #include "holdfast/access.pb.h"
 #include "wire/caller.h"

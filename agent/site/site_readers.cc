@@ -6,7 +6,7 @@
 
 #include <fmt/format.h>
 
-#include "agent/messages.h"
+#include "agent/common/messages.h"
 #include "agent/store/feeder_call.h"
 #include "agent/store/permission_cache.h"
 #include "base/log.h"

@@ -18,8 +18,8 @@
 
 #include "absl/status/status.h"
 #include "absl/time/time.h"
-#include "agent/copy/agent_mirror.h"
-#include "agent/runtime_scheduler.h"
+#include "agent/common/runtime_scheduler.h"
+#include "agent/mirror/agent_mirror.h"
 #include "agent/site/reader_file.h"
 #include "agent/site/reader_table.h"
 #include "agent/store/member_client.h"

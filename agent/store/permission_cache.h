@@ -23,7 +23,7 @@
 
 #include "absl/status/status.h"
 #include "absl/time/time.h"
-#include "agent/key_span.h"
+#include "agent/common/key_span.h"
 #include "base/clock.h"
 #include "client/common/claim.h"
 #include "holdfast/access.pb.h"

@@ -6,7 +6,7 @@
 #include <fmt/format.h>
 #include <openssl/sha.h>
 
-#include "agent/messages.h"
+#include "agent/common/messages.h"
 #include "agent/store/member_call.h"
 #include "client/call/outcome.h"
 #include "wire/etcd/call_terms.h"

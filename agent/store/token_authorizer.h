@@ -20,8 +20,8 @@
 
 #include "absl/functional/any_invocable.h"
 #include "absl/status/status.h"
-#include "agent/key_span.h"
-#include "agent/runtime_scheduler.h"
+#include "agent/common/key_span.h"
+#include "agent/common/runtime_scheduler.h"
 #include "agent/store/member_client.h"
 #include "agent/store/permission_cache.h"
 #include "agent/store/permission_file.h"

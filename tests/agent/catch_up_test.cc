@@ -1,6 +1,6 @@
 // Tests in virtual time how reads and writes wait for the agent's mirror to catch up with the
 // cluster (Agent R1 and R4).
-#include "agent/copy/catch_up.h"
+#include "agent/mirror/catch_up.h"
 
 #include <map>
 #include <string>

@@ -4,7 +4,7 @@
 #include <grpcpp/test/client_context_test_peer.h>
 #include <gtest/gtest.h>
 
-#include "agent/copy/local_read.h"
+#include "agent/mirror/local_read.h"
 #include "agent/serve/forward.h"
 #include "agent/store/token_authorizer.h"
 #include "base/runtime.h"

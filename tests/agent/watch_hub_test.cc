@@ -6,7 +6,7 @@
 
 #include <gmock/gmock.h>
 
-#include "agent/copy/prefix_summaries.h"
+#include "agent/mirror/prefix_summaries.h"
 #include "base/rng.h"
 #include "client/common/claim.h"
 #include "tests/agent/watch_world.h"

@@ -13,7 +13,7 @@
 #include <fmt/format.h>
 #include <gtest/gtest.h>
 
-#include "agent/copy/watch_hub.h"
+#include "agent/mirror/watch_hub.h"
 #include "client/core/override_layer.h"
 
 namespace holdfast::agent {

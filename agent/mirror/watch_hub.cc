@@ -1,4 +1,4 @@
-#include "agent/copy/watch_hub.h"
+#include "agent/mirror/watch_hub.h"
 
 #include <algorithm>
 #include <utility>

@@ -13,7 +13,7 @@
 #include <vector>
 
 #include "absl/status/status.h"
-#include "agent/copy/served_changes.h"
+#include "agent/mirror/served_changes.h"
 #include "client/disk/record_log.h"
 
 namespace holdfast::agent {

@@ -11,7 +11,7 @@
 
 #include "absl/functional/function_ref.h"
 #include "absl/status/status.h"
-#include "agent/key_span.h"
+#include "agent/common/key_span.h"
 
 namespace holdfast::agent {
 

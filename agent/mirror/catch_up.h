@@ -18,7 +18,7 @@
 
 #include "absl/functional/any_invocable.h"
 #include "absl/time/time.h"
-#include "agent/copy/position.h"
+#include "agent/mirror/position.h"
 #include "client/process/scheduler.h"
 
 namespace holdfast::agent {

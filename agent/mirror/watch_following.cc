@@ -9,8 +9,8 @@
 #include <ranges>
 #include <utility>
 
-#include "agent/copy/local_read.h"
-#include "agent/copy/watch_hub.h"
+#include "agent/mirror/local_read.h"
+#include "agent/mirror/watch_hub.h"
 #include "client/mirror/trial_use.h"
 
 namespace holdfast::agent {

@@ -1,11 +1,11 @@
-#include "agent/site/site_routes.h"
+#include "agent/serve/site_routes.h"
 
 #include <algorithm>
 #include <string>
 #include <string_view>
 #include <unordered_map>
 
-#include "agent/messages.h"
+#include "agent/common/messages.h"
 #include "agent/serve/load.h"
 #include "agent/serve/reports.h"
 #include "agent/serve/trailers.h"

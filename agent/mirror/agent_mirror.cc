@@ -1,11 +1,11 @@
-#include "agent/copy/agent_mirror.h"
+#include "agent/mirror/agent_mirror.h"
 
 #include <algorithm>
 #include <thread>
 #include <utility>
 
+#include "agent/common/messages.h"
 #include "agent/config/check_program.h"
-#include "agent/messages.h"
 #include "agent/store/feeder_call.h"
 #include "base/check.h"
 #include "base/log.h"

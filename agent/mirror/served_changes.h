@@ -11,7 +11,7 @@
 //   - keys that changed at a revision that was served before, after a crash or a restore.
 //
 // Each change of the served state is first described as a ServedUpdate, which the owner saves
-// (agent/copy/served_file.h) and then applies. This class does no I/O and is not thread-safe.
+// (agent/mirror/served_file.h) and then applies. This class does no I/O and is not thread-safe.
 #pragma once
 
 #include <algorithm>
@@ -27,7 +27,7 @@
 #include <vector>
 
 #include "absl/functional/function_ref.h"
-#include "agent/copy/position.h"
+#include "agent/mirror/position.h"
 #include "client/versions/version_store.h"
 #include "etcd/kv.pb.h"
 #include "holdfast/entry.h"

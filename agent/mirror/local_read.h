@@ -9,7 +9,7 @@
 #include <vector>
 
 #include "absl/status/status.h"
-#include "agent/key_span.h"
+#include "agent/common/key_span.h"
 #include "etcd/rpc.pb.h"
 #include "holdfast/snapshot.h"
 

@@ -10,8 +10,8 @@
 #include <mutex>
 #include <string>
 
-#include "agent/copy/event_buffer.h"
-#include "agent/copy/watch_hub.h"
+#include "agent/mirror/event_buffer.h"
+#include "agent/mirror/watch_hub.h"
 #include "client/versions/store_records.h"
 
 namespace holdfast::agent {

@@ -23,8 +23,8 @@
 #include <memory>
 #include <optional>
 
-#include "agent/copy/position.h"
-#include "agent/key_span.h"
+#include "agent/common/key_span.h"
+#include "agent/mirror/position.h"
 #include "client/versions/store_records.h"
 #include "client/versions/version_store.h"
 #include "etcd/rpc.pb.h"
@@ -39,7 +39,7 @@ inline constexpr size_t kEventBufferBytes = size_t{16} << 20;
 inline int64_t RevisionOf(const mvccpb::Event& event) { return event.kv().mod_revision(); }
 
 // Returns the position of the data that `info` describes: its revision, and the history of the
-// cluster that it belongs to (agent/copy/position.h). The revision is 0 if the mirror has no data
+// cluster that it belongs to (agent/mirror/position.h). The revision is 0 if the mirror has no data
 // from the cluster.
 inline Position PositionOf(const internal::VersionInfo& info) {
   return {

@@ -1,4 +1,4 @@
-#include "agent/copy/catch_up.h"
+#include "agent/mirror/catch_up.h"
 
 #include <algorithm>
 #include <utility>

@@ -1,4 +1,4 @@
-#include "agent/copy/event_buffer.h"
+#include "agent/mirror/event_buffer.h"
 
 #include <algorithm>
 #include <iterator>
@@ -7,7 +7,7 @@
 #include <unordered_map>
 #include <utility>
 
-#include "agent/copy/local_read.h"
+#include "agent/mirror/local_read.h"
 #include "base/invariant.h"
 #include "base/strings.h"
 #include "client/core/override_layer.h"

@@ -1,4 +1,4 @@
-#include "agent/copy/pending_writes.h"
+#include "agent/mirror/pending_writes.h"
 
 #include <algorithm>
 #include <utility>

@@ -32,10 +32,10 @@
 #include <vector>
 
 #include "absl/status/status.h"
-#include "agent/copy/event_buffer.h"
-#include "agent/copy/served_changes.h"
-#include "agent/copy/served_file.h"
-#include "agent/key_span.h"
+#include "agent/common/key_span.h"
+#include "agent/mirror/event_buffer.h"
+#include "agent/mirror/served_changes.h"
+#include "agent/mirror/served_file.h"
 #include "holdfast/freshness.h"
 
 namespace holdfast::agent {

@@ -1,4 +1,4 @@
-#include "agent/copy/prefix_summaries.h"
+#include "agent/mirror/prefix_summaries.h"
 
 #include <optional>
 

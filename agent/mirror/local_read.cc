@@ -1,4 +1,4 @@
-#include "agent/copy/local_read.h"
+#include "agent/mirror/local_read.h"
 #include "protocol/reasons.h"
 
 #include <algorithm>

@@ -1,4 +1,4 @@
-#include "agent/copy/served_file.h"
+#include "agent/mirror/served_file.h"
 
 #include <algorithm>
 #include <utility>

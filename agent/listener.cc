@@ -1,4 +1,4 @@
-#include "agent/serve/listener.h"
+#include "agent/listener.h"
 
 #include <arpa/inet.h>
 #include <sys/socket.h>
@@ -12,11 +12,11 @@
 #include "absl/strings/match.h"
 #include "agent/accounts/accounts_api.h"
 #include "agent/accounts/login_checks.h"
+#include "agent/common/messages.h"
 #include "agent/config/accounts_config.h"
-#include "agent/messages.h"
 #include "agent/serve/routes.h"
+#include "agent/serve/site_routes.h"
 #include "agent/serve/workers_kv_backend.h"
-#include "agent/site/site_routes.h"
 #include "base/log.h"
 #include "base/strings.h"
 #include "wire/etcd/etcd_errors.h"

@@ -1,8 +1,8 @@
-#include "agent/copy/served_changes.h"
+#include "agent/mirror/served_changes.h"
 
 #include <algorithm>
 
-#include "agent/copy/event_buffer.h"
+#include "agent/mirror/event_buffer.h"
 
 namespace holdfast::agent {
 namespace {

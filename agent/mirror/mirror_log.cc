@@ -1,4 +1,4 @@
-#include "agent/copy/mirror_log.h"
+#include "agent/mirror/mirror_log.h"
 
 #include <utility>
 
