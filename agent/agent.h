@@ -23,7 +23,7 @@
 #include "agent/start/directory.h"
 #include "agent/start/graceful_reload.h"
 #include "base/runtime.h"
-#include "wire/listen_socket.h"
+#include "wire/net/listen_socket.h"
 
 namespace holdfast::agent {
 

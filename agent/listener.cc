@@ -25,7 +25,7 @@
 #include "wire/etcd/grpc_health.h"
 #include "wire/grpc/local_call.h"
 #include "wire/grpc/service.h"
-#include "wire/http2_server.h"
+#include "wire/http2/http2_server.h"
 #include "workers_kv/handler.h"
 #include "workers_kv/route.h"
 

@@ -16,7 +16,7 @@
 #include "absl/status/statusor.h"
 #include "absl/time/time.h"
 #include "agent/serve/agent_context.h"
-#include "wire/client_acceptor.h"
+#include "wire/http/client_acceptor.h"
 
 namespace holdfast::agent {
 

@@ -3,7 +3,7 @@ target_link_libraries(holdfast_damage PUBLIC holdfast_base)
 add_library(holdfast_file STATIC file.cc file_shrinking.cc)
 target_link_libraries(holdfast_file PUBLIC holdfast_base)
 add_library(holdfast_mvcc STATIC
-  history/history_appender.cc history/history_codec.cc history/history_files.cc history/history_reader.cc
+  mvcc/history_appender.cc mvcc/history_codec.cc mvcc/history_files.cc mvcc/history_reader.cc
   mvcc/mvcc_events.cc mvcc/mvcc_expiry.cc mvcc/mvcc_folds.cc mvcc/mvcc_write_buffer.cc mvcc/mvcc_merged_view.cc mvcc/mvcc_record_cache.cc mvcc/mvcc_env.cc mvcc/mvcc_table_file.cc
   mvcc/compaction_space.cc mvcc/level0_pressure.cc
   mvcc/mvcc_codec.cc mvcc/mvcc_database.cc mvcc/mvcc_import.cc mvcc/mvcc_notes.cc mvcc/mvcc_options.cc mvcc/mvcc_range.cc mvcc/mvcc_reader.cc mvcc/mvcc_rewrite.cc

@@ -11,7 +11,7 @@
 #include <memory>
 
 #include "base/runtime.h"
-#include "wire/http_message.h"
+#include "wire/http/http_message.h"
 #include "workers_kv/backend.h"
 #include "workers_kv/expiry_clock.h"
 #include "workers_kv/memory_budget.h"

@@ -10,7 +10,7 @@
 #include <vector>
 
 #include "absl/status/statusor.h"
-#include "wire/http_message.h"
+#include "wire/http/http_message.h"
 #include "workers_kv/json.h"
 
 namespace holdfast::workers_kv {

@@ -7,7 +7,7 @@
 
 #include "base/crc32c.h"
 #include "base/user_text.h"
-#include "wire/http_server.h"
+#include "wire/http/http_server.h"
 #include "workers_kv/errors.h"
 #include "workers_kv/limits.h"
 

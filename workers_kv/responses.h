@@ -6,7 +6,7 @@
 #include <string_view>
 
 #include "absl/status/status.h"
-#include "wire/http_message.h"
+#include "wire/http/http_message.h"
 #include "workers_kv/errors.h"
 #include "workers_kv/store.h"
 

@@ -3,7 +3,7 @@
 #pragma once
 
 #include "absl/status/status.h"
-#include "wire/http_message.h"
+#include "wire/http/http_message.h"
 #include "workers_kv/store.h"
 #include "workers_kv/task.h"
 

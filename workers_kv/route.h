@@ -6,7 +6,7 @@
 #include <optional>
 #include <string_view>
 
-#include "wire/http_message.h"
+#include "wire/http/http_message.h"
 
 namespace holdfast::workers_kv {
 

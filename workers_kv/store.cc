@@ -17,7 +17,7 @@
 #include "wire/etcd/call_terms.h"
 #include "wire/etcd/etcd_errors.h"
 #include "wire/etcd/gateway_codec.h"
-#include "wire/http_server.h"
+#include "wire/http/http_server.h"
 #include "workers_kv/errors.h"
 #include "workers_kv/limits.h"
 

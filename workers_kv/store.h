@@ -12,7 +12,7 @@
 #include "absl/status/statusor.h"
 #include "absl/time/time.h"
 #include "etcd/rpc.pb.h"
-#include "wire/http_message.h"
+#include "wire/http/http_message.h"
 #include "workers_kv/shared_state.h"
 #include "workers_kv/task.h"
 

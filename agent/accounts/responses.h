@@ -7,7 +7,7 @@
 
 #include "absl/status/status.h"
 #include "holdfast/accounts.h"
-#include "wire/http_message.h"
+#include "wire/http/http_message.h"
 
 namespace holdfast::agent {
 

@@ -16,8 +16,8 @@
 #include "absl/time/time.h"
 #include "agent/config/files_config.h"
 #include "holdfast/options.h"
+#include "wire/net/url.h"
 #include "wire/tls/tls_context.h"
-#include "wire/url.h"
 
 namespace holdfast::agent {
 

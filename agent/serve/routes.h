@@ -9,7 +9,7 @@
 
 #include "agent/serve/agent_context.h"
 #include "agent/serve/call.h"
-#include "wire/http_message.h"
+#include "wire/http/http_message.h"
 
 namespace holdfast::agent {
 

@@ -13,7 +13,7 @@
 #include "agent/common/key_span.h"
 #include "base/certificate_id.h"
 #include "holdfast/access.pb.h"
-#include "wire/caller.h"
+#include "wire/net/caller.h"
 
 namespace holdfast::agent {
 

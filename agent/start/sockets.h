@@ -8,7 +8,7 @@
 #include "absl/status/statusor.h"
 #include "agent/config/config.h"
 #include "base/child.h"
-#include "wire/listen_socket.h"
+#include "wire/net/listen_socket.h"
 
 namespace holdfast::agent {
 

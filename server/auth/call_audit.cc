@@ -14,7 +14,7 @@
 #include "server/auth/identities.h"
 #include "server/request/write_metadata.h"
 #include "wire/etcd/etcd_errors.h"
-#include "wire/socket.h"
+#include "wire/net/socket.h"
 
 namespace holdfast::server {
 namespace {

@@ -28,7 +28,7 @@
 #include "absl/time/time.h"
 #include "base/secret.h"
 #include "server/rights/auth_tables.h"
-#include "wire/caller.h"
+#include "wire/net/caller.h"
 
 namespace holdfast::server {
 

@@ -15,8 +15,8 @@
 #include "absl/time/time.h"
 #include "base/password.h"
 #include "server/config/compaction_policy.h"
+#include "wire/net/url.h"
 #include "wire/tls/tls_options.h"
-#include "wire/url.h"
 
 namespace holdfast::server {
 

@@ -25,13 +25,13 @@
 #include "server/http/turn_away_rule.h"
 #include "server/metrics/metrics.h"
 #include "server/metrics/rpc_metrics.h"
-#include "wire/client_acceptor.h"
 #include "wire/etcd/gateway.h"
 #include "wire/etcd/grpc_health.h"
 #include "wire/grpc/local_call.h"
-#include "wire/http2_server.h"
-#include "wire/http_server.h"
-#include "wire/url.h"
+#include "wire/http/client_acceptor.h"
+#include "wire/http/http_server.h"
+#include "wire/http2/http2_server.h"
+#include "wire/net/url.h"
 #include "workers_kv/handler.h"
 
 namespace holdfast::server {

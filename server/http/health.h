@@ -19,7 +19,7 @@
 #include "replication/raft_node.h"
 #include "server/apply/alarm_set.h"
 #include "server/metrics/metrics.h"
-#include "wire/http_server.h"
+#include "wire/http/http_server.h"
 
 namespace holdfast::server {
 

@@ -7,7 +7,7 @@
 
 #include "server/config/config.h"
 #include "wire/etcd/etcd_errors.h"
-#include "wire/url.h"
+#include "wire/net/url.h"
 
 namespace holdfast::server {
 namespace {

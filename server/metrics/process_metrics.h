@@ -3,7 +3,7 @@
 #pragma once
 
 #include "server/metrics/metrics.h"
-#include "wire/client_acceptor.h"
+#include "wire/http/client_acceptor.h"
 
 namespace holdfast::server {
 

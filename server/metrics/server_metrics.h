@@ -13,7 +13,7 @@
 #include "server/metrics/rpc_metrics.h"
 #include "server/request/response_helpers.h"
 #include "storage/log_store.h"
-#include "wire/client_acceptor.h"
+#include "wire/http/client_acceptor.h"
 
 namespace holdfast::server {
 

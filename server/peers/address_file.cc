@@ -7,8 +7,8 @@
 #include "base/file.h"
 #include "base/log.h"
 #include "base/strings.h"
-#include "wire/host_names.h"
-#include "wire/url.h"
+#include "wire/net/host_names.h"
+#include "wire/net/url.h"
 
 namespace holdfast::server {
 namespace {

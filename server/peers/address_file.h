@@ -1,5 +1,5 @@
-// Saves the resolved addresses of host names (wire/host_names.h) in the data directory, so that a
-// member can listen and find the other members after a restart while DNS is down.
+// Saves the resolved addresses of host names (wire/net/host_names.h) in the data directory, so that
+// a member can listen and find the other members after a restart while DNS is down.
 //
 // Not thread-safe.
 #pragma once
@@ -8,7 +8,7 @@
 #include <string>
 #include <utility>
 
-#include "wire/steady_time.h"
+#include "wire/net/steady_time.h"
 
 namespace holdfast::server {
 

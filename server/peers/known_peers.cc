@@ -10,7 +10,7 @@
 #include "base/file_error.h"
 #include "base/log.h"
 #include "base/strings.h"
-#include "wire/url.h"
+#include "wire/net/url.h"
 
 namespace holdfast::server {
 namespace {

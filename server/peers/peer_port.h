@@ -7,9 +7,9 @@
 #include <vector>
 
 #include "absl/status/statusor.h"
-#include "wire/client_acceptor.h"
+#include "wire/http/client_acceptor.h"
 #include "wire/link/messenger.h"
-#include "wire/url.h"
+#include "wire/net/url.h"
 
 namespace holdfast::server {
 

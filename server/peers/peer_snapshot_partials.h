@@ -18,7 +18,7 @@
 #include "holdfast/raft.pb.h"
 #include "server/peers/peer_snapshot_assembler.h"
 #include "storage/file.h"
-#include "wire/steady_time.h"
+#include "wire/net/steady_time.h"
 
 namespace holdfast::server {
 

@@ -10,7 +10,7 @@
 #include <cstdint>
 #include <mutex>
 
-#include "wire/steady_time.h"
+#include "wire/net/steady_time.h"
 
 namespace holdfast::server {
 

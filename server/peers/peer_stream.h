@@ -24,7 +24,7 @@
 #include "server/peers/peer_codec.h"
 #include "server/peers/peer_transport.h"
 #include "wire/link/peer_call.h"
-#include "wire/steady_time.h"
+#include "wire/net/steady_time.h"
 
 namespace holdfast::server {
 

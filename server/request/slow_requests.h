@@ -4,7 +4,7 @@
 #include <string_view>
 
 #include "server/rpc/member_context.h"
-#include "wire/caller.h"
+#include "wire/net/caller.h"
 
 namespace holdfast::server {
 

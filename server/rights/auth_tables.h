@@ -16,7 +16,7 @@
 #include "holdfast/auth.pb.h"
 #include "server/rights/key_intervals.h"
 #include "server/rights/shared_map.h"
-#include "wire/caller.h"
+#include "wire/net/caller.h"
 
 namespace holdfast::server {
 

@@ -20,7 +20,7 @@
 #include "absl/time/time.h"
 #include "server/rights/accesses.h"
 #include "server/rights/auth_tables.h"
-#include "wire/caller.h"
+#include "wire/net/caller.h"
 
 namespace holdfast::server {
 

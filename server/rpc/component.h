@@ -16,7 +16,7 @@
 
 #include "wire/grpc/local_call.h"
 #include "wire/grpc/service.h"
-#include "wire/url.h"
+#include "wire/net/url.h"
 
 namespace holdfast::server {
 

@@ -14,7 +14,7 @@
 #include <vector>
 
 #include "server/config/config.h"
-#include "wire/http_message.h"
+#include "wire/http/http_message.h"
 
 namespace holdfast::server {
 

@@ -23,7 +23,7 @@
 #include "server/tls/auto_tls.h"
 #include "server/tls/browser_rules.h"
 #include "server/tls/exposure.h"
-#include "wire/http_message.h"
+#include "wire/http/http_message.h"
 #include "wire/tls/tls_context.h"
 
 namespace holdfast::server {

@@ -4,7 +4,7 @@
 
 #include <optional>
 
-#include "wire/http_message.h"
+#include "wire/http/http_message.h"
 
 namespace holdfast::server {
 

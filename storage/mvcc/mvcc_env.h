@@ -14,7 +14,7 @@
 
 #include <rocksdb/env.h>
 
-#include "storage/history/history_files.h"
+#include "storage/mvcc/history_files.h"
 
 namespace holdfast::storage::mvcc {
 

@@ -11,7 +11,7 @@
 #include <string_view>
 
 #include "absl/status/status.h"
-#include "storage/history/history_reader.h"
+#include "storage/mvcc/history_reader.h"
 #include "storage/mvcc/mvcc_folds.h"
 #include "storage/mvcc/mvcc_store.h"
 

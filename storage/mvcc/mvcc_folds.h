@@ -20,7 +20,7 @@
 #include "absl/status/status.h"
 #include "absl/synchronization/mutex.h"
 #include "base/runtime.h"
-#include "storage/history/history_codec.h"
+#include "storage/mvcc/history_codec.h"
 #include "storage/mvcc/live_count.h"
 #include "storage/mvcc/mvcc_database.h"
 #include "storage/mvcc/mvcc_merged_view.h"

@@ -23,8 +23,8 @@
 #include "absl/status/status.h"
 #include "absl/status/statusor.h"
 #include "absl/types/span.h"
-#include "storage/history/history_reader.h"
 #include "storage/key_span.h"
+#include "storage/mvcc/history_reader.h"
 #include "storage/mvcc/mvcc_codec.h"
 #include "storage/mvcc/mvcc_merged_view.h"
 

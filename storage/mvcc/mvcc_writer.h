@@ -14,7 +14,7 @@
 #include "absl/container/flat_hash_map.h"
 #include "absl/status/status.h"
 #include "absl/status/statusor.h"
-#include "storage/history/history_appender.h"
+#include "storage/mvcc/history_appender.h"
 #include "storage/mvcc/mvcc_codec.h"
 #include "storage/mvcc/mvcc_database.h"
 #include "storage/mvcc/mvcc_folds.h"

@@ -69,8 +69,8 @@ TEST(RuntimeRules, OnlyTheRuntimeTheEventLoopsAndRaftsStagesStartThreads) {
       {"agent", "base", "protocol", "replication", "server", "storage", "wire", "workers_kv"},
       kStartsAThread,
       {{"base/runtime.cc", "the runtime"},
-       {"wire/event_loop.h", "an event loop"},
-       {"wire/event_loop.cc", "an event loop"},
+       {"wire/net/event_loop.h", "an event loop"},
+       {"wire/net/event_loop.cc", "an event loop"},
        {"replication/raft_node.cc", "the Raft thread"},
        {"replication/workers.h", "the stages of the Raft driver"},
        {"replication/workers.cc", "the stages of the Raft driver"}});

@@ -43,7 +43,7 @@ const std::map<std::string, std::string> kDates = {
     {"client/examples/config_service.cc", "prints the time"},
     {"client/disk/override_file.cc", "the age of a file, whose times are the wall clock's"},
     {"wire/tls/tls_context.h", "whether a new certificate is valid"},
-    {"wire/http_message.cc", "the Date of an answer"},
+    {"wire/http/http_message.cc", "the Date of an answer"},
 };
 
 std::string_view Code(std::string_view line) { return line.substr(0, line.find("//")); }

@@ -12,7 +12,7 @@
 
 #include "tests/eventually.h"
 #include "tests/link/peer_connection_fixture.h"
-#include "wire/listen_socket.h"
+#include "wire/net/listen_socket.h"
 
 namespace holdfast::server {
 namespace {

@@ -12,7 +12,7 @@
 #include "tests/grpc_deadline.h"
 #include "tests/process/member_calls.h"
 #include "tests/process/process_util.h"
-#include "wire/steady_time.h"
+#include "wire/net/steady_time.h"
 
 namespace holdfast {
 namespace {

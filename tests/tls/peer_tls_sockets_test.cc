@@ -6,7 +6,7 @@
 
 #include "absl/strings/str_cat.h"
 #include "tests/tls/tls_fixture.h"
-#include "wire/socket.h"
+#include "wire/net/socket.h"
 
 namespace holdfast::server {
 namespace {

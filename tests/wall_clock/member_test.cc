@@ -13,7 +13,7 @@
 #include "tests/grpc_deadline.h"
 #include "tests/process/process_util.h"
 #include "tests/scratch_dir.h"
-#include "wire/steady_time.h"
+#include "wire/net/steady_time.h"
 
 namespace holdfast {
 namespace {

@@ -16,7 +16,7 @@
 #include "base/check.h"
 #include "base/strings.h"
 #include "wire/grpc/framing.h"
-#include "wire/http_message.h"
+#include "wire/http/http_message.h"
 
 namespace holdfast::server::frames {
 

@@ -1,6 +1,6 @@
 // The HTTP/1.1 parser must give the same result with every release of Boost.Beast, however the
 // input is split into pieces.
-#include "wire/http_request_parser.h"
+#include "wire/http/http_request_parser.h"
 
 #include <fmt/format.h>
 #include <gtest/gtest.h>

@@ -15,7 +15,7 @@
 #include "absl/synchronization/blocking_counter.h"
 #include "absl/synchronization/notification.h"
 #include "base/file.h"
-#include "wire/event_loop.h"
+#include "wire/net/event_loop.h"
 
 namespace holdfast::server {
 namespace {

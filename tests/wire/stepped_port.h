@@ -24,9 +24,9 @@
 #include <string>
 #include <vector>
 
-#include "wire/client_acceptor.h"
-#include "wire/http2_server.h"
-#include "wire/http_server.h"
+#include "wire/http/client_acceptor.h"
+#include "wire/http/http_server.h"
+#include "wire/http2/http2_server.h"
 
 namespace holdfast::server {
 

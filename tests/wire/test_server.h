@@ -13,12 +13,12 @@
 #include <vector>
 
 #include "absl/time/time.h"
-#include "wire/client_acceptor.h"
 #include "wire/grpc/service.h"
-#include "wire/http2_server.h"
-#include "wire/listen_socket.h"
-#include "wire/rejections.h"
-#include "wire/url.h"
+#include "wire/http/client_acceptor.h"
+#include "wire/http2/http2_server.h"
+#include "wire/net/listen_socket.h"
+#include "wire/net/rejections.h"
+#include "wire/net/url.h"
 
 namespace holdfast::server {
 

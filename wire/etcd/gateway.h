@@ -23,7 +23,7 @@
 #include "google/protobuf/descriptor.h"
 #include "wire/grpc/field_count.h"
 #include "wire/grpc/local_call.h"
-#include "wire/http_server.h"
+#include "wire/http/http_server.h"
 
 namespace holdfast::server {
 

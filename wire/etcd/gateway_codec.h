@@ -14,7 +14,7 @@
 #include "google/protobuf/descriptor.h"
 #include "wire/grpc/field_count.h"
 #include "wire/grpc/local_call.h"
-#include "wire/http_message.h"
+#include "wire/http/http_message.h"
 
 namespace holdfast::server {
 

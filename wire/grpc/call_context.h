@@ -19,9 +19,9 @@
 #include "absl/functional/function_ref.h"
 #include "absl/strings/cord.h"
 #include "absl/time/time.h"
-#include "wire/caller.h"
 #include "wire/grpc/audit_hook.h"
 #include "wire/grpc/reactor.h"
+#include "wire/net/caller.h"
 
 namespace holdfast::server {
 

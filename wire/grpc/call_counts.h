@@ -10,7 +10,7 @@
 #include "absl/time/time.h"
 #include "base/counter.h"
 #include "base/duration_histogram.h"
-#include "wire/caller.h"
+#include "wire/net/caller.h"
 
 namespace holdfast::server {
 

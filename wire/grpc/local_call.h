@@ -30,8 +30,8 @@
 #include "base/pool.h"
 #include "base/runtime.h"
 #include "base/steady.h"
-#include "wire/caller.h"
 #include "wire/grpc/call_routes.h"
+#include "wire/net/caller.h"
 
 namespace holdfast::server {
 

@@ -9,7 +9,7 @@
 #include <optional>
 #include <utility>
 
-#include "wire/event_loop.h"
+#include "wire/net/event_loop.h"
 
 namespace holdfast::server {
 

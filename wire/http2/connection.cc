@@ -7,8 +7,8 @@
 #include <span>
 
 #include "base/check.h"
-#include "wire/connection_handshake.h"
 #include "wire/grpc/framing.h"
+#include "wire/http/connection_handshake.h"
 #include "wire/http2/head_rules.h"
 #include "wire/http2/waste_limits.h"
 

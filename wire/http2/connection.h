@@ -23,7 +23,6 @@
 #include <vector>
 
 #include "absl/container/flat_hash_map.h"
-#include "wire/event_loop.h"
 #include "wire/grpc/response_budget.h"
 #include "wire/http2/connection_tracker.h"
 #include "wire/http2/fair_scheduler.h"
@@ -31,8 +30,9 @@
 #include "wire/http2/session.h"
 #include "wire/http2/stream.h"
 #include "wire/http2/turn_away.h"
-#include "wire/rejections.h"
-#include "wire/socket.h"
+#include "wire/net/event_loop.h"
+#include "wire/net/rejections.h"
+#include "wire/net/socket.h"
 
 namespace holdfast::server {
 

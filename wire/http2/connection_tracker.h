@@ -21,8 +21,8 @@
 #include <utility>
 #include <vector>
 
-#include "wire/idle_connections.h"
-#include "wire/socket.h"
+#include "wire/net/idle_connections.h"
+#include "wire/net/socket.h"
 
 namespace holdfast::server {
 

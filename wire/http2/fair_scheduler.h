@@ -15,7 +15,7 @@
 #include <memory>
 #include <utility>
 
-#include "wire/event_loop.h"
+#include "wire/net/event_loop.h"
 
 namespace holdfast::server {
 

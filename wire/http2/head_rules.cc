@@ -5,7 +5,7 @@
 #include <charconv>
 #include <string_view>
 
-#include "wire/http_message.h"
+#include "wire/http/http_message.h"
 
 namespace holdfast::server {
 namespace {

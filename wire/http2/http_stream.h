@@ -10,9 +10,9 @@
 #include <cstdint>
 #include <memory>
 
-#include "wire/event_loop.h"
+#include "wire/http/http_server.h"
 #include "wire/http2/stream.h"
-#include "wire/http_server.h"
+#include "wire/net/event_loop.h"
 
 namespace holdfast::server {
 

@@ -1,5 +1,5 @@
 // The interface between an HTTP/2 connection and one request on it. There are two kinds of stream:
-// a gRPC call (wire/grpc/call.h), and any other request (wire/http2/http_stream.h).
+// a gRPC call (wire/http2/call.h), and any other request (wire/http2/http_stream.h).
 //
 // Streams are used only on the connection's event loop.
 #pragma once

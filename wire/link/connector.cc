@@ -11,8 +11,8 @@
 #include "absl/strings/cord.h"
 #include "base/runtime.h"
 #include "base/strings.h"
-#include "wire/host_names.h"
 #include "wire/link/limits.h"
+#include "wire/net/host_names.h"
 
 namespace holdfast::server {
 

@@ -17,10 +17,10 @@
 #include <vector>
 
 #include "absl/status/statusor.h"
-#include "wire/event_loop.h"
-#include "wire/socket.h"
-#include "wire/steady_time.h"
-#include "wire/url.h"
+#include "wire/net/event_loop.h"
+#include "wire/net/socket.h"
+#include "wire/net/steady_time.h"
+#include "wire/net/url.h"
 
 namespace holdfast::server {
 

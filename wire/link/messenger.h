@@ -17,11 +17,11 @@
 
 #include "absl/status/statusor.h"
 #include "base/pool.h"
-#include "wire/idle_connections.h"
 #include "wire/link/connector.h"
 #include "wire/link/limits.h"
 #include "wire/link/peer_call.h"
 #include "wire/link/peer_connection.h"
+#include "wire/net/idle_connections.h"
 
 namespace holdfast::server {
 

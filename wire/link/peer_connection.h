@@ -23,12 +23,12 @@
 #include <vector>
 
 #include "base/steady.h"
-#include "wire/event_loop.h"
 #include "wire/link/limits.h"
 #include "wire/link/peer_call.h"
 #include "wire/link/peer_protocol.h"
-#include "wire/socket.h"
-#include "wire/steady_time.h"
+#include "wire/net/event_loop.h"
+#include "wire/net/socket.h"
+#include "wire/net/steady_time.h"
 
 namespace holdfast::server {
 

@@ -10,8 +10,8 @@
 #include "http_test_client.h"
 #include "server/metrics/metrics.h"
 #include "tests/eventually.h"
-#include "wire/client_acceptor.h"
-#include "wire/http_server.h"
+#include "wire/http/client_acceptor.h"
+#include "wire/http/http_server.h"
 
 namespace holdfast::server {
 namespace {

@@ -16,7 +16,7 @@
 #include "server/config/data_dir.h"
 #include "server/config/flags.h"
 #include "server/start/identity.h"
-#include "wire/listen_socket.h"
+#include "wire/net/listen_socket.h"
 
 namespace holdfast::server {
 namespace {

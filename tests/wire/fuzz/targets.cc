@@ -21,10 +21,10 @@
 #include "tests/wire/fuzz/formats.h"
 #include "tests/wire/stepped_port.h"
 #include "wire/grpc/framing.h"
-#include "wire/http_request_parser.h"
+#include "wire/http/http_request_parser.h"
 #include "wire/link/limits.h"
+#include "wire/net/url.h"
 #include "wire/tls/tls_context.h"
-#include "wire/url.h"
 
 namespace holdfast::server {
 namespace {
