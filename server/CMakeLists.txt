@@ -49,7 +49,7 @@ add_library(holdfast_server STATIC
   kv/exchange_codec.cc kv/exchange_request.cc kv/exchange_permissions.cc kv/exchange_service.cc
   kv/exchange_stream.cc kv/key_values.cc kv/kv_reads.cc kv/kv_service.cc kv/range_stream.cc
   kv/session_clock.cc kv/session_evictor.cc kv/session_metrics.cc kv/session_service.cc
-  kv/session_stamp.cc apply/session_census.cc ui/session_checkup.cc
+  kv/session_stamp.cc apply/session_census.cc doctor/session_checkup.cc
   kv/exchange_writes.cc kv/write_memory.cc kv/write_pacer.cc
   expiry/clock_votes.cc expiry/cluster_clock.cc expiry/expiry.cc expiry/part_sweeper.cc
   request/attribute_gate.cc
@@ -92,16 +92,16 @@ add_library(holdfast_server STATIC
   apply/staging_records.cc
   apply/schema_check.cc apply/schema_rules.cc request/schema_checker.cc rollouts/schema_calls.cc
   apply/limit_check.cc apply/limit_rules.cc apply/prefix_counts.cc request/rule_approvals.cc
-  ui/accounts_checkup.cc ui/history_checkup.cc ui/restore_checkup.cc
+  doctor/accounts_checkup.cc doctor/history_checkup.cc doctor/restore_checkup.cc
   request/write_rates.cc rollouts/limit_plans.cc rollouts/limited_prefixes.cc
   rollouts/rollout_cache.cc rollouts/census_rounds.cc rollouts/check_ins.cc rollouts/controller.cc
   rollouts/driver.cc rollouts/past_rollouts.cc rollouts/plans.cc rollouts/rollout_writer.cc
   rollouts/rollouts_service.cc rollouts/rules.cc
   tls/auto_tls.cc tls/browser_rules.cc tls/exposure.cc tls/member_tls.cc
   http/client_port.cc http/descriptor_plan.cc http/health.cc http/turn_away_rule.cc
-  ui/cause_finder.cc ui/endpoint_coverage.cc ui/site_coverage.cc ui/problem_summary.cc ui/store_usage.cc
-  ui/client_census.cc ui/overview_service.cc ui/page_files.cc ui/shared_rounds.cc
-  ui/deleted_live_keys.cc ui/write_status.cc ui/checkup.cc ui/client_diagnosis.cc ui/diagnosis.cc
+  doctor/cause_finder.cc doctor/endpoint_coverage.cc doctor/site_coverage.cc doctor/problem_summary.cc doctor/store_usage.cc
+  doctor/client_census.cc ui/overview_service.cc ui/page_files.cc ui/shared_rounds.cc
+  ui/deleted_live_keys.cc ui/write_status.cc doctor/checkup.cc doctor/client_diagnosis.cc doctor/diagnosis.cc
   request/client_access.cc request/slow_requests.cc request/visibility.cc
   start/backup_reader.cc start/fatal.cc start/first_identity.cc start/force_new_cluster.cc
   start/identity.cc start/join.cc start/repair.cc start/restore_import.cc start/thread_policy.cc

@@ -12,8 +12,8 @@
 #include "absl/functional/function_ref.h"
 #include "base/strings.h"
 #include "server/apply/state_machine.h"
+#include "server/doctor/client_census.h"
 #include "server/request/rule_approvals.h"
-#include "server/ui/client_census.h"
 
 namespace holdfast::server {
 namespace {

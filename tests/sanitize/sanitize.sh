@@ -12,7 +12,7 @@ SANITIZED_TESTS=(
   '(log|mvcc|disk|raft|node|recovery_table|agent)_test(_real_time)?'
   # Real members and agents.
   busy_members_test 'agent_(life|reads|rights|watch)_test' auth_process_test changes_process_test
-  server_ui_process_test tls_process_test 'workers_kv_(expiry|http)_test'
+  server_doctor_process_test tls_process_test 'workers_kv_(expiry|http)_test'
 )
 
 # sanitize_with KIND [CTEST ARGS]: fails if a test fails or any process writes a report.

@@ -1,3 +1,3 @@
-foreach(folder changes concurrency http kv lease maintenance mirror peers rollouts schema start ui watch)
+foreach(folder changes concurrency doctor http kv lease maintenance mirror peers rollouts schema start watch)
   add_subdirectory(${folder})
 endforeach()

@@ -1,7 +1,7 @@
-#include "server/ui/cause_finder.h"
+#include "server/doctor/cause_finder.h"
 
 #include "server/apply/state_machine.h"
-#include "server/ui/store_usage.h"
+#include "server/doctor/store_usage.h"
 
 namespace holdfast::server {
 

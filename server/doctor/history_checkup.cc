@@ -1,4 +1,4 @@
-#include "server/ui/history_checkup.h"
+#include "server/doctor/history_checkup.h"
 
 #include <fmt/format.h>
 

@@ -1,4 +1,4 @@
-#include "server/ui/endpoint_coverage.h"
+#include "server/doctor/endpoint_coverage.h"
 
 #include <fmt/format.h>
 #include <fmt/ranges.h>

@@ -1,6 +1,6 @@
 // Tests the parts of the diagnosis that depend on time or on the number of clients.
 // tests/ctl/doctor_test.py causes the problems on real processes.
-#include "server/ui/diagnosis.h"
+#include "server/doctor/diagnosis.h"
 
 #include <fmt/format.h>
 #include <gmock/gmock.h>

@@ -1,7 +1,7 @@
 // Turns the problems of a diagnosis, which has one for each member, into one line for each problem.
 #pragma once
 
-#include "server/ui/diagnosis.h"
+#include "server/doctor/diagnosis.h"
 
 namespace holdfast::server {
 

@@ -1,4 +1,4 @@
-#include "server/ui/diagnosis.h"
+#include "server/doctor/diagnosis.h"
 
 #include <fmt/format.h>
 #include <fmt/ranges.h>
@@ -8,7 +8,7 @@
 #include <utility>
 
 #include "base/user_text.h"
-#include "server/ui/problem_summary.h"
+#include "server/doctor/problem_summary.h"
 
 namespace holdfast::server {
 namespace {

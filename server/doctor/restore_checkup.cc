@@ -1,4 +1,4 @@
-#include "server/ui/restore_checkup.h"
+#include "server/doctor/restore_checkup.h"
 
 #include <fmt/format.h>
 #include <fmt/ranges.h>

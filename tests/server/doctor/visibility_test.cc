@@ -12,9 +12,9 @@
 #include <vector>
 
 #include "base/check.h"
+#include "server/doctor/client_census.h"
+#include "server/doctor/diagnosis.h"
 #include "server/rights/auth_change.h"
-#include "server/ui/client_census.h"
-#include "server/ui/diagnosis.h"
 
 namespace holdfast::server {
 namespace {

@@ -1,9 +1,9 @@
 // Finds limits on prefixes that do not protect the last 15 minutes of history (Limits L7).
 #pragma once
 
+#include "server/doctor/diagnosis.h"
 #include "server/metrics/metrics.h"
 #include "server/rpc/member_context.h"
-#include "server/ui/diagnosis.h"
 
 namespace holdfast::server {
 

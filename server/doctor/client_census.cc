@@ -1,4 +1,4 @@
-#include "server/ui/client_census.h"
+#include "server/doctor/client_census.h"
 
 #include <algorithm>
 #include <cstdint>

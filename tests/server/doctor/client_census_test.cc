@@ -1,6 +1,6 @@
 // Tests how the reports that clients send to each member become the client groups of the cluster
 // overview.
-#include "server/ui/client_census.h"
+#include "server/doctor/client_census.h"
 
 #include <fmt/format.h>
 #include <gmock/gmock.h>

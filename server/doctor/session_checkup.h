@@ -1,9 +1,9 @@
 // Finds out who holds the write sessions when their table is nearly full, for diagnosis.h.
 #pragma once
 
+#include "server/doctor/diagnosis.h"
 #include "server/metrics/metrics.h"
 #include "server/rpc/member_context.h"
-#include "server/ui/diagnosis.h"
 
 namespace holdfast::server {
 

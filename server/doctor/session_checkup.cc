@@ -1,4 +1,4 @@
-#include "server/ui/session_checkup.h"
+#include "server/doctor/session_checkup.h"
 
 #include <fmt/format.h>
 

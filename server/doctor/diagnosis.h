@@ -12,10 +12,10 @@
 
 #include "absl/time/time.h"
 #include "holdfast/overview.pb.h"
+#include "server/doctor/platform.h"
 #include "server/metrics/metrics.h"
 #include "server/request/client_table.h"
 #include "server/rpc/member_context.h"
-#include "server/ui/platform.h"
 
 namespace holdfast::server {
 

@@ -10,9 +10,9 @@
 
 #include "base/shell_line.h"
 #include "base/user_text.h"
-#include "server/ui/diagnosis.h"
-#include "server/ui/endpoint_coverage.h"
-#include "server/ui/site_coverage.h"
+#include "server/doctor/diagnosis.h"
+#include "server/doctor/endpoint_coverage.h"
+#include "server/doctor/site_coverage.h"
 
 namespace holdfast::server {
 namespace {

@@ -10,11 +10,11 @@
 #include "base/user_text.h"
 #include "server/apply/state_machine.h"
 #include "server/config/compaction_policy.h"
+#include "server/doctor/client_census.h"
+#include "server/doctor/diagnosis.h"
+#include "server/doctor/history_checkup.h"
+#include "server/doctor/session_checkup.h"
 #include "server/request/client_access.h"
-#include "server/ui/client_census.h"
-#include "server/ui/diagnosis.h"
-#include "server/ui/history_checkup.h"
-#include "server/ui/session_checkup.h"
 
 namespace holdfast::server {
 namespace {

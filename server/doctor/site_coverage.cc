@@ -1,11 +1,11 @@
-#include "server/ui/site_coverage.h"
+#include "server/doctor/site_coverage.h"
 
 #include <fmt/format.h>
 
 #include <algorithm>
 #include <array>
 
-#include "server/ui/diagnosis.h"
+#include "server/doctor/diagnosis.h"
 
 namespace holdfast::server {
 namespace {

@@ -3,7 +3,7 @@
 #include <gmock/gmock.h>
 #include <gtest/gtest.h>
 
-#include "server/ui/diagnosis.h"
+#include "server/doctor/diagnosis.h"
 
 namespace holdfast::server {
 namespace {

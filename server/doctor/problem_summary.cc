@@ -1,4 +1,4 @@
-#include "server/ui/problem_summary.h"
+#include "server/doctor/problem_summary.h"
 
 #include <fmt/format.h>
 #include <fmt/ranges.h>

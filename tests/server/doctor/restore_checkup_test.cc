@@ -1,6 +1,6 @@
 // Tests how a member turns the lost revocations in reports into problems (Accounts U10).
 // tests/ctl/doctor_restore_test.py runs the commands after a real restore.
-#include "server/ui/restore_checkup.h"
+#include "server/doctor/restore_checkup.h"
 
 #include <fmt/format.h>
 #include <gmock/gmock.h>

@@ -1,4 +1,4 @@
-#include "server/ui/accounts_checkup.h"
+#include "server/doctor/accounts_checkup.h"
 
 #include <set>
 #include <string>

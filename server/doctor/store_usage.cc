@@ -1,4 +1,4 @@
-#include "server/ui/store_usage.h"
+#include "server/doctor/store_usage.h"
 
 #include <fmt/format.h>
 #include <fmt/ranges.h>
@@ -13,8 +13,8 @@
 #include "base/prefix_end.h"
 #include "base/user_text.h"
 #include "server/apply/revision_metadata.h"
+#include "server/doctor/diagnosis.h"
 #include "server/request/client_access.h"
-#include "server/ui/diagnosis.h"
 
 namespace holdfast::server {
 namespace {

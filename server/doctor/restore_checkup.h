@@ -8,8 +8,8 @@
 
 #include "absl/functional/function_ref.h"
 #include "holdfast/overview.pb.h"
+#include "server/doctor/diagnosis.h"
 #include "server/rpc/member_context.h"
-#include "server/ui/diagnosis.h"
 
 namespace holdfast::server {
 

@@ -4,8 +4,8 @@
 #include <vector>
 
 #include "holdfast/overview.pb.h"
+#include "server/doctor/diagnosis.h"
 #include "server/rpc/member_context.h"
-#include "server/ui/diagnosis.h"
 
 namespace holdfast::server {
 

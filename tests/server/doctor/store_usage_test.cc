@@ -1,4 +1,4 @@
-#include "server/ui/store_usage.h"
+#include "server/doctor/store_usage.h"
 
 #include <fmt/format.h>
 #include <gmock/gmock.h>
