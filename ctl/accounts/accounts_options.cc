@@ -31,7 +31,7 @@ void AddScopeList(CLI::App& command, const char* name,
 }
 
 CLI::App& WithScopes(CLI::App& command, AccountsArgs& args) {
-  AddScopeList(command, "--scopes", args.scopes, "What the user may do; '' for no scopes");
+  AddScopeList(command, "--scopes", args.scopes, "What the account may do; '' for no scopes");
   AddScopeList(command, "--fresh-scopes", args.fresh_scopes,
                "Scopes that apply only while the service's mirror is fresh");
   return command;
@@ -60,7 +60,7 @@ CLI::App& WithPassword(CLI::App& command, AccountsArgs& args) {
   hash->type_name("HASH")->check(ErrorIfEmpty)->excludes(file);
   command
       .add_flag("--no-password", args.no_password,
-                "Set no password: the user logs in with API keys only")
+                "Set no password: the account logs in with API keys only")
       ->excludes(file, hash);
   const auto parse = [&args](const std::string& text) {
     const auto cost =
@@ -116,33 +116,35 @@ void DeclareAccounts(CLI::App& group, AccountsArgs& args) {
     CLI::App& command = *group.add_subcommand(name, help);
     add_prefixes(command);
     if (subject != nullptr) {
-      command.add_option(subject, args.subject, "The user, ID or file that the command applies to")
+      command
+          .add_option(subject, args.subject, "The account, ID or file that the command applies to")
           ->check(ErrorIfEmpty)
           ->required();
     }
     return command;
   };
   CLI::App& add_user =
-      WithNote(WithScopes(WithPassword(add("add", "USER", "Add a user"), args), args), args);
+      WithNote(WithScopes(WithPassword(add("add", "NAME", "Add an account"), args), args), args);
   AddFieldChanges(add_user, "--field", /*removes=*/false, args);
   WithScopes(add("import", "FILE",
-                 "Add the users of an htpasswd file with bcrypt hashes, except existing and "
+                 "Add the accounts of an htpasswd file with bcrypt hashes, except existing and "
                  "removed ones; - is standard input"),
              args);
-  WithPassword(add("password", "USER", "Change a password, which ends the user's sessions"), args);
-  WithScopes(add("scopes", "USER", "Replace a user's scopes, fresh scopes, or both"), args);
+  WithPassword(add("password", "NAME", "Change a password, which ends the account's sessions"),
+               args);
+  WithScopes(add("scopes", "NAME", "Replace an account's scopes, fresh scopes, or both"), args);
   CLI::App& fields =
-      add("fields", "USER", "Set or remove some of the service's own fields of a user");
+      add("fields", "NAME", "Set or remove some of the service's own fields of an account");
   AddFieldChanges(fields, "--field", /*removes=*/false, args);
   AddFieldChanges(fields, "--remove-field", /*removes=*/true, args);
-  add("disable", "USER", "Disable a user and its API keys, and end its sessions");
-  add("enable", "USER", "Enable a user's password and API keys again");
-  add("end-sessions", "USER", "End a user's sessions; the password and API keys stay valid");
-  add("remove", "USER", "Remove a user and its API keys");
+  add("disable", "NAME", "Disable an account and its API keys, and end its sessions");
+  add("enable", "NAME", "Enable an account's password and API keys again");
+  add("end-sessions", "NAME", "End an account's sessions; the password and API keys stay valid");
+  add("remove", "NAME", "Remove an account and its API keys");
   CLI::App& key = WithNote(
-      add("key", "USER", "Create an API key and print it; it cannot be shown again"), args);
+      add("key", "NAME", "Create an API key and print it; it cannot be shown again"), args);
   AddScopeList(key, "--scopes", args.scopes,
-               "The key's scopes; default: the user's scopes, without the fresh scopes");
+               "The key's scopes; default: the account's scopes, without the fresh scopes");
   AddDurationOption(key, "--expires-in", args.expires_in, absl::Seconds(1),
                     "Lifetime of the key, such as 720h; default: it never expires");
   add("remove-key", "ID", "Remove an API key, which ends the sessions created with it");
@@ -158,8 +160,8 @@ void DeclareAccounts(CLI::App& group, AccountsArgs& args) {
   add("keep-restored", nullptr,
       "Keep all access that a restore has given back, so that doctor stops listing it; first "
       "revoke what should not stay");
-  add("list", nullptr, "Print all users, API keys and signers, without hashes");
-  add("show", "USER", "Print a user and its API keys, without hashes");
+  add("list", nullptr, "Print all accounts, API keys and signers, without hashes");
+  add("show", "NAME", "Print an account and its API keys, without hashes");
   add("jwks", nullptr, "Print the signers' public keys as a JSON Web Key Set");
   add("check", nullptr, "List invalid records; exit code 5 if there are any");
 }

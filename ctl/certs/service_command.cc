@@ -374,7 +374,7 @@ void DeclareService(CLI::App& app, ServiceArgs& args) {
                         "It may read the accounts under this prefix, and mirrors them fail-closed "
                         "for 24 hours; can be repeated"),
         add->add_option("--manage-accounts", args.managed_accounts,
-                        "As --accounts, and it may also write their users and API keys; can be "
+                        "As --accounts, and it may also write the accounts and API keys; can be "
                         "repeated")})
     option->type_name("PREFIX")->check(check)->allow_extra_args(false);
   add->add_option(

@@ -66,7 +66,7 @@ absl::Status CallerPermissions::TooOldError() const {
                               ? fmt::format("{} ms old", absl::ToInt64Milliseconds(*age_) + 1)
                               : "of unknown age";
   return ErrRightsTooOld(
-      fmt::format("this member's users and roles are {}, which exceeds the age limit of the "
+      fmt::format("this member's users and roles are {}, which exceeds the maximum age of the "
                   "request or of the user's role",
                   age));
 }
