@@ -9,5 +9,5 @@ holdfast_test(unit_test unit
 
 # It links nothing of the product, so that `./dev check` can run it before the long build.
 holdfast_test(source_rules_test unit
-  DETERMINISTIC base_include_direction_test.cc runtime_rules_test.cc steady_waits_test.cc
+  DETERMINISTIC include_rules_test.cc runtime_rules_test.cc steady_waits_test.cc
   LIBS holdfast_warnings)

@@ -72,6 +72,7 @@ TEST(RuntimeRules, OnlyTheRuntimeTheEventLoopsAndRaftsStagesStartThreads) {
        {"wire/net/event_loop.h", "an event loop"},
        {"wire/net/event_loop.cc", "an event loop"},
        {"replication/raft_node.cc", "the Raft thread"},
+       {"replication/raft_node_impl.h", "the Raft thread"},
        {"replication/workers.h", "the stages of the Raft driver"},
        {"replication/workers.cc", "the stages of the Raft driver"}});
 }

@@ -1,5 +1,5 @@
 // Checks that no source file of the product bases a wait or a deadline on the wall clock.
-// base/steady.h has the alternatives. Like base_include_direction_test.cc, this test scans every
+// base/steady.h has the alternatives. Like include_rules_test.cc, this test scans every
 // source file.
 #include <gtest/gtest.h>
 
@@ -63,7 +63,7 @@ TEST(SteadyWaits, NoSourceWaitsByTheWallClock) {
   namespace fs = std::filesystem;
   size_t files = 0;
   std::map<std::string, int> dates;
-  for (const char* folder : {"agent", "base", "client", "protocol", "replication", "server",
+  for (const char* folder : {"agent", "base", "client", "ctl", "protocol", "replication", "server",
                              "storage", "wire", "workers_kv"}) {
     for (const fs::directory_entry& file : fs::recursive_directory_iterator(SourcePath(folder))) {
       const std::string extension = file.path().extension();
