@@ -20,6 +20,8 @@ constexpr const char* kDrillPrefix = "/drill/";
 double Seconds(absl::Duration d) { return absl::ToDoubleSeconds(d); }
 double Millis(absl::Duration d) { return absl::ToDoubleMilliseconds(d); }
 
+void Narrate(const std::string& line) { std::cout << "  " << line << '\n' << std::flush; }
+
 }  // namespace
 
 bool Demo::ok() const {
@@ -27,7 +29,9 @@ bool Demo::ok() const {
 }
 
 void Demo::Row(std::string step, std::string measured, bool ok) {
-  std::cout << fmt::format("  {} {:<44} {}\n", ok ? "ok  " : "FAIL", step, measured) << std::flush;
+  if (!ok || options_.prints_checks) {
+    Narrate(fmt::format("  {} {:<44} {}", ok ? "ok  " : "FAIL", step, measured));
+  }
   rows_.push_back({std::move(step), std::move(measured), ok});
 }
 
@@ -84,6 +88,8 @@ absl::Status Demo::Load() {
                   double(corpus_.bytes) / 1e6, seconds, double(corpus_.entries.size()) / seconds,
                   sources),
       true);
+  Narrate(fmt::format("Three members store {} keys of real configuration in {:.1f} s.",
+                      corpus_.entries.size(), seconds));
   return absl::OkStatus();
 }
 
@@ -137,8 +143,8 @@ absl::Status Demo::StartService() {
   return absl::OkStatus();
 }
 
-void Demo::ServiceRow(std::string step, bool must_be_stale) {
-  const ServiceReport r = service_->TakeWithReads(kGiveUp);
+ServiceReport Demo::ServiceRow(std::string step, bool must_be_stale) {
+  ServiceReport r = service_->TakeWithReads(kGiveUp);
   std::string ages = r.age_last_s < 0 ? "age unknown"
                                       : fmt::format("age {:.3f} -> {:.3f} s, {} proven",
                                                     r.age_first_s, r.age_last_s, r.proven);
@@ -150,6 +156,7 @@ void Demo::ServiceRow(std::string step, bool must_be_stale) {
                   Millis(r.longest_silence)),
       r.reads > 0 && r.errors == 0 && grew);
   if (r.errors > 0) std::cout << "       last error: " << r.last_error << "\n";
+  return r;
 }
 
 absl::StatusOr<absl::Duration> Demo::TimeToWrite() {
@@ -186,6 +193,7 @@ absl::Status Demo::KillLeader() {
       fmt::format("acknowledged again after {:.0f} ms, then {} more in 2 s", Millis(*gap), more),
       true);
   ServiceRow("kill -9 the leader: example service", false);
+  Narrate(fmt::format("The leader is killed. Writes continue after {:.0f} ms.", Millis(*gap)));
   survivor_ = -1;
   return absl::OkStatus();
 }
@@ -232,7 +240,12 @@ absl::Status Demo::KillSecond() {
       fmt::format("{} reads, slowest {:.1f} ms, age {:.2f} -> {:.2f} s", stale, Millis(worst),
                   ages.front(), ages.back()),
       ages.back() > ages.front());
-  ServiceRow("one of three left: example service", true);
+  const ServiceReport service = ServiceRow("one of three left: example service", true);
+  Narrate(fmt::format(
+      "A second member is killed. Writes fail, and a service reads {} times with {} errors.",
+      service.reads, service.errors));
+  Narrate(fmt::format("Each read reports the age of its data, which grows from {:.1f} to {:.1f} s.",
+                      ages.front(), ages.back()));
   return absl::OkStatus();
 }
 
@@ -264,6 +277,9 @@ absl::Status Demo::RestartSurvivor() {
             age == absl::InfiniteDuration() ? "unknown" : fmt::format("{:.2f} s", Seconds(age)),
             *differences),
         *differences == 0);
+    Narrate(
+        fmt::format("The last member is killed, restarts alone, and serves reads after {:.0f} ms.",
+                    Millis(took)));
     absl::SleepFor(absl::Seconds(2));
     const ServiceReport r = service_->TakeWithReads(kGiveUp);
     Row("restarted alone: example service",
@@ -302,6 +318,8 @@ absl::Status Demo::BringAllBack() {
       fmt::format("{} differences, {} of {} acknowledged writes missing", differences, missing,
                   acked_.size()),
       differences == 0 && missing == 0);
+  Narrate(fmt::format("The others return. Of {} acknowledged writes, {} are lost or changed.",
+                      corpus_.entries.size() + acked_.size(), differences + missing));
   absl::SleepFor(absl::Seconds(2));
   service_->Take();
   absl::SleepFor(absl::Seconds(1));

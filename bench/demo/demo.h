@@ -1,4 +1,4 @@
-// The main job on real input, step by step; main.cc runs the steps and prints the table.
+// The main job on real input, step by step; main.cc runs the steps.
 #pragma once
 
 #include <memory>
@@ -22,7 +22,8 @@ struct DemoRow {
 struct DemoOptions {
   std::string holdfastd;
   std::string service;
-  std::string root;  // for the data directories; empty: the temp dir
+  std::string root;            // for the data directories; empty: the temp dir
+  bool prints_checks = false;  // Otherwise a row is printed only if it has failed.
 };
 
 // Each step returns an error only if the demo cannot go on; what was wrong but survivable is a row
@@ -50,7 +51,7 @@ class Demo {
   absl::StatusOr<absl::Duration> TimeToWrite();
   std::unique_ptr<Client> OpenClient(const std::vector<std::string>& endpoints);
   void Row(std::string step, std::string measured, bool ok);
-  void ServiceRow(std::string step, bool must_be_stale);
+  ServiceReport ServiceRow(std::string step, bool must_be_stale);
 
   const DemoOptions options_;
   Corpus corpus_;

@@ -21,9 +21,10 @@ int Run(int argc, char** argv) {
   app.add_option("--holdfastd", options.holdfastd, "the server binary");
   app.add_option("--service", options.service, "the example service");
   app.add_option("--data-dir-root", options.root, "parent of the members' data directories");
+  app.add_flag("--checks", options.prints_checks, "print every check, not only those that fail");
   CLI11_PARSE(app, argc, argv);
 
-  std::cout << "Holdfast demo: three members on this machine, real configuration, an outage.\n\n";
+  std::cout << "A cluster on this machine loses its members one by one:\n" << std::flush;
   Demo demo(options);
   const struct {
     const char* name;
@@ -44,11 +45,8 @@ int Run(int argc, char** argv) {
       return 1;
     }
   }
-  std::cout << "\n| step | measured | result |\n|---|---|---|\n";
-  for (const auto& row : demo.rows()) {
-    std::cout << fmt::format("| {} | {} | {} |\n", row.step, row.measured, row.ok ? "ok" : "FAIL");
-  }
-  std::cout << (demo.ok() ? "\nAll checks passed.\n" : "\nA check failed: see FAIL above.\n");
+  std::cout << (demo.ok() ? fmt::format("All {} checks passed.\n", demo.rows().size())
+                          : "A check failed: see FAIL above.\n");
   return demo.ok() ? 0 : 1;
 }
 

@@ -1,6 +1,6 @@
-// holdfast-demo-outage DIRECTORY is the second half of `./dev demo`. It runs the outage drill
-// june-12 and writes its plot into DIRECTORY. It is a separate program so that the demo does not
-// have to compile the rest of holdfast-bench.
+// holdfast-demo-outage DIRECTORY [--checks] is the second half of `./dev demo`. It runs the outage
+// drill june-12 and writes its plot into DIRECTORY. It is a separate program so that the demo does
+// not have to compile the rest of holdfast-bench.
 #include <fmt/format.h>
 
 #include <iostream>
@@ -19,7 +19,7 @@ namespace {
 
 constexpr int kOutageSeconds = 26;
 
-int PlayOutage(const std::string& directory) {
+int PlayOutage(const std::string& directory, bool prints_checks) {
   Options options;
   options.command = Command::kDrill;
   options.holdfastd = BinaryBesideOwn("holdfastd");
@@ -28,6 +28,7 @@ int PlayOutage(const std::string& directory) {
   options.drill.out = directory;
   options.drill.length = absl::Seconds(kOutageSeconds);
   options.drill.correctness_only = true;
+  options.drill.brief = !prints_checks;
   // The report prints this equivalent command.
   options.command_line =
       fmt::format("holdfast-bench drill {} --duration {}s --correctness-only --out {}",
@@ -44,11 +45,12 @@ int PlayOutage(const std::string& directory) {
 }  // namespace holdfast::bench
 
 int main(int argc, char** argv) {
-  if (argc != 2 || argv[1][0] == '-') {
-    std::cerr << "usage: holdfast-demo-outage DIRECTORY_FOR_THE_PLOT\n";
+  const bool prints_checks = argc == 3 && std::string(argv[2]) == "--checks";
+  if ((argc != 2 && !prints_checks) || argv[1][0] == '-') {
+    std::cerr << "usage: holdfast-demo-outage DIRECTORY_FOR_THE_PLOT [--checks]\n";
     return 2;
   }
   holdfast::base::StandardOutput output("holdfast-demo-outage");
-  const int code = holdfast::bench::PlayOutage(argv[1]);
+  const int code = holdfast::bench::PlayOutage(argv[1], prints_checks);
   return output.Finish() || code != 0 ? code : 1;
 }

@@ -4,6 +4,7 @@
 
 #include <algorithm>
 #include <cstdio>
+#include <iostream>
 #include <nlohmann/json.hpp>
 #include <utility>
 
@@ -100,6 +101,10 @@ void DrillRun::Say(const std::string& text) const {
   fmt::print(stderr, "{:7.2f} s  {}\n", timeline_.Seconds(Timeline::Now()), text);
 }
 
+void DrillRun::Narrate(const std::string& line) const {
+  if (options_.drill.brief && !options_.json) std::cout << line << '\n' << std::flush;
+}
+
 bool DrillRun::Fails(const Goal& goal) const {
   return !goal.met && !(goal.only_slow && options_.drill.correctness_only);
 }
@@ -128,6 +133,24 @@ std::string DrillText(const DrillEntry& entry, const DrillRun& run, const std::s
   if (!plot_files.empty()) text += "  plot      " + plot_files + "\n";
   text += fmt::format("  {}\n", run.passed() ? "PASSED" : "FAILED");
   return text;
+}
+
+std::string BriefDrillText(const DrillEntry& entry, const DrillRun& run,
+                           const std::string& plot_file) {
+  std::string text = run.summary_table().rows.empty() ? "" : TableText(run.summary_table());
+  size_t failed = 0;
+  for (const Goal& goal : run.goals()) {
+    if (!run.Fails(goal)) continue;
+    ++failed;
+    text += fmt::format("  FAIL  {}: {}; expected: {}\n", goal.what, goal.measured, goal.wanted);
+  }
+  if (failed > 0) {
+    for (const std::string& note : run.notes()) text += "  note  " + note + "\n";
+  }
+  text += run.passed() ? fmt::format("All {} checks of {} passed.", run.goals().size(), entry.name)
+                       : fmt::format("{} of the {} checks of {} FAILED.", failed,
+                                     run.goals().size(), entry.name);
+  return text + (plot_file.empty() ? "\n" : fmt::format(" The plot is {}\n", plot_file));
 }
 
 nlohmann::json DrillJson(const DrillEntry& entry, const DrillRun& run) {

@@ -60,6 +60,8 @@ class DrillRun {
                     std::string wanted);
   void Note(std::string note) { notes_.push_back(std::move(note)); }
   void AddTable(DrillTable table) { tables_.push_back(std::move(table)); }
+  // The main result, which --brief prints in place of the checks and the other tables.
+  void SetSummaryTable(DrillTable table) { summary_table_ = std::move(table); }
   // Adds the oracle's verdict as a goal. `must_bite`: the ages must have been put to the test, too;
   // for drills in which others write on while a reader grows old.
   // REQUIRES: readers and writers have ended.
@@ -76,9 +78,12 @@ class DrillRun {
                      const std::function<bool()>& done) const;
   // To stderr, with --verbose: "12.3 s  text".
   void Say(const std::string& text) const;
+  // Prints a line of the drill's story at once, if --brief was given.
+  void Narrate(const std::string& line) const;
 
   const std::vector<Goal>& goals() const { return goals_; }
   const std::vector<DrillTable>& tables() const { return tables_; }
+  const DrillTable& summary_table() const { return summary_table_; }
   const std::vector<std::string>& notes() const { return notes_; }
   const std::string& factor_text() const { return factor_text_; }
   const Plot& plot() const { return plot_; }
@@ -95,6 +100,7 @@ class DrillRun {
   std::string factor_text_ = "normal speed";
   std::vector<Goal> goals_;
   std::vector<DrillTable> tables_;
+  DrillTable summary_table_;
   std::vector<std::string> notes_;
   Plot plot_;
   Plot summary_plot_;
@@ -102,7 +108,7 @@ class DrillRun {
 
 // One entry of `holdfast-bench drill list`.
 struct DrillEntry {
-  int number;  // in the table of docs/internals/drills.md; 0: a replay, known by its name alone
+  int number;        // as `drill list` prints it; 0: a replay, known by its name alone
   const char* name;  // and the name of its plot's files
   const char* title;
   // Returns an error only if the drill could not be carried out.
@@ -111,14 +117,17 @@ struct DrillEntry {
   absl::Status (*possible)() = nullptr;
 };
 
-// All drills, in the order of the table, replays last.
+// All drills, by number, replays last.
 const std::vector<DrillEntry>& AllDrills();
-// "all", names and numbers, in the order of the table, each once. InvalidArgument names what is
+// "all", names and numbers, in that order, each once. InvalidArgument names what is
 // none.
 absl::StatusOr<std::vector<const DrillEntry*>> DrillsNamed(const std::vector<std::string>& names);
 
 // Pure: the report of a run that took place.
 std::string DrillText(const DrillEntry& entry, const DrillRun& run, const std::string& plot_files);
+// The same for --brief. It names the plot only if `plot_file` is not empty.
+std::string BriefDrillText(const DrillEntry& entry, const DrillRun& run,
+                           const std::string& plot_file);
 nlohmann::json DrillJson(const DrillEntry& entry, const DrillRun& run);
 
 }  // namespace holdfast::bench

@@ -34,7 +34,8 @@ absl::StatusOr<std::string> WritePlotOf(const DrillEntry& entry, const DrillRun&
     status = write(run.summary_plot(), base + "-summary");
   }
   if (!status.ok()) return status;
-  return base + ".svg, .png";
+  if (!run.options().drill.brief) return base + ".svg, .png";
+  return base + (run.summary_plot().panels.empty() ? ".svg" : "-summary.svg");
 }
 
 // Looks for how long this process was kept from running: on a machine that is busy with other
@@ -91,7 +92,8 @@ absl::Status RunOne(const DrillEntry& entry, const Options& options, const Hardw
     run.AddGoal("plot", false, std::string(base::Message(files.status())), "written");
   *passed = *passed && run.passed();
   json["drills"].push_back(DrillJson(entry, run));
-  if (!options.json) PrintNow(DrillText(entry, run, files.ok() ? *files : ""));
+  const auto text_of = options.drill.brief ? BriefDrillText : DrillText;
+  if (!options.json) PrintNow(text_of(entry, run, files.ok() ? *files : ""));
   return absl::OkStatus();
 }
 
@@ -107,7 +109,7 @@ absl::StatusOr<BenchReport> PlayDrills(const std::vector<const DrillEntry*>& dri
   }
   const Hardware hardware = ReadHardware();
   nlohmann::json json = HeaderJson(options, hardware);
-  if (!options.json) PrintNow(HeaderText(options, hardware));
+  if (!options.json && !options.drill.brief) PrintNow(HeaderText(options, hardware));
   bool passed = true;
   for (const DrillEntry* entry : drills) {
     if (absl::Status status = RunOne(*entry, options, hardware, cancelled, json, &passed);

@@ -38,6 +38,8 @@ absl::Status June12Replay::Play() {
           absl::ToDoubleSeconds(outage_) * absl::FDivDuration(kIdentityReduced, kOutageInLife),
           absl::ToDoubleSeconds(outage_) * absl::FDivDuration(kIdentityBound, kOutageInLife),
           absl::ToDoubleSeconds(outage_) * absl::FDivDuration(kSessionBound, kOutageInLife)));
+  run_.Narrate(fmt::format("The outage of 12 June 2025, with its 2 h 36 min played in {:.0f} s:",
+                           absl::ToDoubleSeconds(outage_)));
   for (const auto step :
        {&June12Replay::StartStore, &June12Replay::StartLogins, &June12Replay::StartPeople,
         &June12Replay::StartClients, &June12Replay::StartAgent, &June12Replay::Outage,
@@ -197,8 +199,11 @@ void June12Replay::StartProduct(size_t number) {
 absl::Status June12Replay::Outage() {
   Timeline& timeline = run_.timeline();
   timeline.Begin("healthy");
+  run_.Narrate(fmt::format("  Services read configuration and check logins, on Holdfast{}.",
+                           etcd_ == nullptr ? "" : " and on etcd"));
   begin_ns_ = Timeline::Now();
   if (absl::Status status = run_.Sleep(std::min(kCalm, outage_)); !status.ok()) return status;
+  run_.Narrate("  Two of the three members fail, so there is no quorum.");
   timeline.Begin(kNoQuorum, true);
   // First, so that the time it takes is not added to the ages of the other rows.
   for (const auto& town : logins_) {
@@ -211,6 +216,7 @@ absl::Status June12Replay::Outage() {
   fault_ns_ = Timeline::Now();
   if (people_ != nullptr) people_->StartNewcomers();
   if (absl::Status status = run_.Sleep(outage_ / 3); !status.ok()) return status;
+  run_.Narrate("  The last member fails too.");
   timeline.Begin("all servers down", true);
   store_->FailAll();
   if (etcd_ != nullptr) etcd_->store().FailAll();
@@ -221,9 +227,13 @@ absl::Status June12Replay::Outage() {
   if (worker_ != nullptr) {
     if (absl::Status status = worker_->RestartAgent(); !status.ok()) return status;
   }
-  if (new_machine_ != nullptr) new_machine_->Boot();
+  if (new_machine_ != nullptr) {
+    new_machine_->Boot();
+    run_.Narrate(new_machine_->Story());
+  }
   const absl::Duration gone_for = absl::Nanoseconds(Timeline::Now() - gone_ns_);
   if (absl::Status status = run_.Sleep(outage_ * 2 / 3 - gone_for); !status.ok()) return status;
+  run_.Narrate("  The members return.");
   timeline.Begin("back");
   back_ns_ = Timeline::Now();
   return absl::OkStatus();

@@ -54,6 +54,12 @@ absl::Status NewMachine::StartAndLogIn() {
   return absl::OkStatus();
 }
 
+std::string NewMachine::Story() const {
+  const std::string result =
+      result_.ok() ? "logs a customer in after " + SecondsText(first_login_s_) : "fails to start";
+  return fmt::format("  A new machine with an empty disk boots, and {}.", result);
+}
+
 void NewMachine::Report() const {
   run_.AddSpeedGoal(
       "a new machine logs a user in while all servers are down", result_.ok(),

@@ -4,6 +4,7 @@
 
 #include <cstddef>
 #include <memory>
+#include <string>
 
 #include "absl/status/statusor.h"
 #include "bench/drills/login_service_pair.h"
@@ -23,6 +24,8 @@ class NewMachine {
   void Boot() { result_ = StartAndLogIn(); }
   // Adds the checks to the drill's report. They fail unless Boot() was called.
   void Report() const;
+  // Returns a sentence about the result of Boot().
+  std::string Story() const;
 
  private:
   NewMachine(DrillRun& run, DrillStore& store, const LoginServicePair& service)

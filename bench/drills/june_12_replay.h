@@ -53,11 +53,13 @@ class June12Replay {
   void ReportLogins();
   void AddTable();
   void AddLoginsTable();
+  void AddSummaryTable();
   void AddPlot();
   void AddSummaryPlot();
   Track::Totals During(size_t product) const;
   Track::Totals During(Need need) const;
   std::vector<const Track*> TracksOf(Need need) const;
+  std::vector<const Track*> ConfigOnEtcd(bool serializable) const;
 
   DrillRun& run_;
   absl::Duration outage_;

@@ -132,6 +132,7 @@ void June12Replay::Report() {
   AddTable();
   AddLoginsTable();
   if (agent_ != nullptr) agent_->AddTable();
+  AddSummaryTable();
   AddPlot();
   AddSummaryPlot();
 }
@@ -200,6 +201,47 @@ void June12Replay::AddLoginsTable() {
   add(kNoQuorum, fault_ns_, run_.timeline().PhaseOf(kNoQuorum).to_ns);
   add("all servers down", gone_ns_, back_ns_);
   run_.AddTable(std::move(table));
+}
+
+std::vector<const Track*> June12Replay::ConfigOnEtcd(bool serializable) const {
+  std::vector<const Track*> tracks;
+  for (size_t i = 0; etcd_ != nullptr && i < tracks_.size(); ++i) {
+    if (ProductsOfJune12()[i].need != Need::kConfig) continue;
+    tracks.push_back(serializable ? &etcd_->serializable(i) : &etcd_->linearizable(i));
+  }
+  return tracks;
+}
+
+void June12Replay::AddSummaryTable() {
+  using Tracks = std::vector<const Track*>;
+  const auto percent = [](const Track::Totals& totals) {
+    // Rounded down, so that 100 % means that every call was served.
+    return totals.offered() == 0 ? "" : fmt::format("{} %", 100 * totals.served / totals.offered());
+  };
+  const auto served = [&](const Tracks& tracks) {
+    Track::Totals sum;
+    for (const Track* track : tracks) {
+      const Track::Totals one = track->Between(fault_ns_, back_ns_);
+      sum.served += one.served;
+      sum.failed += one.offered() - one.served;
+    }
+    return percent(sum);
+  };
+  DrillTable table = {.title = "Served during the outage:", .columns = {"", "Holdfast"}};
+  if (etcd_ != nullptr) table.columns.insert(table.columns.end(), {"etcd", "etcd, serializable"});
+  table.rows.push_back({"reads of configuration", percent(During(Need::kConfig)),
+                        served(ConfigOnEtcd(false)), served(ConfigOnEtcd(true))});
+  if (people_ != nullptr) {
+    table.rows.push_back({"logins with a password", served({&people_->track()})});
+    for (const bool serializable : {false, true}) {
+      if (etcd_ != nullptr) table.rows.back().push_back(served({&people_->on_etcd(serializable)}));
+    }
+  }
+  if (agent_ != nullptr && !agent_->tracks().empty()) {
+    table.rows.push_back({"etcd clients through the agent", served(agent_->tracks())});
+  }
+  table.rows.push_back({"writes, which need a quorum", percent(During(Need::kRegistration))});
+  run_.SetSummaryTable(std::move(table));
 }
 
 void June12Replay::AddPlot() {
@@ -302,13 +344,7 @@ void June12Replay::AddSummaryPlot() {
                         .width = 2.5});
     plot.panels.push_back(std::move(panel));
   };
-  Tracks linearizable, serializable;
-  for (size_t i = 0; etcd_ != nullptr && i < tracks_.size(); ++i) {
-    if (ProductsOfJune12()[i].need != Need::kConfig) continue;
-    linearizable.push_back(&etcd_->linearizable(i));
-    serializable.push_back(&etcd_->serializable(i));
-  }
-  add("Reads of configuration", TracksOf(Need::kConfig), linearizable, serializable);
+  add("Reads of configuration", TracksOf(Need::kConfig), ConfigOnEtcd(false), ConfigOnEtcd(true));
   if (people_ != nullptr) {
     const auto on_etcd = [&](bool stale) {
       return etcd_ == nullptr ? Tracks() : Tracks{&people_->on_etcd(stale)};

@@ -701,6 +701,8 @@ void AddDrills(CLI::App& app, Options& o) {
                     "june-12 and november-18: skip the comparison with a plain etcd client");
   command->add_flag("--correctness-only", o.drill.correctness_only,
                     "report a failed check of speed as 'slow', without failing the drill");
+  command->add_flag("--brief", o.drill.brief,
+                    "print only the main result and the checks that fail, as the demo does");
   command->add_flag("--silent", o.drill.silent,
                     "failed members stop responding (SIGSTOP) instead of refusing connections");
   command->add_option("--bad-files", o.drill.bad_files, "november-18: number of bad files to push")

@@ -236,6 +236,7 @@ struct DrillOptions {
   uint32_t simulated_clients = 0;  // of herd; 0: the drill's own number
   bool beside_etcd = true;         // june-12 and november-18: the plain etcd client as well
   bool correctness_only = false;   // a missed time or rate is reported, and fails no drill
+  bool brief = false;              // print the story and the failed checks, and nothing else
   bool silent = false;             // members that fail are stopped (SIGSTOP) instead of killed
   uint32_t bad_files = kBadFiles;  // november-18 pushes the first so many
   // Of rollout.

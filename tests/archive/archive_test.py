@@ -207,10 +207,13 @@ class FirstSteps(OnlyGlibc):
             lines = [(time.monotonic() - self.begin, line) for line in demo.stdout]
         output = "".join(line for _, line in lines)
         self.assertEqual(demo.returncode, 0, output)
-        first = next(seconds for seconds, line in lines if line.startswith("  ok "))
+        first = next(seconds for seconds, line in lines if "members store" in line)
         print(f"first result after {first:.1f} s, all after {lines[-1][0]:.0f} s ... ", end="", flush=True)
         self.assertLess(first, 60)
-        self.assertNotRegex(output, "Fontconfig|the row of people is skipped|the rows of the agent are skipped")
+        self.assertLessEqual(len(lines), 40, output)
+        self.assertNotIn("Fontconfig", output)
+        for story in ("logins with a password", "through the agent", "logs a customer in", "drills/june-12-summary.svg"):
+            self.assertIn(story, output)
         for plot in ("june-12", "june-12-summary"):
             self.assertIn("<svg", (self.root / f"tmp/drills/{plot}.svg").read_text())
 
