@@ -154,8 +154,9 @@ absl::Status CheckVirgin(const std::string& path) {
     std::error_code ignored;
     if (!IsDirectory(dir) || !fs::is_empty(dir, ignored)) {
       return absl::DataLossError(
-          fmt::format("{} has no {} but {} holds data: restore {} from a backup. Without that "
-                      "file, holdfastd cannot determine which member the data belongs to",
+          fmt::format("{} has no {} but {} holds data, so holdfastd cannot determine which member "
+                      "the data belongs to. Put {} back, or start the member with an empty "
+                      "directory (docs/run/recover.md#a-member-lost-its-disk)",
                       path, kMemberFile, dir, kMemberFile));
     }
   }

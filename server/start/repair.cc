@@ -234,7 +234,7 @@ absl::Status Repair::Begin(const std::optional<storage::Damage>& damage) {
   }
   if (urls_.empty()) {
     return Refuse(
-        "{} and this member is its whole cluster: there is nobody to copy from, and nothing was "
+        "{} and this member is its whole cluster: no other member has a copy, and nothing was "
         "changed. Restore the data directory from a backup. Or, to salvage what is still readable, "
         "remove {}/{} and start again",
         damage.has_value() ? Describe(*damage) + "," : "its data is missing,", dir_, kMarkerFile);

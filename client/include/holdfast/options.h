@@ -94,7 +94,7 @@ enum class EndpointChoice {
 
 struct ClientOptions {
   // Seeds: "host:port", "10.0.0.1:2379", "[::1]:2379" or "http://host:port"; 1 to 32, DNS names are
-  // resolved again on every reconnect. Name every member: the client knows no others.
+  // resolved again on every reconnect. Name every member, so that any of them can be the first.
   // "https://host:port" speaks TLS, "http://" never does, one without a scheme if `tls` is given.
   std::vector<std::string> endpoints;
   RetryPolicy retry = {};
