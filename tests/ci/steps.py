@@ -46,8 +46,10 @@ LONG_RUN = [
     Step("thread-sanitizer", "./dev sanitize thread"),
     Step("address-sanitizer", "./dev sanitize address"),
     Step("fuzz", "./dev fuzz"),
-    # conda-forge lacks some of the programs that tests need.
-    Step("conda", "HOLDFAST_WERROR=OFF ./dev --conda test -LE '^long$'", may_skip_tests=True),
+    # These are the tests of the code that uses gRPC, Protobuf and RocksDB directly. conda-forge lacks
+    # some of the programs that they need.
+    *(Step(f"conda-{folder}", f"HOLDFAST_WERROR=OFF ./dev --conda test {folder} -LE '^long$'",
+           may_skip_tests=True) for folder in ("client", "wire", "storage")),
     Step("mixed", "HOLDFAST_WERROR= ./dev mixed"),
     Step("embed", "./dev embed"),
     Step("pythons", "./dev pythons"),
@@ -70,7 +72,13 @@ ARTIFACTS = [
     Step("release", "./dev release"),
 ]
 
-LEVELS = {"push": PUSH, "long-run": LONG_RUN, "release": PUSH + LONG_RUN + ARTIFACTS}
+# These parts test the tests and the benchmarks, or try new random inputs, which only pays over many
+# runs. The weekly long run has them, and a release does not wait for them.
+ONLY_WEEKLY = {"microbenchmarks", "fuzz", "fresh-seed", "raft-simulation", "simulation", "soak",
+               "mutants"}
+RELEASE = [*PUSH, *(step for step in LONG_RUN if step.name not in ONLY_WEEKLY), *ARTIFACTS]
+
+LEVELS = {"push": PUSH, "long-run": LONG_RUN, "release": RELEASE}
 
 
 @dataclass(frozen=True)
