@@ -71,7 +71,7 @@ struct LoadModel {
 // What each entry is beside key and value, in the log and between members.
 inline constexpr double kEntryOverheadBytes = 60;
 // What a member writes in all for a byte of keys and values: log, tables, their compactions.
-// Measured (docs/internals/bench.md); it grows with the number of levels of the store.
+// It was measured, and it grows with the number of levels of the store.
 inline constexpr double kDiskAmplification = 2.6;
 // The core's own limits (raft::CoreOptions).
 inline constexpr double kWindowBytes = 32.0 * 1024 * 1024;       // unacknowledged, each peer

@@ -1,4 +1,4 @@
-// Implements `holdfast-bench mirror --fleet`. docs/internals/bench.md describes the phases.
+// Implements `holdfast-bench mirror --fleet`. docs/reference/bench.md describes the phases.
 #include "bench/suites/mirror_fleet.h"
 
 #include <sys/resource.h>

@@ -1,5 +1,5 @@
 // Measures one fleet of light clients, for `holdfast-bench mirror --fleet` with and without
-// `--site-agents`. docs/internals/bench.md describes the phases.
+// `--site-agents`. docs/reference/bench.md describes the phases.
 #pragma once
 
 #include <atomic>
