@@ -153,7 +153,8 @@ void ApplyJournal(const std::vector<JournalRecord>& changes, CachedData* data) {
   if (leaves_history ||
       (changes.back().revision < claimed && changes.back().digest != state.id.digest)) {
     state.claim.claim = {.source = Source::kDisk};
-    state.renewed = state.dated = std::nullopt;
+    state.renewed.reset();
+    state.dated.reset();
   }
   RecordBatch::Editor editor(&data->content.entries);
   for (const JournalRecord& one : changes) {
