@@ -28,8 +28,8 @@ READY = "eventually curl -fs http://127.0.0.1:2379/readyz"
 # Sets up a checkout in which everything is already built.
 CHECKOUT = """cp -r $SOURCE/dev $SOURCE/deps .; mkdir build; ln -s $BUILD/bin build/bin
 echo 'build holdfastd holdfastctl holdfast-agent: phony' > build/build.ninja"""
-# For each state that runs the production recipe, the heading at which it stops.
-RECIPE_ENDS = {"production": "Add a service", "site-agents": "Change a setting"}
+# For each state that runs the production recipe, the heading at which it stops, if there is one.
+RECIPE_ENDS = {"production": "Add a service", "site-agents": None}
 
 
 def preparation(given: str) -> list[Step]:
@@ -49,7 +49,9 @@ def preparation(given: str) -> list[Step]:
                         "eventually published")]
     if given in RECIPE_ENDS:
         recipe = (ROOT / "docs/run/production.md").read_text("utf-8")
-        return scenes(recipe.partition(f"\n## {RECIPE_ENDS[given]}\n")[0])[0].steps
+        if heading := RECIPE_ENDS[given]:
+            recipe = recipe[:recipe.index(f"\n## {heading}\n")]
+        return scenes(recipe)[0].steps
     raise PageError(f"'given: {given}' is unknown")
 
 
