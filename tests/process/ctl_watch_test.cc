@@ -8,6 +8,7 @@
 
 #include <gtest/gtest.h>
 
+#include "ctl/keys/key_commands.h"
 #include "ctl/keys/watch_command.h"
 #include "tests/process/process_util.h"
 
