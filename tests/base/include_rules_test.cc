@@ -87,7 +87,7 @@ const std::vector<TopDirectory> kTree = {
                 {".", "demo"}}},
     {.name = "deploy",
      .uses = {"agent", "api", "base", "bench", "ctl", "server"},
-     .layers = {{"manual"}}},
+     .layers = {{"manual", "wheel"}}},
 };
 
 // Tests may include anything, as long as their directories form no circle.
@@ -201,16 +201,15 @@ TEST(IncludeRules, EveryDirectoryHasOneAndEveryOneHasItsDirectory) {
   for (const auto& [source, headers] : Includes()) {
     if (TopOf(source) != kTests) directories.insert(DirectoryOf(source));
   }
-  std::set<std::string> with_rules;
   for (const TopDirectory& top : kTree) {
     for (const std::set<std::string>& layer : top.layers) {
       for (const std::string& name : layer) {
         const std::string path = name == "." ? top.name : top.name + "/" + name;
-        EXPECT_TRUE(with_rules.insert(path).second) << path << " is in two layers";
+        EXPECT_EQ(directories.erase(path), 1U) << path << " has no C++ files, or is in two layers";
       }
     }
   }
-  EXPECT_EQ(directories, with_rules);
+  EXPECT_EQ(directories, std::set<std::string>()) << "these have no rule";
 }
 
 TEST(IncludeRules, NoDirectoriesIncludeEachOtherInACircle) {
