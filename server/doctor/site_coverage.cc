@@ -5,6 +5,7 @@
 #include <algorithm>
 #include <array>
 
+#include "base/strings.h"
 #include "server/doctor/diagnosis.h"
 
 namespace holdfast::server {
@@ -25,6 +26,12 @@ void SiteCoverage::AddClient(const std::string& name, const std::string& host,
   }
   if (site.is_overdue() && overdue_[name].count++ == 0)
     overdue_[name].example = fmt::format("{} at {}", name, host);
+  // A new machine has no earlier data to keep. A live value may have a default, which is not known.
+  for (const v1::PrefixReport& mirror : report.prefixes()) {
+    if (mirror.hold() != "validator" || !mirror.live_keys().empty()) continue;
+    verdicts_.insert({mirror.outage().has_defaults() ? kWithDefaults : kNo, name,
+                      "it rejects the current data of " + base::Printable(mirror.prefix())});
+  }
   if (site.is_fed()) {
     verdicts_.insert({kYes, name, ""});
     if (report.has_callers()) fed_agents_.insert(host);
