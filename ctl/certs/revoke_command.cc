@@ -256,7 +256,8 @@ absl::Status RevokeAllOf(const std::string& owner, ClusterDirectory& directory, 
   absl::Status status =
       ChangeListsAndCluster(directory, &root, *files, /*takes_back=*/false).status();
   if (!IsUnconfirmed(status)) return status;
-  io.err << "holdfastctl: warning: " << base::Message(status) << "\n";
+  io.err << "holdfastctl: warning: the directory's revocation lists are written, but the cluster "
+            "has not confirmed the revocation. `cluster install` needs no quorum to install them\n";
   return absl::OkStatus();
 }
 

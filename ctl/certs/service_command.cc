@@ -298,6 +298,16 @@ void WarnOfPrefixesWithoutSiteAgent(const ClusterDirectory& directory, const std
   }
 }
 
+// The members may not know of the revocation yet, so the service can still be working.
+void WarnOfRevokedCertificate(const ClusterDirectory& directory, const std::string& name, Io io) {
+  if (!directory.IsRevoked("clients/" + name).value_or(false)) return;
+  io.err << fmt::format(
+      "holdfastctl: warning: the certificate of {0} is revoked in {1}, so the members reject it "
+      "after the next `cluster` command at the latest. To keep {0}, run `certs client`, and copy "
+      "its directory again\n",
+      name, base::EscapeForMessage(directory.path()));
+}
+
 // The certificates go first, because they can be revoked without a quorum. The directory goes last.
 // `root` gets the directory's login.
 absl::Status Withdraw(Common& root, const ServiceArgs& args, Io io) {
@@ -314,7 +324,15 @@ absl::Status Withdraw(Common& root, const ServiceArgs& args, Io io) {
   const bool was_added = std::filesystem::exists(
       std::filesystem::path(directory->path()) / owner / ServicePrefixes::kFile, ignored);
   const absl::StatusOr<bool> had_user = ServiceAccount(root, args.name).Delete(was_added, io);
-  if (!had_user.ok()) return About("the removal is unfinished, so run it again", had_user.status());
+  if (!had_user.ok()) {
+    const ExitCode code = ExitCodeOf(had_user.status());
+    // The text of these errors would say that nothing was changed.
+    const absl::Status why = has_certificates && code == kUnavailable
+                                 ? absl::UnavailableError("the cluster is unavailable")
+                                 : had_user.status();
+    if (has_certificates) WarnOfRevokedCertificate(*directory, args.name, io);
+    return About("the removal is unfinished, so run it again", why);
+  }
   if (*had_user || has_certificates) return directory->Remove(owner);
   return absl::InvalidArgumentError(
       fmt::format("there is no user {}, and no certificate was issued for that name", args.name));
@@ -434,6 +452,7 @@ ExitCode AddService(const Common& common, const ServiceArgs& given, Io io) {
   if (!status.ok()) return Complain(status, io.err);
   WarnOfPrefixesWithoutSiteAgent(*directory, args.name, !urls->empty(), io);
   WarnOfUnlistedSiteAgents(*directory, args.name, *urls, io);
+  WarnOfRevokedCertificate(*directory, args.name, io);
   if (common.json) {
     // A service whose directory had no record names its prefixes itself, and needs no new copy.
     const bool mirrors_others = has_new_prefixes && *recorded != ServicePrefixes();
@@ -453,7 +472,7 @@ ExitCode AddService(const Common& common, const ServiceArgs& given, Io io) {
                              : "copy it to each site agent again, and reload that\n");
   } else {
     io.out << path << (account.has_changed ? ": has new permissions" : ": is unchanged")
-           << "; if its certificate is old or revoked, use `certs client`\n";
+           << "; to renew its certificate, use `certs client`\n";
   }
   return kOk;
 }
