@@ -123,7 +123,8 @@ absl::StatusOr<bool> ClusterDirectory::IssueMember(PlannedMember member) {
   } else if (member.hosts.front() != known->hosts.front()) {
     return absl::InvalidArgumentError(fmt::format(
         "member {0} has the address {1}, which cannot change. To give it another one, "
-        "use `cluster replace`, or before the cluster's first start, remove {2}/members/{0}",
+        "use `cluster replace`. Before the cluster's first start or a `cluster restore`, move "
+        "{2}/members/{0} elsewhere instead, and run this again",
         member.name, known->hosts.front(), base::EscapeForMessage(path_)));
   }
   const bool is_new = !Read("members/" + member.name + "/holdfastd.toml").ok();

@@ -91,7 +91,8 @@ void DeclareCluster(CLI::App& group, ClusterArgs& args) {
   restore.add_option("SOURCE", args.restore.source, "A directory of `backup`, or a backup file")
       ->required();
   AddMembersOption(restore, args);
-  restore.add_flag("--yes", args.is_confirmed, "Do not ask for confirmation");
+  restore.add_flag("--yes", args.is_confirmed,
+                   "Do not ask for confirmation; refused while the cluster has a leader");
 
   AddWaitOption(add("record",
                     "Wait until the members have joined, and list them in each one's settings, as "

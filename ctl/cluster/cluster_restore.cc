@@ -2,15 +2,19 @@
 
 #include <algorithm>
 #include <filesystem>
+#include <optional>
 #include <ranges>
 
 #include <fmt/format.h>
 #include <fmt/ranges.h>
 
+#include "absl/time/clock.h"
 #include "base/user_text.h"
 #include "ctl/backup/backup_chain.h"
+#include "ctl/certs/service_command.h"
 #include "ctl/cluster/machines.h"
 #include "ctl/common/moment.h"
+#include "ctl/remote/admin.h"
 
 namespace holdfast::ctl {
 namespace {
@@ -30,7 +34,7 @@ chown -R holdfast: "$data.restoring")sh";
 constexpr std::string_view kSwitchScript = R"sh(
 install_files
 systemctl stop holdfastd
-[ ! -e "$data" ] || mv -T "$data" "$(mktemp -d "$data.old-$(date +%s)-XXX")"
+[ ! -e "$data" ] || mv -T "$data" "$data$old_suffix"
 mv -T "$data.restoring" "$data"
 sync "$data/..")sh";
 
@@ -42,6 +46,19 @@ std::string OptionsOf(const RestoreArgs& args) {
   if (args.point.unix_ms != 0) words.push_back("--at=" + ctl::TimeText(args.point.unix_ms));
   if (args.skip_room_check) words.emplace_back("--skip-room-check");
   return fmt::format("{}", fmt::join(words, " "));
+}
+
+// Returns the cluster's revision if it has a leader. A restore needs no login, so a cluster that
+// cannot be asked counts as one without a leader.
+std::optional<int64_t> RevisionIfWorking(const ClusterWork& work) {
+  Common root = work.root;
+  if (!LogInAsRoot(work.directory, root).ok()) return std::nullopt;
+  std::optional<int64_t> revision;
+  for (const EndpointStatus& one : AskStatus(root)) {
+    if (one.status.ok() && one.status->leader() != 0)
+      revision = std::max(revision.value_or(0), one.status->header().revision());
+  }
+  return revision;
 }
 
 // Verifies the backup here, and shows what is about to happen.
@@ -59,6 +76,21 @@ absl::Status Confirm(const ClusterWork& work, const RestoreChain& chosen, const 
         return std::ranges::contains(header.peer_urls(), PeerUrlOf(member));
       })) {
     io.err << "holdfastctl: WARNING: none of these members was in the cluster that was backed up\n";
+  }
+  // The members that an interrupted restore has not stopped yet may still have a leader.
+  const std::optional<int64_t> current =
+      work.directory.IsRestoreUnfinished() ? std::nullopt : RevisionIfWorking(work);
+  if (current) {
+    io.err << fmt::format(
+        "holdfastctl: WARNING: the cluster is working, at revision {}. The restore discards all "
+        "writes since the backup\n",
+        *current);
+    // Otherwise, repeating the command from a shell's history would lose data.
+    if (work.args.is_confirmed || !io.terminal) {
+      return absl::FailedPreconditionError(
+          "nothing was changed: to restore a working cluster, stop its members first, or run this "
+          "at a terminal without --yes");
+    }
   }
   if (work.args.is_confirmed || (io.terminal && SaysYes(io))) return absl::OkStatus();
   return absl::InvalidArgumentError(
@@ -99,11 +131,15 @@ absl::Status SwitchOnEach(const ClusterWork& work, const Members& members) {
   absl::Status status = work.directory.RecordMembers().status();
   if (status.ok()) status = work.directory.SetRestoreUnfinished(true);
   if (!status.ok()) return status;
+  // It is the same on all machines, so that one command can put the old data back.
+  const std::string old_suffix =
+      absl::FormatTime(".old-%Y%m%dT%H%M%E3SZ", absl::Now(), absl::UTCTimeZone());
+  const MachineJob job = {.script = kSwitchScript, .variables = {{"old_suffix", old_suffix}}};
   for (const PlannedMember& member : members) {
-    status = RunOnMachine(work.directory, member, {.script = kSwitchScript}, work.io);
+    status = RunOnMachine(work.directory, member, job, work.io);
     if (!status.ok()) return About("the restore is unfinished, so run this again", status);
-    work.io.out << fmt::format("{} at {}: is stopped, and restored\n", member.name,
-                               member.hosts.front());
+    work.io.out << fmt::format("{} at {}: is stopped, and restored; old data gets the suffix {}\n",
+                               member.name, member.hosts.front(), old_suffix);
   }
   return work.directory.SetRestoreUnfinished(false);
 }

@@ -95,7 +95,8 @@ absl::Status Await(const ClusterWork& work, const std::function<absl::Status()>&
     if (waited >= work.args.wait)
       return About("gave up waiting; run this again, or see `holdfastctl doctor`", status);
     if (waited < kQuietWait || status == shown) continue;
-    work.io.err << "holdfastctl: waiting, because " << base::Message(status) << "\n";
+    work.io.err << fmt::format("holdfastctl: waiting for up to {}, because {}\n",
+                               absl::FormatDuration(work.args.wait), base::Message(status));
     shown = status;
   }
 }

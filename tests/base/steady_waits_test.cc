@@ -36,6 +36,7 @@ const std::map<std::string, std::string> kDates = {
     {"ctl/auth/auth_recover.cc", "the date of a recovery request"},
     {"ctl/backup/backup_job.cc", "the date of a backup, and the age of earlier ones"},
     {"ctl/certs/certs_command.cc", "the dates between which a certificate is valid"},
+    {"ctl/cluster/cluster_restore.cc", "the name of the data that a restore moves aside"},
     {"ctl/command_line/changes_options.cc", "the time that '10m ago' means"},
     {"ctl/keys/attribute_options.cc", "whether a time of expiry is in the future"},
     {"ctl/migrate/migrate.cc", "whether a key that the target lacks has expired"},

@@ -15,7 +15,7 @@ foreach(page README.md docs/quickstart.md ${pages})
   holdfast_python_test(${name} deploy REAL_TIME examples_test.py ${CMAKE_BINARY_DIR} ${page})
 endforeach()
 
-foreach(case add certificates replace restore role)
+foreach(case add certificates mistakes replace restore role)
   holdfast_python_test(routine_${case}_test deploy REAL_TIME routine_test.py ${CMAKE_BINARY_DIR}
     ${case})
 endforeach()

@@ -41,6 +41,7 @@ members() { ctl member list | cut -d, -f3,7 | sort | xargs; }
 ctl() { holdfastctl --service-dir ~/prod/clients/root "$@"; }
 value() { ctl get /key --print-value-only; }
 cluster() { holdfastctl cluster $1 ~/prod "${@:2}"; }
+stop_all() { for n in 1 2 3; do ssh 10.0.0.$n systemctl stop holdfastd; done; }
 ctl put /key first
 """
 
@@ -121,20 +122,22 @@ CASES = {
     "restore": """
         ctl backup ~/prod-backup; at=$(date -u +%FT%T.%3NZ)
         ctl put /key second; ctl backup ~/prod-backup; ctl put /key third
+        fails 5 'stop its members first' cluster restore ~/prod-backup --yes
+        [ $(value) = third ]; stop_all
         fails 2 'add --yes' cluster restore ~/prod-backup
         fails 2 'at least 2' cluster restore ~/prod-backup --yes --members a
         fails 2 'neither a directory' cluster restore ~/prod-backups --yes
         for call in 1 2 3 4 5 6; do
         + cut_off_at $call; fails 3 'no member was stopped' cluster restore ~/prod-backup --yes
         + done
-        [ $(value) = third ]
+        cut_off_at 0; cluster start; [ $(value) = third ]; stop_all
         for call in 7 8 9 10 11 12; do
         + cut_off_at $call; fails 3 'is unfinished' cluster restore ~/prod-backup --yes
         + fails 5 'was interrupted' cluster start
         + done
         cut_off_at 0; cluster restore ~/prod-backup --yes; cluster start
         [ $(value) = second ]
-        ssh 10.0.0.3 systemctl stop holdfastd; down 10.0.0.3
+        stop_all; down 10.0.0.3
         cluster restore ~/prod-backup --yes --at $at --members a,b; cluster start --members a,b
         [ $(value) = first ]
         down nobody; ssh 10.0.0.3 mv /var/lib/holdfast/data{,.aside}; cluster start
@@ -145,6 +148,26 @@ CASES = {
         + done
         cluster restore ~/"it's a file" --yes; cluster start
         [ $(value) = fourth ]
+    """,
+    "mistakes": """
+        ctl backup ~/prod-backup; ctl put /key second; stop_all
+        suffix=$(cluster restore ~/prod-backup --yes | grep -o '[.]old-.*' | sort -u); cluster start
+        ctl put /other written; [ $(value) = first ]
+        wrong=$(ctl store list | head -n 1 | cut -d, -f2); stop_all
+        for n in 1 2 3; do
+        + ssh 10.0.0.$n "cd /var/lib/holdfast && mv -T data data.mistake && mv -T data$suffix data"
+        + done
+        cluster start; ctl store keep $(ctl store list | head -n 1 | cut -d, -f2) --over $wrong
+        [ $(value) = second ]
+        holdfastctl service add ~/prod edge --read /config/; stop_all
+        said=$(fails 3 'certificate of edge is revoked' holdfastctl service remove ~/prod edge)
+        [[ $said != *'nothing was changed'* ]]; cluster start
+        holdfastctl service add ~/prod edge --read /config/ |& grep 'certificate of edge is revoked'
+        ctl backup ~/prod-backup; stop_all; down 10.0.0.3
+        fails 2 'elsewhere instead' holdfastctl certs member ~/prod c=10.0.0.4
+        mv ~/prod/members/c ~/old-c; holdfastctl certs member ~/prod c=10.0.0.4
+        cluster restore ~/prod-backup --yes; cluster start
+        [ $(value) = second ]; ctl member list | grep 10.0.0.4; ctl endpoint health
     """,
     "certificates": """
         for name in edge anna bob; do holdfastctl service add ~/prod $name --read /; done
