@@ -43,9 +43,17 @@ check_before_outage() (
   sed -i s/listen/listne/ config/nginx/nginx.conf
   exits_with 6 holdfastctl apply /config/ config --prune --yes
   grep listen /etc/nginx/nginx.conf
+  eventually doctor_finds 'new machine of nginx would not start'
   sed -i 's/listne/listen/; s/hello/changed/' config/nginx/nginx.conf
   holdfastctl apply /config/ config --prune --yes
   eventually prints changed curl -s 127.0.0.1:8000
+  # The shop has this port, so nginx passes its check and then fails to reload.
+  sed -i s/:8000/:8080/ config/nginx/nginx.conf
+  holdfastctl apply /config/ config --prune --yes
+  eventually doctor_finds 'kept its old configuration'
+  sed -i s/:8080/:8000/ config/nginx/nginx.conf
+  holdfastctl apply /config/ config --prune --yes
+  eventually holdfastctl doctor
 )
 
 check_after_outage() (
@@ -54,7 +62,7 @@ check_after_outage() (
   prints 503 curl -s 127.0.0.1:8080/sign-up -d 'name=bob&password=battery staple'
   # Each service starts as on a new machine, from a site agent.
   systemctl stop holdfast-agent holdfast-agent@nginx
-  rm -r /var/lib/holdfast-agent{,-nginx}/* /etc/nginx/{nginx.conf,..holdfast}
+  rm -r /var/lib/holdfast-agent{,-nginx}/* /etc/nginx
   systemctl start holdfast-agent holdfast-agent@nginx
   eventually prints '^200$' node edge.mjs
   grep changed /etc/nginx/nginx.conf
@@ -108,6 +116,9 @@ check_node_shop() (
 
 # prints PATTERN COMMAND...
 prints() { "${@:2}" | grep -e "$1"; }
+
+# doctor_finds PATTERN
+doctor_finds() { prints "$1" exits_with 1 holdfastctl doctor; }
 
 # exits_with CODE COMMAND...
 exits_with() {
