@@ -112,6 +112,17 @@ class Units(unittest.TestCase):
         self.sh("set -- remove\n" + (SOURCE / "deploy/debian/holdfast-agent.prerm").read_text())
         self.assertEqual(self.show("ActiveState", unit), "inactive")
 
+    def test_an_upgrade_fails_if_the_member_does_not_start_again(self) -> None:
+        script = "set -- configure 0.0.1\n" + (SOURCE / "deploy/debian/holdfast-server.postinst").read_text().replace(
+            "#DEBHELPER#", "systemctl try-restart holdfastd || true")
+        self.sh(script)
+        self.edit("holdfastd.service", "[Service]\nEnvironment=HOLDFAST_STORE_FORMAT=3\n")
+        failed = self.machine.run(script)
+        self.assertIn("upgrade no other member", failed.stderr)
+        self.assertEqual(failed.returncode, 1)
+        self.assertNotEqual(self.show("ActiveState", "holdfastd"), "active")
+        self.sh(script)  # A member that was not running does not block the package.
+
     def test_a_backup_is_taken_and_a_replaced_member_stays_down(self) -> None:
         self.sh("mkdir -p /root; echo /opt/holdfastctl backup backups > /root/holdfast-backup.sh\n"
                 "systemctl start holdfast-backup@root; holdfastctl backup verify /root/backups")
