@@ -141,6 +141,7 @@ absl::Status AgentReaders::StartLibrary() {
   ClientOptions options = {.endpoints = {agent_->endpoint()}, .handle_termination = false};
   auto plain_client = Client::Open(options);
   options.prefixes = {{kConfigPrefix, Policy::FailStatic().MemoryOnly()}};
+  options.observer = std::make_shared<Observer>();  // Otherwise it logs into the report.
   auto mirror_client = Client::Open(options);
   if (!plain_client.ok() || !mirror_client.ok())
     return plain_client.ok() ? mirror_client.status() : plain_client.status();
