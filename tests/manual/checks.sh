@@ -50,7 +50,7 @@ check_before_outage() (
   # The shop has this port, so nginx passes its check and then fails to reload.
   sed -i s/:8000/:8080/ config/nginx/nginx.conf
   holdfastctl apply /config/ config --prune --yes
-  eventually doctor_finds 'kept its old configuration'
+  eventually doctor_finds 'the reload command'
   sed -i s/:8080/:8000/ config/nginx/nginx.conf
   holdfastctl apply /config/ config --prune --yes
   eventually holdfastctl doctor
