@@ -7,6 +7,7 @@
 #include <set>
 
 #include "base/shell_line.h"
+#include "base/strings.h"
 #include "base/user_text.h"
 #include "server/apply/state_machine.h"
 #include "server/config/compaction_policy.h"
@@ -261,7 +262,14 @@ v1::ReportRequest CommonPartOf(const v1::ReportRequest& report) {
     mirror.clear_records();
     mirror.clear_bytes();
     mirror.clear_limits();
-    mirror.clear_live_keys();
+    // Only a live value that is rejected, and that has a default, matters to the diagnosis.
+    const auto is_irrelevant = [&mirror](const v1::PrefixReport::LiveKey& live) {
+      return live.is_needed() ||
+             !mirror.refused_why().starts_with(base::Printable(live.key()) + ": ");
+    };
+    auto& live_keys = *mirror.mutable_live_keys();
+    live_keys.erase(std::remove_if(live_keys.begin(), live_keys.end(), is_irrelevant),
+                    live_keys.end());
   }
   return common;
 }

@@ -26,7 +26,8 @@ void SiteCoverage::AddClient(const std::string& name, const std::string& host,
   }
   if (site.is_overdue() && overdue_[name].count++ == 0)
     overdue_[name].example = fmt::format("{} at {}", name, host);
-  // A new machine has no earlier data to keep. A live value may have a default, which is not known.
+  // A new machine has no earlier data to keep. It starts only if the rejected key is a live value
+  // with a default, and a checkup lists no other live values.
   for (const v1::PrefixReport& mirror : report.prefixes()) {
     if (mirror.hold() != "validator" || !mirror.live_keys().empty()) continue;
     verdicts_.insert({mirror.outage().has_defaults() ? kWithDefaults : kNo, name,

@@ -83,6 +83,23 @@ TEST_F(ClientDiagnosis, AClientThatMovesAndThenClosesHasNotVanished) {
   EXPECT_THAT(Found(), IsEmpty());
 }
 
+TEST_F(ClientDiagnosis, ANewMachineStartsFromRejectedDataOnlyWithADefault) {
+  const auto new_machine = [this](const std::string& live_keys) {
+    Report(a_, "1",
+           R"(site { is_fed: true }
+                       prefixes { prefix: "/c/" revision: 5 refused_revision: 6 hold: "validator"
+                                  refused_why: "/c/size: not a number" )" +
+               live_keys + "}");
+    return Texts(Examine().new_machines());
+  };
+  const auto is_blocked = ElementsAre(HasSubstr("would not start, because it rejects"));
+  EXPECT_THAT(new_machine(""), is_blocked);
+  EXPECT_THAT(new_machine(R"(live_keys { key: "/c/size" is_needed: true })"), is_blocked);
+  EXPECT_THAT(new_machine(R"(live_keys { key: "/c/other" })"), is_blocked);
+  EXPECT_THAT(new_machine(R"(live_keys { key: "/c/size" })"),
+              ElementsAre(HasSubstr("would start from a site agent")));
+}
+
 TEST_F(ClientDiagnosis, AMemberThatHasRestartedMayHaveForgottenAnExit) {
   RunFor(5, a_, {"1"});
   RunFor(2, a_, {});
