@@ -50,8 +50,11 @@ std::string OptionsOf(const RestoreArgs& args) {
 
 // Returns the cluster's revision if it has a leader. A restore needs no login, so a cluster that
 // cannot be asked counts as one without a leader.
-std::optional<int64_t> RevisionIfWorking(const ClusterWork& work) {
-  Common root = work.root;
+std::optional<int64_t> RevisionIfWorking(const ClusterWork& work, const Members& members) {
+  // The shell's endpoints and login may be those of another cluster.
+  Common root = {
+      .endpoints = members | std::views::transform(ClientUrlOf) | std::ranges::to<std::vector>(),
+      .timeout = work.root.timeout};
   if (!LogInAsRoot(work.directory, root).ok()) return std::nullopt;
   std::optional<int64_t> revision;
   for (const EndpointStatus& one : AskStatus(root)) {
@@ -79,7 +82,7 @@ absl::Status Confirm(const ClusterWork& work, const RestoreChain& chosen, const 
   }
   // The members that an interrupted restore has not stopped yet may still have a leader.
   const std::optional<int64_t> current =
-      work.directory.IsRestoreUnfinished() ? std::nullopt : RevisionIfWorking(work);
+      work.directory.IsRestoreUnfinished() ? std::nullopt : RevisionIfWorking(work, members);
   if (current) {
     io.err << fmt::format(
         "holdfastctl: WARNING: the cluster is working, at revision {}. The restore discards all "

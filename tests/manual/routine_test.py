@@ -123,6 +123,7 @@ CASES = {
         ctl backup ~/prod-backup; at=$(date -u +%FT%T.%3NZ)
         ctl put /key second; ctl backup ~/prod-backup; ctl put /key third
         fails 5 'stop its members first' cluster restore ~/prod-backup --yes
+        HOLDFAST_ENDPOINTS=https://127.0.0.1:1 fails 5 'is working' cluster restore ~/prod-backup --yes
         [ $(value) = third ]; stop_all
         fails 2 'add --yes' cluster restore ~/prod-backup
         fails 2 'at least 2' cluster restore ~/prod-backup --yes --members a
