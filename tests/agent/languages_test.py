@@ -20,6 +20,7 @@ from harness.waiting import eventually
 from server.rollouts.staged import Staged, holdfast
 
 PAGE = (SOURCE / "docs/use/languages.md").read_text()
+KEY = re.search(r'"(/config/[\w-]+)"', PAGE)[1]  # The last release's page may have another.
 PASSWORD = "correct: horse"
 
 
@@ -37,7 +38,7 @@ class WithAccounts(Staged):
     def setUp(self):
         super().setUp()
         self.start_store()
-        self.store.put("/config/pool-size", "200")
+        self.store.put(KEY, "200")
         self.ctl("accounts", "signer")
         self.key = self.add_user("ann")
         settings = json.loads(block("json"))
@@ -126,7 +127,7 @@ class Logins(WithAccounts):
         lines = self.run_program(command, {"API_KEY": self.key}).stdout
         self.assertEqual(lines.readline(), "user ann\n")
         self.assertRegex(lines.readline(), r"^200 age_ms=\d+")
-        self.store.put("/config/pool-size", "300")
+        self.store.put(KEY, "300")
         self.assertRegex(lines.readline(), r"^300 age_ms=\d+")
         self.kill_store()
         self.subject.stop()
