@@ -22,7 +22,7 @@ from tls.manual import blocks, commands
 
 import grpc
 
-KEY = "/config/limits"
+KEY = "/config/pool-size"  # As in the manual.
 LEASED_AGE_MS = 3000  # The maximum age at which fail-closed serves a leased key (Agent R3).
 OWN_WRITE_WAIT = 0.1  # How many seconds a write waits for the mirror (Agent R4).
 

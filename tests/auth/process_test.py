@@ -244,6 +244,7 @@ class Auth(OneMember):
     def test_the_manual_and_the_example_of_the_readme(self):
         self.start_with_tls()
         set_up = "".join(commands("run/auth.md", "Enable auth on a running cluster"))
+        set_up = set_up.replace("/config/edge/pool-size", "/config/edge/limits")  # The key of edge_service.cc.
         self.assertRegex(self.shell("export HOLDFAST_CACERT=ca.crt\n" + set_up), "200\n$")
         command = [BUILD / "bin/holdfast_example_edge_service", self.url, self.folder / "cache", "ca.crt", "edge.password"]
         with subprocess.Popen(command, stdout=subprocess.PIPE, text=True) as service:
