@@ -211,7 +211,9 @@ TEST_F(MemberProcessTest, AnAmnesiacThatStartsFirstServesNothingAndGivesNoVote) 
   EXPECT_TRUE(Eventually([&] { return Ctl(0, "put k x").exit_code == 0; }));
   EXPECT_THAT(Ctl(0, "get k").text, "k\nx\n");
   EXPECT_TRUE(Eventually([&] { return Ctl(2, "get k").text == "k\nx\n"; })) << cluster_->LogTail(2);
-  EXPECT_NE(IdOf(2), old_id);
+  // It serves as a learner before the change that removes its old id.
+  EXPECT_TRUE(Eventually([&] { return IdOf(2) != old_id && Row(0, 2)[6] == "voter"; }))
+      << Ctl(0, "member list").text;
 }
 
 TEST_F(MemberProcessTest, WhomNobodyAddedDoesNotGetIn) {
