@@ -4,6 +4,7 @@
 #include <filesystem>
 #include <optional>
 #include <ranges>
+#include <set>
 
 #include <fmt/format.h>
 #include <fmt/ranges.h>
@@ -24,6 +25,9 @@ using Members = std::vector<PlannedMember>;
 
 // `$options` has several words, none of which needs quotes.
 constexpr std::string_view kPrepareScript = R"sh(
+if [ -n "$must_be_stopped" ] && systemctl is-active --quiet holdfastd; then
+  fail "this member runs but cannot be asked, so the cluster may be working: stop it first"
+fi
 rm -rf "$data.restoring"
 holdfastctl snapshot restore "$source" --data-dir "$data.restoring" --name "$name" \
   --initial-advertise-peer-urls "$peer_url" --initial-cluster "$members" \
@@ -48,24 +52,36 @@ std::string OptionsOf(const RestoreArgs& args) {
   return fmt::format("{}", fmt::join(words, " "));
 }
 
-// Returns the cluster's revision if it has a leader. A restore needs no login, so a cluster that
-// cannot be asked counts as one without a leader.
-std::optional<int64_t> RevisionIfWorking(const ClusterWork& work, const Members& members) {
+struct ClusterState {
+  std::optional<int64_t> revision;  // It is set if the cluster has a leader.
+  // The members that may have a leader although none is known, because too few have responded.
+  std::set<std::string> in_doubt;
+};
+
+// A restore needs no login, so a failed one is no error.
+ClusterState AskCluster(const ClusterWork& work, const Members& members, size_t cluster_size) {
+  // The members that an interrupted restore has not stopped yet may still have a leader.
+  if (work.directory.IsRestoreUnfinished()) return {};
+  ClusterState state;
+  for (const PlannedMember& member : members) state.in_doubt.insert(member.name);
   // The shell's endpoints and login may be those of another cluster.
   Common root = {
       .endpoints = members | std::views::transform(ClientUrlOf) | std::ranges::to<std::vector>(),
       .timeout = work.root.timeout};
-  if (!LogInAsRoot(work.directory, root).ok()) return std::nullopt;
-  std::optional<int64_t> revision;
-  for (const EndpointStatus& one : AskStatus(root)) {
-    if (one.status.ok() && one.status->leader() != 0)
-      revision = std::max(revision.value_or(0), one.status->header().revision());
+  if (!LogInAsRoot(work.directory, root).ok()) return state;
+  for (const auto& [member, one] : std::views::zip(members, AskStatus(root))) {
+    if (!one.status.ok()) continue;
+    state.in_doubt.erase(member.name);
+    if (one.status->leader() != 0)
+      state.revision = std::max(state.revision.value_or(0), one.status->header().revision());
   }
-  return revision;
+  if (members.size() - state.in_doubt.size() > cluster_size / 2) state.in_doubt.clear();
+  return state;
 }
 
 // Verifies the backup here, and shows what is about to happen.
-absl::Status Confirm(const ClusterWork& work, const RestoreChain& chosen, const Members& members) {
+absl::Status Confirm(const ClusterWork& work, const RestoreChain& chosen, const Members& members,
+                     std::optional<int64_t> current) {
   const absl::StatusOr<VerifiedChain> chain = VerifyChain(chosen, /*dir=*/"");
   if (!chain.ok()) return chain.status();
   const backup::v1::Header& header = chain->sources.back().info.header;
@@ -80,9 +96,6 @@ absl::Status Confirm(const ClusterWork& work, const RestoreChain& chosen, const 
       })) {
     io.err << "holdfastctl: WARNING: none of these members was in the cluster that was backed up\n";
   }
-  // The members that an interrupted restore has not stopped yet may still have a leader.
-  const std::optional<int64_t> current =
-      work.directory.IsRestoreUnfinished() ? std::nullopt : RevisionIfWorking(work, members);
   if (current) {
     io.err << fmt::format(
         "holdfastctl: WARNING: the cluster is working, at revision {}. The restore discards all "
@@ -103,7 +116,7 @@ absl::Status Confirm(const ClusterWork& work, const RestoreChain& chosen, const 
 }
 
 absl::Status PrepareOnEach(const ClusterWork& work, const RestoreChain& chain,
-                           const Members& members, const Members& all) {
+                           const Members& members, const Members& all, const ClusterState& state) {
   const fs::path source = work.args.restore.source;
   std::error_code ignored;
   MachineJob job = {.script = kPrepareScript,
@@ -118,6 +131,8 @@ absl::Status PrepareOnEach(const ClusterWork& work, const RestoreChain& chain,
   for (const PlannedMember& member : members) {
     job.variables["name"] = member.name;
     job.variables["peer_url"] = PeerUrlOf(member);
+    job.variables["must_be_stopped"] =
+        work.args.is_confirmed && state.in_doubt.contains(member.name) ? "yes" : "";
     const absl::Status status = RunOnMachine(work.directory, member, job, work.io);
     if (!status.ok()) {
       Complain(status, work.io.err);
@@ -165,9 +180,10 @@ ChangedMembers RestoreMembers(const ClusterWork& work) {
         "\"{}\" is neither a directory nor a regular file", base::EscapeForMessage(source)));
   }
   const absl::StatusOr<RestoreChain> chain = ChainOfSource(work.args.restore, work.io);
-  absl::Status status = chain.status();
-  if (status.ok()) status = Confirm(work, *chain, *members);
-  if (status.ok()) status = PrepareOnEach(work, *chain, *members, *all);
+  if (!chain.ok()) return chain.status();
+  const ClusterState state = AskCluster(work, *members, all->size());
+  absl::Status status = Confirm(work, *chain, *members, state.revision);
+  if (status.ok()) status = PrepareOnEach(work, *chain, *members, *all, state);
   if (status.ok()) status = SwitchOnEach(work, *members);
   if (!status.ok()) return status;
   work.io.out << "Next, run: " << ClusterCommandLine("start", work.directory);

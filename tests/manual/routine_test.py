@@ -124,6 +124,9 @@ CASES = {
         ctl put /key second; ctl backup ~/prod-backup; ctl put /key third
         fails 5 'stop its members first' cluster restore ~/prod-backup --yes
         HOLDFAST_ENDPOINTS=https://127.0.0.1:1 fails 5 'is working' cluster restore ~/prod-backup --yes
+        mv ~/prod/clients/root ~/login
+        fails 5 'may be working' cluster restore ~/prod-backup --yes
+        rm -rf ~/prod/clients/root; mv ~/login ~/prod/clients/root
         [ $(value) = third ]; stop_all
         fails 2 'add --yes' cluster restore ~/prod-backup
         fails 2 'at least 2' cluster restore ~/prod-backup --yes --members a
