@@ -200,6 +200,7 @@ absl::Status Replica::OpenLog() {
   }
   history_.emplace(log_.get(), machine_.get());
   known_commit_ = log_->recovered().hard_state.commit;
+  has_restarted_ = log_->recovered().last != Index();
   const storage::AppliedState applied = machine_->applied_state();
   LOG_INFO(
       "recovered: applied index {} at revision {}, log from {} to {}{}", applied.index.value,

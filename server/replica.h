@@ -97,6 +97,8 @@ class Replica {
   const Predecessor& predecessor() const { return identity_.predecessor; }
   // Whether the member was added to a running cluster, instead of founding it.
   bool has_joined() const { return identity_.joined.known() || identity_.joined_at != Index(); }
+  // Whether the member has started with data, from an earlier run or from a backup.
+  bool has_restarted() const { return has_restarted_; }
   // The replica owns the objects that these return, and none of the pointers is null.
   const SpaceLimits& space_limits() const { return space_limits_; }
   const DataDir& data_dir() const { return *data_dir_; }
@@ -151,6 +153,7 @@ class Replica {
   std::unique_ptr<storage::LogStore> log_;
   uint64_t log_segment_bytes_ = 0;
   Index known_commit_;  // The commit index recovered from the log; only a hint.
+  bool has_restarted_ = false;
   std::optional<OwnStore> own_store_;
   std::optional<HistoryCheck> history_;
   std::unique_ptr<raft::FreshnessFile> freshness_file_;

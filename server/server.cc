@@ -368,6 +368,7 @@ void ServerImpl::MakeComponents(const absl::StatusOr<std::string>& root_hash) {
   ClientTable::Options clients;
   clients.clients *= client_factor;
   clients.bytes *= client_factor;
+  clients.has_restarted = replica_->has_restarted();
   WatchLimits watches;
   for (size_t* const bytes : {&watches.pending_bytes, &watches.recent_bytes, &watches.total_bytes})
     *bytes = std::min(*bytes, memory_.watch_queue);

@@ -101,13 +101,18 @@ absl::StatusOr<WriteStatus> PollStatus(const Common& common, const v1::WriteQuer
   }
 }
 
-// Asks until no group is pending. With --wait-served, a query that prompts from the start also
-// waits for members that do not respond.
+bool CountsAllMirrors(const WriteStatus& status) {
+  return status.unknown().empty() && !status.may_lack_mirrors();
+}
+
+// Asks until no group is pending. A query that prompts from the start also waits for mirrors to
+// reconnect after a restart, and with --wait-served for members that do not respond.
 absl::StatusOr<WriteStatus> PollMirrors(
     const Common& common, const v1::WriteQuery& query, absl::Duration wait,
     const std::function<bool(const WriteStatus::Group&)>& is_pending) {
   return PollStatus(common, query, wait, [&](const WriteStatus& status) {
-    return (query.prompt() && common.wait_served.has_value() && !status.unknown().empty()) ||
+    const bool awaits_members = common.wait_served.has_value() && !status.unknown().empty();
+    return (query.prompt() && (awaits_members || status.may_lack_mirrors())) ||
            std::ranges::any_of(status.groups(), is_pending);
   });
 }
@@ -204,6 +209,12 @@ std::string UncountedMirrorsText(const Common& common, const WriteStatus& status
     text += fmt::format("{}not counted are the mirrors of member {}\n", LeadOfDoubt(common),
                         base::EscapeForMessage(member));
   }
+  if (status.may_lack_mirrors()) {
+    text += fmt::format(
+        "{}not counted are mirrors that have yet to reconnect, because the members have just "
+        "started\n",
+        LeadOfDoubt(common));
+  }
   return text;
 }
 
@@ -241,7 +252,7 @@ ExitCode WaitUntilServed(const Common& common, v1::WriteQuery query, absl::Durat
   }
   reasons += UncountedMirrorsText(common, *status);
   io.err << fmt::format("holdfastctl: served by {} of {} {} mirrors\n{}", served, all,
-                        status->unknown().empty() ? "connected" : "known", reasons);
+                        CountsAllMirrors(*status) ? "connected" : "known", reasons);
   if (reasons.empty()) return kOk;
   io.err << "holdfastctl: the write is committed, but not all mirrors are known to serve it\n";
   return kNotServed;
@@ -361,7 +372,7 @@ bool HasOnlyUnguardedMirrors(const Common& common, const std::string& prefix, ui
   const auto status = PollMirrors(
       common, QueryOfWrite({.ops = {Op::DeletePrefix(prefix)}, .revision = revision}), kVerdictWait,
       [](const auto& one) { return one.guarded() && one.state() == WriteStatus::UNCONFIRMED; });
-  return status.ok() && status->unknown().empty() && !status->groups().empty() &&
+  return status.ok() && CountsAllMirrors(*status) && !status->groups().empty() &&
          std::ranges::none_of(status->groups(), &WriteStatus::Group::guarded);
 }
 

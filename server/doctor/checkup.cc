@@ -280,6 +280,7 @@ void AddClientsToCheckup(ClientTable& clients, absl::Duration now, v1::Checkup* 
   constexpr size_t kTagAndLengthBytes = 4;
   checkup->set_names_prefixes(true);
   checkup->set_uptime_ms(absl::ToInt64Milliseconds(clients.uptime()));
+  checkup->set_has_restarted(clients.has_restarted());
   size_t bytes = checkup->ByteSizeLong();
   std::map<std::string, int> indexes;
   std::set<std::string> reporting_peers;

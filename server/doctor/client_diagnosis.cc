@@ -13,6 +13,7 @@
 #include "server/doctor/diagnosis.h"
 #include "server/doctor/endpoint_coverage.h"
 #include "server/doctor/site_coverage.h"
+#include "server/request/reconnect_window.h"
 
 namespace holdfast::server {
 namespace {
@@ -355,6 +356,9 @@ void DiagnoseClients(const std::vector<v1::Checkup>& checkups, absl::Duration ou
   if (diagnosis->unreported() > 0)
     diagnosis->add_gaps(
         fmt::format("connected mirrors that have not reported yet ({})", diagnosis->unreported()));
+  if (MayLackMirrors(checkups))
+    diagnosis->add_gaps(
+        "mirrors that have yet to reconnect, because the members have just started");
   if (std::ranges::any_of(checkups, &v1::Checkup::is_truncated))
     diagnosis->add_gaps("some clients, because a member has too many");
   if (std::ranges::any_of(checkups, &v1::Checkup::omits_check_ins))

@@ -39,6 +39,7 @@ class ClientTable {
     size_t bytes = size_t{32} << 20;  // of all reports, as encoded
     absl::Duration forget_after = absl::Minutes(2);
     std::shared_ptr<MirrorWatches> watches = std::make_shared<MirrorWatches>();
+    bool has_restarted = false;  // The member may have had clients before this start.
   };
   static constexpr size_t kIdBytesMax = 64;
   static constexpr size_t kTextBytesMax = 256;  // name, version, why; a link has 32
@@ -77,6 +78,7 @@ class ClientTable {
   void VisitRemembered(const std::function<void(const v1::ReportRequest&, const std::string& peer,
                                                 const Presence&)>& visit);
   absl::Duration uptime() const { return base::Elapsed(started_, clock_->Sample()); }
+  bool has_restarted() const { return options_.has_restarted; }
   MirrorWatches& watches() const { return *options_.watches; }
 
   // The prefixes that clients mirror with a fail-closed policy, or as accounts.

@@ -91,6 +91,7 @@ v1::Checkup Visibility::PartOf(const v1::Checkup& checkup) const {
   v1::Checkup part;
   part.set_author(checkup.author());
   part.set_uptime_ms(checkup.uptime_ms());
+  part.set_has_restarted(checkup.has_restarted());
   part.set_is_truncated(checkup.is_truncated());
   part.set_omits_check_ins(checkup.omits_check_ins());
   part.set_names_prefixes(checkup.names_prefixes());

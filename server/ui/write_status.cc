@@ -13,6 +13,7 @@
 #include "base/strings.h"
 #include "server/apply/state_machine.h"
 #include "server/doctor/client_census.h"
+#include "server/request/reconnect_window.h"
 #include "server/request/rule_approvals.h"
 
 namespace holdfast::server {
@@ -266,7 +267,10 @@ v1::WriteStatus LocalWriteStatus(const MemberContext& member, ClientTable& clien
     if (group.count() > 0) JoinGroup(group, groups);
   }
   v1::WriteStatus status;
-  status.add_members()->set_applied_index(applied.index.value);
+  v1::WriteStatus::Member& self = *status.add_members();
+  self.set_applied_index(applied.index.value);
+  self.set_uptime_ms(absl::ToInt64Milliseconds(clients.uptime()));
+  self.set_has_restarted(clients.has_restarted());
   for (auto& [key, group] : groups) *status.add_groups() = std::move(group);
   return status;
 }
@@ -289,6 +293,7 @@ v1::WriteStatus MergeWriteStatus(const MemberContext& member, const CallerPermis
     if (group.count() > 0) JoinGroup(group, groups);
   }
   all.clear_groups();
+  all.set_may_lack_mirrors(MayLackMirrors(all.members()));
   const std::shared_ptr<storage::MvccStore> store = member.machine->store();
   int budget = kMeasuredRecordsMax;
   for (auto& [key, group] : groups) {

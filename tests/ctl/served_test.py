@@ -316,6 +316,19 @@ class Verdicts(WithServices):
         self.assertIn("served by 0 of 0", self.told(f"undo {self.put('/other', '1')} --yes --wait-served"))
         self.ctl("rollback /c/ --abandon --wait-served", USAGE)
 
+    def test_a_mirror_that_has_yet_to_reconnect_is_not_overlooked(self):
+        self.serve()
+        service = self.reader()
+        service.send_signal(signal.SIGSTOP)
+        self.members[0].kill()
+        self.members[0].start()
+        self.assertIn("yet to reconnect", self.apply({"n": "2"}))
+        self.assertRegex(self.apply({"n": "3"}, NOT_SERVED, "--wait-served=1s"), "(?s)0 of 0 known.*yet to reconnect")
+        self.assertIn("yet to reconnect", self.ctl("doctor -w json", 1))
+        service.send_signal(signal.SIGCONT)
+        self.assertIn("because of the key /c/n", self.apply({"n": "typo"}, NOT_SERVED, "--wait-served"))
+        self.assertIn("served by 1 of 1 connected", self.apply({"n": "4"}, 0, "--wait-served"))
+
     def test_silent_mirrors_and_members_fail_nothing(self):
         self.serve(3)
         self.members.sort(key=lambda one: one.status()["leader"] == one.status()["header"]["member_id"])

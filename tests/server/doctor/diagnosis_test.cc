@@ -7,7 +7,9 @@
 #include <google/protobuf/text_format.h>
 #include <gtest/gtest.h>
 
+#include "client/mirror/reconnect_schedule.h"
 #include "server/peers/peer_calls.h"
+#include "server/request/reconnect_window.h"
 
 namespace holdfast::server {
 namespace {
@@ -174,6 +176,26 @@ TEST_F(ClientDiagnosis, AFullTableFitsOneMessageAndOneLine) {
   clock_.Advance(absl::Seconds(30));
   EXPECT_LT(Checkups().front().ByteSizeLong(), kPeerRpcBytesMax);
   EXPECT_THAT(Found(), ElementsAre(HasSubstr("(and 19999 more) holds")));
+}
+
+TEST_F(ClientDiagnosis, MirrorsAreMissingOnlyJustAfterARestartOfAllMembers) {
+  const auto gaps = [](ClientTable& first, ClientTable& second) {
+    std::vector<v1::Checkup> checkups(2);
+    AddClientsToCheckup(first, {}, &checkups.front());
+    AddClientsToCheckup(second, {}, &checkups.back());
+    v1::Diagnosis diagnosis;
+    DiagnoseClients(checkups, {}, &diagnosis);
+    return diagnosis.gaps();
+  };
+  EXPECT_THAT(gaps(a_, b_), IsEmpty()) << "a new cluster";
+  clock_.Advance(kReconnectWindow);
+  ClientTable restarted(&clock_, {.has_restarted = true});
+  ClientTable joined(&clock_, {});
+  EXPECT_THAT(gaps(a_, restarted), IsEmpty());
+  clock_.Advance(internal::ReconnectSchedule::Timing().backoff_max);
+  EXPECT_THAT(gaps(restarted, joined), ElementsAre(HasSubstr("yet to reconnect")));
+  clock_.Advance(kReconnectWindow);
+  EXPECT_THAT(gaps(restarted, joined), IsEmpty());
 }
 
 TEST_F(ClientDiagnosis, WhatDoesNotFitIsNamedAsAGap) {
