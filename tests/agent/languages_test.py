@@ -56,7 +56,8 @@ class WithAccounts(Staged):
         return fetch(self.logins, "/login/check" + query, Authorization=credential, **headers)
 
     def example(self, language, index=0):
-        return block(language, index).replace("127.0.0.1:2479", self.subject.address)
+        text = block(language, index).replace("127.0.0.1:2479", self.subject.address)
+        return text.replace("127.0.0.1:2480", self.without_keys)  # On the last release's page.
 
 
 class Logins(WithAccounts):

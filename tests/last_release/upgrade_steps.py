@@ -27,6 +27,11 @@ STEPS: list[Step] = [
     Step("a notice about the cluster version", "docs/run/prefix-limits.md",
          "holdfastctl: this was the cluster's first rate in bytes, so its members can no longer go "
          "back ...\n", ""),
+    *(Step("no longer tell you to copy them", "docs/run/production.md",
+           f"members/{name}: copy its files to", f"members/{name}: its files belong in")
+      for name in "abc"),
+    Step("no longer tell you to copy them", "docs/run/production.md",
+         "renewed; copy its .crt and .key files to the member", "renewed; ..."),
     Step("`store undo` names no release", "docs/run/two-stores.md",
          "Start this member with release 0.15.0 or later.", "Start this member."),
     Step("`--show-secrets`", "docs/run/rollback.md",
