@@ -17,7 +17,6 @@ from ci.checkout import Checkout
 class Step:
     name: str
     command: str
-    may_skip_tests: bool = False  # Otherwise a skipped test fails the release check.
 
 
 Levels = dict[str, list[Step]]
@@ -46,10 +45,9 @@ LONG_RUN = [
     Step("thread-sanitizer", "./dev sanitize thread"),
     Step("address-sanitizer", "./dev sanitize address"),
     Step("fuzz", "./dev fuzz"),
-    # These are the tests of the code that uses gRPC, Protobuf and RocksDB directly. conda-forge lacks
-    # some of the programs that they need.
-    *(Step(f"conda-{folder}", f"HOLDFAST_WERROR=OFF ./dev --conda test {folder} -LE '^long$'",
-           may_skip_tests=True) for folder in ("client", "wire", "storage")),
+    # These are the tests of the code that uses gRPC, Protobuf and RocksDB directly.
+    *(Step(f"conda-{folder}", f"HOLDFAST_WERROR=OFF ./dev --conda test {folder} -LE '^long$'")
+      for folder in ("client", "wire", "storage")),
     Step("mixed", "HOLDFAST_WERROR= ./dev mixed"),
     Step("embed", "./dev embed"),
     Step("pythons", "./dev pythons"),
@@ -72,11 +70,10 @@ ARTIFACTS = [
     Step("release", "./dev release"),
 ]
 
-# These parts test the tests and the benchmarks, or try new random inputs, which only pays over many
-# runs. The weekly long run has them, and a release does not wait for them.
-ONLY_WEEKLY = {"microbenchmarks", "fuzz", "fresh-seed", "raft-simulation", "simulation", "soak",
-               "mutants"}
-RELEASE = [*PUSH, *(step for step in LONG_RUN if step.name not in ONLY_WEEKLY), *ARTIFACTS]
+# These parts test the build that a release ships. The others compile everything again in another
+# way, test the tests, or try new random inputs, and are left to the weekly run.
+FOR_A_RELEASE = {"long-tests", "demo", "pythons", "last-release", "workflows"}
+RELEASE = [*PUSH, *(step for step in LONG_RUN if step.name in FOR_A_RELEASE), *ARTIFACTS]
 
 LEVELS = {"push": PUSH, "long-run": LONG_RUN, "release": RELEASE}
 
@@ -113,7 +110,7 @@ class Run:
         problem = ""
         if code:
             problem = step.command
-        elif skipped and self._forbids_skips and not step.may_skip_tests:
+        elif skipped and self._forbids_skips:
             problem = f"every test must run, but {skipped[0]} was skipped"
         self._outcomes.append(Outcome(step.name, seconds, problem))
 

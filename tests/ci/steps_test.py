@@ -39,7 +39,6 @@ class Steps(unittest.TestCase):
     def test_a_skipped_test_fails_the_release_check(self):
         self.assertIn("every test must run, but ui was skipped",
                       self.run_ci([Step("a", SKIPS_A_TEST)], "--level", "release", code=1))
-        self.run_ci([Step("a", SKIPS_A_TEST, may_skip_tests=True)], "--level", "release")
 
     def test_an_unknown_step_is_refused(self):
         for name in ("fuz", ""):
