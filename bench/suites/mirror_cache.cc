@@ -34,8 +34,10 @@ constexpr uint64_t kSingleChanges = 5;
 constexpr absl::Duration kBetweenSingleChanges = absl::Milliseconds(1100);
 constexpr absl::Duration kCacheWriteLimit = absl::Minutes(5);
 constexpr absl::Duration kCacheWritePoll = absl::Milliseconds(10);
-// Each round of the flood changes this share of the keys.
+// Each round of the flood changes at least this share of the keys.
 constexpr uint64_t kKeysPerFloodedKey = 50;
+// The log of a small mirror with revocations grows to many times its file, so the rounds grow too.
+constexpr uint64_t kPutsPerFloodedKey = 8;
 constexpr uint64_t kPutsPerFloodTxn = 100;
 
 // Returns the bytes that this process has made the kernel write to disks, in whole pages.
@@ -91,8 +93,9 @@ class CacheWriteRun {
     double log_bytes = 0;
     for (uint64_t round = 0; status.ok() && NewestFile() == file; ++round) {
       log_bytes = static_cast<double>(AppendedBytes());
+      const uint64_t flooded = std::max(keys_ / kKeysPerFloodedKey, puts_ / kPutsPerFloodedKey);
       status = round < 2 * kKeysPerFloodedKey
-                   ? Change(std::max<uint64_t>(keys_ / kKeysPerFloodedKey, 1))
+                   ? Change(std::clamp<uint64_t>(flooded, 1, keys_))
                    : absl::InternalError("no new cache file was written");
     }
     if (!status.ok()) return status;
