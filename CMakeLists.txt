@@ -1,5 +1,5 @@
 cmake_minimum_required(VERSION 4.4)
-project(holdfast VERSION 2.0.0 LANGUAGES C CXX
+project(holdfast VERSION 1.0.99 LANGUAGES C CXX
         DESCRIPTION "Configuration and auth that hold fast when the quorum does not")
 
 include(cmake/compiler.cmake)

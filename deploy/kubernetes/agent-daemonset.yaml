@@ -66,7 +66,7 @@ spec:
       initContainers:
         # The kubelet creates a hostPath owned by root, and fsGroup does not apply to it.
         - name: directories
-          image: REGISTRY/holdfast:2.0.0
+          image: REGISTRY/holdfast:1.0.0
           command: [chown, "2479:2479", /run/holdfast-agent, /var/lib/holdfast-agent]
           securityContext:
             runAsNonRoot: false
@@ -79,7 +79,7 @@ spec:
             - {name: copies, mountPath: /var/lib/holdfast-agent}
       containers:
         - name: holdfast-agent
-          image: REGISTRY/holdfast:2.0.0
+          image: REGISTRY/holdfast:1.0.0
           command: [holdfast-agent]
           args: [--config, /etc/holdfast/agent.json]
           ports:

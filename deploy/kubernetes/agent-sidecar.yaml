@@ -40,7 +40,7 @@ spec:
         seccompProfile: {type: RuntimeDefault}
       initContainers:
         - name: holdfast-agent
-          image: REGISTRY/holdfast:2.0.0
+          image: REGISTRY/holdfast:1.0.0
           # Makes this a sidecar: it starts before the service and stops after it.
           restartPolicy: Always
           command: [holdfast-agent]

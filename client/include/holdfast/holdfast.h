@@ -46,9 +46,9 @@
 #include <stdint.h>
 #include <string.h>
 
-#define HF_VERSION_MAJOR 2
+#define HF_VERSION_MAJOR 1
 #define HF_VERSION_MINOR 0
-#define HF_VERSION_PATCH 0
+#define HF_VERSION_PATCH 99
 
 #if defined(__GNUC__)
 #define HF_API __attribute__((visibility("default")))
